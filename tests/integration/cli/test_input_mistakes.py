@@ -109,24 +109,29 @@ def test_missing_kubeconfig_error_names_the_path(tmp_path):
     assert (result.exit_code, f"no kubeconfig found at {tmp_path}/none: " in result.stderr) == (2, True)
 
 
+def shows_current_date(error, started):
+    """Return whether the error has this host's date. Midnight may have passed since the test ``started``."""
+    return any(f"this host's clock says {moment:%Y-%m-%d}" in error for moment in (started, today()))
+
+
 def test_clock_skew_error_shows_both_times(api, tmp_path, monkeypatch):
     """Date the master and its CA tomorrow, because a test cannot change this host's clock."""
-    now, tomorrow = f"{today():%Y-%m-%d}", f"{today() + DAY:%Y-%m-%d}"
-    files.save_authority(tmp_path / "m1" / "pki", authority := ca.create(today() + DAY))
+    started = today()
+    tomorrow = started + DAY
+    files.save_authority(tmp_path / "m1" / "pki", authority := ca.create(tomorrow))
     made = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
         "m2", source=random.SystemRandom(), ca_sha256=ca.spki_sha256(authority.certificate_pem), now=today()
     )
-    with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443"}, now=today() + DAY) as address:
+    with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443"}, now=tomorrow) as address:
         joining = joined(address, made.text(), tmp_path, "--master", "--name", "m2")
-    monkeypatch.setattr(
-        api_server, "MASTER", identity(authority, certificates.master("m1", ["127.0.0.1"]), today() + DAY)
-    )
+    monkeypatch.setattr(api_server, "MASTER", identity(authority, certificates.master("m1", ["127.0.0.1"]), tomorrow))
     with api_server.serving(api) as url:
         (tmp_path / "k").write_text(kubeconfig.render(authority, certificates.admin(), [url], today()))
         asking = run("get", "pods", "--kubeconfig", tmp_path / "k")
     for result in (joining, asking):
         assert result.exit_code == 5
-        assert f"this host's clock says {now}" in result.stderr and f"not valid before {tomorrow}" in result.stderr
+        assert shows_current_date(result.stderr, started)
+        assert f"not valid before {tomorrow - ca.BACKDATED:%Y-%m-%d}" in result.stderr
         assert "`timedatectl`" in result.stderr and "next:" not in result.stderr
 
 
@@ -141,11 +146,12 @@ def test_expired_kubeconfig_error_shows_the_expiry(api, tmp_path):
 
 
 def test_master_reports_a_not_yet_valid_ca_at_startup(tmp_path):
-    files.save_authority(tmp_path / "pki", ca.create(today() + DAY))
+    started = today()
+    files.save_authority(tmp_path / "pki", ca.create(started + DAY))
     result = run("master", "--name", "m1", "--data-dir", tmp_path)
     assert result.exit_code == 2
-    assert f"this host's clock says {today():%Y-%m-%d}" in result.stderr
-    assert f"the cluster's CA is only valid from {today() + DAY:%Y-%m-%d}" in result.stderr
+    assert shows_current_date(result.stderr, started)
+    assert f"the cluster's CA is only valid from {started + DAY - ca.BACKDATED:%Y-%m-%d}" in result.stderr
 
 
 def test_a_token_comes_from_a_file_or_standard_input(first, tmp_path):
@@ -239,8 +245,10 @@ def test_deleting_a_missing_token_names_the_token_not_its_secret(cli):
 
 
 def test_token_output_shows_uses_and_expiry(cli):
+    started = today()
     assert (
         "on up to 3 new hosts. It is valid for 90 minutes."
         in cli("token create --address m1 --uses 3 --ttl 90m").stderr
     )
-    assert f"{today() + dt.timedelta(minutes=90):%Y-%m-%d %H:}" in cli.ok("token list")
+    listed = cli.ok("token list")
+    assert any(f"{moment + dt.timedelta(minutes=90):%Y-%m-%d %H:}" in listed for moment in (started, today()))
