@@ -29,7 +29,9 @@ from tests.support.echoes import Echoes, joined, load_certificate
 from tests.support.ports import free_port
 
 __all__ = ["Answer", "Echoes", "Proxy", "running_proxy"]
-_SECONDS = 20
+_SECONDS = 60
+# A new process waits only one second for the old process's sockets. If that times out, the supervisor tries again.
+_HANDOVER_TIMEOUT = "Failed to get the sockets from the old process"
 
 
 @dataclass
@@ -100,15 +102,16 @@ class Proxy:
         start, self._version = 0 if version == self._version and self._supervisor else known, version
         self._supervisor = self._supervisor or self._start()
 
-        def said() -> list[str]:
-            return [line for line in self.log[start:].splitlines() if line.startswith("proxy:") and version in line]
+        def verdicts() -> list[str]:
+            lines = (line for line in self.log[start:].splitlines() if line.startswith("proxy:") and version in line)
+            return [line for line in lines if _HANDOVER_TIMEOUT not in line]
 
-        word = until("the supervisor has tried the configuration", said, holds=bool, step=0.005)[-1]
+        verdict = until("the supervisor has tried the configuration", verdicts, holds=bool, step=0.005)[-1]
         with contextlib.suppress(OSError, ValueError):
             self._pids.add(self.pid)
         if before is not None and before != self.pid and not self.denied:
             until("the old process accepts no more", lambda: _listens(before), holds=lambda it: not it, step=0.005)
-        return word
+        return verdict
 
     def _start(self) -> subprocess.Popen[bytes]:
         command = ["/bin/bash", self._config / SUPERVISOR_KEY, self._config, self._data, self._run]

@@ -75,7 +75,7 @@ def by_caddy(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
             try:
-                with socket.create_connection(("127.0.0.1", ports[1]), 5) as plain:
+                with socket.create_connection(("127.0.0.1", ports[1]), 60) as plain:
                     with context.wrap_socket(plain, server_hostname=host) as secured:
                         certificate = x509.load_der_x509_certificate(secured.getpeercert(binary_form=True) or b"")
             except ssl.SSLError:

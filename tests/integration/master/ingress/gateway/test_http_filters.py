@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import time
 from contextlib import closing
 
 import pytest
@@ -145,16 +146,18 @@ def test_a_backend_that_is_too_slow_gives_504(lab, field):
 
 
 def test_request_timeout_applies_to_active_streams_but_not_to_websockets(lab):
-    lab.apply(gateway(), route(rule("v1", timeouts={"request": "300ms"})))
+    """The timeout is long because it also limits the WebSocket handshake and the stream's response headers."""
+    lab.apply(gateway(), route(rule("v1", timeouts={"request": "6s"})))
     port = lab.port()
     with closing(websocket.create_connection("ws://any.test/", socket=lab.proxy.connect(port))) as opened:
         with lab.proxy.connect(port) as peer, http.client.HTTPResponse(peer) as answer:
             peer.sendall(b"POST /stream HTTP/1.1\r\nHost: any.test\r\nTransfer-Encoding: chunked\r\n\r\n")
             answer.begin()
             with pytest.raises((ConnectionError, http.client.IncompleteRead)):
-                for _ in range(200_000):
+                for _ in range(600):
                     peer.sendall(b"1\r\nx\r\n")
                     assert answer.read(1) == b"x"
+                    time.sleep(0.05)  # keeps the stream active without using a whole core
         opened.send("later")
         assert (answer.status, opened.recv()) == (200, "later")
 

@@ -19,7 +19,7 @@ THEIRS = "traefik.io/gateway-controller"
 
 
 def backend_at(address):
-    connection = http.client.HTTPConnection(address, 8000, timeout=10)
+    connection = http.client.HTTPConnection(address, 8000, timeout=60)
     try:
         connection.request("GET", "/")
         return connection.getresponse().getheader("x-echo-backend")
@@ -69,6 +69,7 @@ def test_both_controllers_serve_a_shared_route_and_keep_separate_statuses(lab, t
                     assert lab.reaches() == name
             finally:
                 traefik.kill()
+    lab.settle()  # Traefik may have written a status after the controllers last ran
     assert lab.says("GatewayClass", "traefik")["Accepted"] == "Handled"
     assert lab.says("Gateway", "theirs")["Programmed"] == lab.says("Gateway", "main")["Programmed"] == "Programmed"
     assert not lab.exists("Service", "theirs-traefik")

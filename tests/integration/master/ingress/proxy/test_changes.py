@@ -46,6 +46,11 @@ def is_running(pid: int) -> bool:
         return False
 
 
+def is_listening(proxy) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((proxy.address, HTTP)) == 0
+
+
 def test_open_connections_survive_route_certificate_and_backend_changes(proxy, echoes):
     h2c = RuleBackend(addresses=(echoes.start("grpc", http2=True),), http2=True)
     proxy.serve(routes(echoes.start("v0"), Rule(matches=(Match(method="PUT"),), backends=(h2c,)), name="v0"))
@@ -175,6 +180,8 @@ def test_last_good_configuration_survives_rejection_crash_and_restart(tmp_path, 
         assert proxy.ask(HTTP, "h.com").backend == "good"
         os.kill(proxy.pid, signal.SIGKILL)
         until("it is started again", lambda: proxy.log.partition("started again")[2], holds=lambda it: "refuses" in it)
+        # A thread of the killed process may still have held the port, in which case the supervisor tries again.
+        until("the proxy listens again", lambda: is_listening(proxy), holds=bool)
         assert proxy.ask(HTTP, "h.com").backend == "good"
         proxy.kill()
         with pytest.raises(ConnectionRefusedError):
@@ -199,6 +206,15 @@ def wait_ended(pid: int) -> None:
     until("the old process has ended", lambda: is_running(pid), holds=lambda it: not it)
 
 
+def wait_for_denied_signals(proxy):
+    """Return the verdict that signals are denied, which the supervisor logs after its "serves" line."""
+    return until(
+        "the supervisor reports denied signals",
+        lambda: last_verdict(proxy.log.encode()),
+        holds=lambda verdict: verdict.signals_denied,
+    )
+
+
 def test_without_signals_old_processes_are_retired_and_it_is_reported(tmp_path, echoes):
     with running_proxy(tmp_path) as proxy:
         proxy.denied = "all"
@@ -209,7 +225,7 @@ def test_without_signals_old_processes_are_retired_and_it_is_reported(tmp_path, 
             wait_ended(before)
             assert {proxy.ask(HTTP, "h.com").backend for _ in range(12)} == {name}
         assert "started again" not in proxy.log and "restarts" not in proxy.log
-        problem = denied_signals(pod("ingress-w1", on="w1"), last_verdict(proxy.log.encode()))
+        problem = denied_signals(pod("ingress-w1", on="w1"), wait_for_denied_signals(proxy))
         assert (problem.reason, problem.hurts) == ("ProxyCannotSignal", "node w1")
 
 
@@ -236,14 +252,23 @@ def test_without_signals_an_old_process_accepts_nothing_while_it_drains(tmp_path
 
 
 def test_without_signals_a_stuck_draining_process_restarts_the_container(tmp_path, echoes):
-    with running_proxy(tmp_path, DRAIN_SECONDS="1", OVERDUE_SECONDS="3") as proxy:
+    with running_proxy(tmp_path / "drains", DRAIN_SECONDS="1") as proxy:
         proxy.denied = "all"
         proxy.serve(routes(echoes.start("a")))
         opened = open_websocket(proxy)
         proxy.serve(routes(echoes.start("b")))
         assert opened.sock.recv(1) == b""
         opened.shutdown()
+    # This HAProxy keeps draining long after the supervisor's deadline, so it is still there to be frozen.
+    (tmp_path / "haproxy").write_text('#!/bin/sh\nDRAIN_SECONDS=3600 exec /usr/sbin/haproxy "$@"\n')
+    (tmp_path / "haproxy").chmod(0o755)
+    with running_proxy(
+        tmp_path / "stuck", PATH=f"{tmp_path}:/usr/bin", DRAIN_SECONDS="1", OVERDUE_SECONDS="1"
+    ) as proxy:
+        proxy.denied = "all"
+        proxy.serve(routes(echoes.start("b")))
         stuck, opened = proxy.pid, open_websocket(proxy)
+        assert echoed(opened, "open") == "open"
         proxy.serve(routes(echoes.start("c")))
         os.kill(stuck, signal.SIGSTOP)
         assert proxy.wait_for_exit() == 1 and f"process {stuck} cannot be retired" in proxy.log
@@ -262,4 +287,5 @@ def test_a_signal_that_fails_unexpectedly_restarts_the_container_once(tmp_path, 
         before = proxy.pid
         proxy.serve(routes(echoes.start("d")))
         wait_ended(before)
-        assert proxy.ask(HTTP, "h.com").backend == "d" and last_verdict(proxy.log.encode()).signals_denied
+        assert proxy.ask(HTTP, "h.com").backend == "d"
+        wait_for_denied_signals(proxy)
