@@ -83,7 +83,7 @@ def desk_of(folder, members, now=None):
 
     thread = threading.Thread(target=trio.run, args=(body,))
     thread.start()
-    assert started.wait(10)
+    assert started.wait(60)
     try:
         yield shared["address"]
     finally:

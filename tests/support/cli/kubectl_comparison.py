@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import trio
+import trio.testing
 from click.testing import CliRunner, Result
 
 from orchestr8.api.encoding import codec
@@ -63,6 +64,7 @@ class BothPrograms:
         transcript = f"kubectl: {theirs}\n\norchestr8: {ours.exit_code} {ours.output}\n{ours.exception!r}"
         assert (theirs.returncode != 0, ours.exit_code != 0) == (fails, fails), transcript
         assert own_words or _lines(ours.stdout) == _lines(theirs.stdout), transcript
+        await trio.testing.wait_all_tasks_blocked()  # until _end_pods has removed the pods that the command deleted
         ours_left, theirs_left = left_by(self.ours), left_by(self.theirs)
         assert ours_left == theirs_left, difference(theirs_left, ours_left)
         return ours.stdout

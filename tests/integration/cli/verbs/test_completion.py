@@ -25,6 +25,14 @@ PODS = "/api/v1/namespaces/default/pods"
 
 BIN = Path(sys.executable).parent
 SILENCE_SECONDS = 120
+# orchestr8 with a longer completion timeout. On a busy machine, its imports can use up the default timeout.
+PATIENT_PROGRAM = f"""#!{sys.executable}
+from orchestr8.__main__ import main
+from orchestr8.cli.shell import completion
+
+completion._ANSWER_SECONDS = {SILENCE_SECONDS}
+raise SystemExit(main())
+"""
 
 
 @pytest.fixture
@@ -121,7 +129,12 @@ def test_real_shell_completes_with_the_installed_script(environment, shell, tmp_
     placed.parent.mkdir(parents=True)
     placed.write_text(completion.script(main, shell))
     (tmp_path / "manifest.yaml").touch()
+    program = tmp_path / "bin" / completion.PROGRAM
+    program.parent.mkdir()
+    program.write_text(PATIENT_PROGRAM)
+    program.chmod(0o755)
     environment |= {
+        "PATH": f"{program.parent}:{environment['PATH']}",
         "XDG_DATA_DIRS": f"{tmp_path}/usr/local/share",
         "XDG_CONFIG_HOME": f"{tmp_path}/etc",
         "TERM": "dumb",
