@@ -89,7 +89,7 @@ class Webhooks(ThreadingHTTPServer):
                 name=f"{name}.example.com",
                 objectSelector={"matchLabels": {LABEL: name}},
                 admissionReviewVersions=[case.version],
-                timeoutSeconds=1 if name == "silent" else 30,
+                timeoutSeconds=6 if name == "silent" else 30,  # long enough for the request to arrive
             )["webhooks"][0]
             for name, case in CASES.items()
         ]

@@ -33,6 +33,7 @@ from orchestr8.api.network.service import (
 )
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.aggregation import handler
 from orchestr8.master.apiserver.aggregation.client import ExtensionClient
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.controllers import Moment
@@ -68,6 +69,14 @@ def behind_service(api: Api, port: int) -> None:
     api.store.put(EndpointSlice(metadata=meta, address_type="IPv4", endpoints=endpoints, ports=ports))
 
 
+async def read_line(stream: trio.abc.ReceiveStream) -> bytes:
+    """Read up to a newline, which kubectl writes separately from the text before it."""
+    line = b""
+    while not line.endswith(b"\n") and (byte := await stream.receive_some(1)):
+        line += byte
+    return line
+
+
 class ExtensionServer(Server):
     """A kube-apiserver that trusts the front proxy and has a certificate for the Service ``web``."""
 
@@ -101,7 +110,10 @@ def extension(tmp_path: Path) -> Iterator[Server]:
 
 @pytest.mark.conformance("aggregator-supports-the-sample-apiserver")
 @pytest.mark.program("kube-apiserver", "ran its main job", "as an aggregated API server behind our API, without nodes")
-async def test_kubectl_uses_resources_of_an_aggregated_server(api: Api, extension: Server, tmp_path: Path) -> None:
+async def test_kubectl_uses_resources_of_an_aggregated_server(
+    api: Api, extension: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(handler, "_DISCOVERY_SECONDS", 30)  # otherwise discovery omits a server that is slow
     behind_service(api, int(extension.url.rpartition(":")[2]))
     bundle = base64.b64encode(AUTHORITY.certificate_pem).decode()
     async with leading(api), kubectl_for(api, tmp_path) as kubectl, trio.open_nursery() as nursery:
@@ -113,9 +125,9 @@ async def test_kubectl_uses_resources_of_an_aggregated_server(api: Api, extensio
         watch = await kubectl.start(nursery, "get", "cr", "--watch", "-o", "name")
         assert watch.stdout is not None
         with trio.fail_after(60):
-            assert await watch.stdout.receive_some() == f"crontab.{GROUP}/first\n".encode()
+            assert await read_line(watch.stdout) == f"crontab.{GROUP}/first\n".encode()
             await kubectl("apply", "-f", "-", stdin=json.dumps(crontab("second")))
-            assert await watch.stdout.receive_some() == f"crontab.{GROUP}/second\n".encode()
+            assert await read_line(watch.stdout) == f"crontab.{GROUP}/second\n".encode()
         nursery.cancel_scope.cancel()
     who = Identity("zoë", ("cooks", "a,b", "system:authenticated"), "7", {"example.com/scope": ("x", "y")})
     with pytest.raises(HttpError, match='User "zoë" cannot list resource "crontabs"'):

@@ -29,11 +29,18 @@ MAP = {
     },
     "data": {"key": "value"},
 }
-WATCH = f"{MAPS}?watch=true&resourceVersion=0&timeoutSeconds=1&{CHOSEN}"
+WATCH = f"{MAPS}?watch=true&resourceVersion=0&timeoutSeconds=30&{CHOSEN}"
 
 
 def accept(media_type: str, kind: str = "PartialObjectMetadata", version: str = "v1") -> str:
     return f"{media_type};as={kind};g=meta.k8s.io;v={version}"
+
+
+def read_first_event(watch: http.client.HTTPResponse) -> bytes:
+    if watch.headers["content-type"] == JSON:
+        return watch.readline()
+    length = watch.read(4)
+    return length + watch.read(int.from_bytes(length, "big"))
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +53,11 @@ def theirs(kubernetes_server) -> Iterator:
             sent = json.dumps(body) if body else None
             client.request("POST" if body else "GET", path, sent, {"accept": accepted, "content-type": JSON})
             response = client.getresponse()
-            return response.status, response.headers["content-type"], response.read()
+            content_type = response.headers["content-type"]
+            if "watch=true" not in path:
+                return response.status, content_type, response.read()
+            with contextlib.closing(client), response:  # the next request opens a new connection
+                return response.status, content_type, read_first_event(response)
 
         assert ask(MAPS, JSON, MAP)[0] == 201
         yield ask
