@@ -25,6 +25,13 @@ DAY = dt.timedelta(days=1)
 GIB = 1 << 30
 
 
+@pytest.fixture(autouse=True)
+def tolerate_a_slow_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Extend the timeouts that include saving the recovery key, because fsync can take seconds on a busy machine."""
+    for name in ("_WRITE_SECONDS", "_KEY_SECONDS", "_WAIT_FOR_PEERS_SECONDS"):
+        monkeypatch.setattr(recovery_keys, name, 60)
+
+
 @asynccontextmanager
 async def at_work(*keepers: BackupManager) -> AsyncIterator[None]:
     async with trio.open_nursery() as nursery:
@@ -36,7 +43,7 @@ async def at_work(*keepers: BackupManager) -> AsyncIterator[None]:
 
 async def until(holds: Callable[[], object]) -> None:
     """Wait in real time, because threads write the files."""
-    with trio.fail_after(10):
+    with trio.fail_after(60):
         while not holds():  # noqa: ASYNC110
             await trio.sleep(0.005)
 

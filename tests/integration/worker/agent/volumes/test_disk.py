@@ -198,9 +198,10 @@ async def test_restore_is_atomic(volumes: LinuxVolumes) -> None:
 async def test_interrupted_restore_leaves_nothing_behind(volumes: LinuxVolumes) -> None:
     root = Path(await volumes.ensure_directory("pv", make=True))
     data = await archived(volumes, "pv")
-    with trio.move_on_after(0.2):
+    with trio.CancelScope() as scope:
         async with volumes.write("pv") as receiver:
             await receiver.send(data[:700])
+            scope.relative_deadline = 0.2  # starts only once the restore is under way
             await trio.sleep_forever()
     assert [each.name for each in root.parent.iterdir() if each.is_dir() and not each.is_symlink()] == [root.name]
 
