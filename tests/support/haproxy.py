@@ -83,8 +83,8 @@ class Proxy:
 
     def serve(self, routes: Routes) -> None:
         """Configure ``routes`` and wait until they are served."""
-        said = self.offer(haproxy.configuration(routes))
-        assert said.startswith("proxy: serves"), f"{said}\n{(self._run / 'errors').read_text()}"
+        verdict = self.offer(haproxy.configuration(routes))
+        assert verdict.startswith("proxy: serves"), f"{verdict}\n{(self._run / 'errors').read_text()}"
 
     def hand_over(self, files: Mapping[str, str]) -> str:
         """Write the files as a node does, and return their version."""
@@ -110,7 +110,9 @@ class Proxy:
         with contextlib.suppress(OSError, ValueError):
             self._pids.add(self.pid)
         if before is not None and before != self.pid and not self.denied:
-            until("the old process accepts no more", lambda: _listens(before), holds=lambda it: not it, step=0.005)
+            until(
+                "the old process has stopped listening", lambda: _listens(before), holds=lambda it: not it, step=0.005
+            )
         return verdict
 
     def _start(self) -> subprocess.Popen[bytes]:
@@ -136,7 +138,7 @@ class Proxy:
             with contextlib.suppress(OSError):
                 if str(self._run).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
                     os.kill(pid, signal.SIGKILL)
-                    until("the process has ended", lambda pid=pid: _has_ended(pid), holds=bool, step=0.005)
+                    until("the process has exited", lambda pid=pid: _has_ended(pid), holds=bool, step=0.005)
         self._supervisor, self._pids = None, set()
 
     def connect(

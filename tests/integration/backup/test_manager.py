@@ -33,7 +33,7 @@ def tolerate_a_slow_disk(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def at_work(*keepers: BackupManager) -> AsyncIterator[None]:
+async def running(*keepers: BackupManager) -> AsyncIterator[None]:
     async with trio.open_nursery() as nursery:
         for each in keepers:
             nursery.start_soon(each.run)
@@ -51,7 +51,7 @@ async def until(holds: Callable[[], object]) -> None:
 async def test_first_backup_is_automatic_and_its_key_is_stored_in_the_cluster(tmp_path: Path) -> None:
     store = LocalStore()
     mine = keeper(tmp_path, store)
-    async with at_work(mine):
+    async with running(mine):
         await until(lambda: mine.status.count)
     (entry,) = await mine.entries()
     assert entry.header is not None and (entry.header.reason, entry.header.master) == ("first", "m1")
@@ -67,11 +67,11 @@ async def test_new_build_triggers_an_immediate_backup(tmp_path: Path, monkeypatc
     """Expect the backup even if the version number is the same."""
     store = LocalStore()
     before = keeper(tmp_path, store)
-    async with at_work(before):
+    async with running(before):
         await until(lambda: before.status.count)
     monkeypatch.setattr(create, "program_build", lambda: "another")
     after = keeper(tmp_path, store)
-    async with at_work(after):
+    async with running(after):
         await until(lambda: after.status.count == 2)
     newest, _ = await after.entries()
     assert newest.header is not None and newest.header.reason == "upgrade"
@@ -85,10 +85,10 @@ async def test_masters_agree_on_an_existing_recovery_key(tmp_path: Path) -> None
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
     recovery_keys.save(tmp_path / "m3" / "pki", [OTHER_KEY])  # left over from an earlier cluster on this host
     keepers = [keeper(tmp_path, stores[name], name) for name in ("m2", "m1", "m3")]
-    async with at_work(*keepers):
+    async with running(*keepers):
         await until(lambda: all(each.status.count for each in keepers))
     agreed = recovery_keys.shared_key(state.view())
-    assert agreed in (KEY, OTHER_KEY), "a master without a key made one although others had one"
+    assert agreed in (KEY, OTHER_KEY), "a master generated a key although others had one"
     assert {each.key_sync.keys[0] for each in keepers} == {agreed}
     assert recovery_keys.load(tmp_path / "m2" / "pki") == (agreed,)
     assert set(recovery_keys.load(tmp_path / "m3" / "pki")) >= {OTHER_KEY}, "the key of older backups was thrown away"
@@ -103,7 +103,7 @@ async def test_corrupt_key_in_the_store_is_repaired(tmp_path: Path) -> None:
     run(store.state, txn(type(spoilt.writes[0])(spoilt.writes[0].key, spoilt_data)))  # type: ignore[call-arg]
     assert recovery_keys.shared_key(store.view()) is None
     mine = keeper(tmp_path, store)
-    async with at_work(mine):
+    async with running(mine):
         await until(lambda: recovery_keys.shared_key(store.view()) == KEY)
 
 
@@ -114,7 +114,7 @@ async def test_unreadable_key_file_is_set_aside_and_replaced(tmp_path: Path) -> 
     file.parent.mkdir(parents=True)
     file.write_text("rubbish\n")
     mine = keeper(tmp_path, store)
-    async with at_work(mine):
+    async with running(mine):
         await until(lambda: mine.status.count)
     assert recovery_keys.load(file.parent) == (KEY,)
     assert file.with_name("recovery.key.unreadable").read_text() == "rubbish\n"
@@ -168,11 +168,11 @@ async def test_future_dated_backup_does_not_evict_or_replace_new_ones(tmp_path: 
         nursery.start_soon(mine.key_sync.run)
         await mine.create("by hand")
         clock.time = build.NOW
-        made = await mine.create("by hand")
-        assert made.name in mine.folder.names()
-        assert mine.status.newest == made
+        entry = await mine.create("by hand")
+        assert entry.name in mine.folder.names()
+        assert mine.status.newest == entry
         await mine._run_due_tasks()
-        assert mine.status.newest == made, "it was due at every look"
+        assert mine.status.newest == entry, "every check would create another backup"
         nursery.cancel_scope.cancel()
 
 
@@ -247,7 +247,9 @@ async def test_backup_never_uses_the_space_reserved_for_the_log(
             await mine.create("by hand")
         (warning,) = warnings(mine.status, build.NOW)
         assert "m1 cannot create a backup" in warning
-        assert [each.name for each in mine.folder.path.iterdir()] == mine.folder.names(), "a part was left"
+        assert [each.name for each in mine.folder.path.iterdir()] == mine.folder.names(), (
+            "a partial file was left behind"
+        )
         free[0] += 1
         await mine.create("by hand")
         nursery.cancel_scope.cancel()
@@ -279,7 +281,7 @@ async def test_backups_are_copied_and_a_missing_target_only_warns(tmp_path: Path
     nas.mkdir()
     targets = (f"file://{nas}", f"file://{tmp_path}/not-mounted")
     mine = keeper(tmp_path, LocalStore(), targets=targets)
-    async with at_work(mine):
+    async with running(mine):
         await until(lambda: list(nas.rglob("*.o8b")) and len(mine.status.copies) == 2)
         (copy,) = nas.rglob("*.o8b")
         assert copy.parent == nas / mine.clusters[0][:16] / "m1"
@@ -292,7 +294,7 @@ async def test_backups_are_copied_and_a_missing_target_only_warns(tmp_path: Path
 
 async def test_disabled_backups_cause_a_warning(tmp_path: Path) -> None:
     mine = keeper(tmp_path, LocalStore(), enabled=False)
-    async with at_work(mine):
+    async with running(mine):
         await until(lambda: mine.key_sync.keys)
         await trio.testing.wait_all_tasks_blocked()
     assert mine.folder.names() == []

@@ -79,11 +79,11 @@ def test_unwritable_directory_is_reported_up_front(first, tmp_path):
 
 def test_expired_token_error_says_how_to_create_a_new_one(first, tmp_path):
     authority = files.load_authority(tmp_path / "m1" / "pki")
-    made = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
+    token = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
         "m2", source=random.SystemRandom(), ca_sha256=ca.spki_sha256(authority.certificate_pem), now=today() - DAY
     )
     with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}) as address:
-        result = joined(address, made.text(), tmp_path, "--master", "--name", "m2")
+        result = joined(address, token.text(), tmp_path, "--master", "--name", "m2")
     assert result.exit_code == 5
     assert result.stderr == "error: this token has expired: create a new one on the first master\n"
 
@@ -119,11 +119,11 @@ def test_clock_skew_error_shows_both_times(api, tmp_path, monkeypatch):
     started = today()
     tomorrow = started + DAY
     files.save_authority(tmp_path / "m1" / "pki", authority := ca.create(tomorrow))
-    made = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
+    token = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
         "m2", source=random.SystemRandom(), ca_sha256=ca.spki_sha256(authority.certificate_pem), now=today()
     )
     with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443"}, now=tomorrow) as address:
-        joining = joined(address, made.text(), tmp_path, "--master", "--name", "m2")
+        joining = joined(address, token.text(), tmp_path, "--master", "--name", "m2")
     monkeypatch.setattr(api_server, "MASTER", identity(authority, certificates.master("m1", ["127.0.0.1"]), tomorrow))
     with api_server.serving(api) as url:
         (tmp_path / "k").write_text(kubeconfig.render(authority, certificates.admin(), [url], today()))
@@ -155,8 +155,8 @@ def test_master_reports_a_not_yet_valid_ca_at_startup(tmp_path):
 
 
 def test_a_token_comes_from_a_file_or_standard_input(first, tmp_path):
-    _, said = first
-    token = next(word for word in said.split() if word.startswith("o8."))
+    _, output = first
+    token = next(word for word in output.split() if word.startswith("o8."))
     (tmp_path / "token").write_text(token + "\r\n", encoding="utf-16")
     members = {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}
     words = ("--master", "--name", "m2", "--force")
@@ -164,7 +164,7 @@ def test_a_token_comes_from_a_file_or_standard_input(first, tmp_path):
         assert joined(address, "", tmp_path, *words, "--token-file", tmp_path / "token").exit_code == 0
         for again in ({"stdin": token}, {"stdin": f"{token}\n", "more": ("--token-file", "-")}):
             result = joined(address, "", tmp_path, *words, *again.get("more", ()), stdin=again["stdin"])
-            assert "no quorum yet" in result.stderr, "a used token is looked for in the store"
+            assert "no quorum yet" in result.stderr, "a used token must be looked up in the store"
     assert (
         "either as TOKEN or with --token-file"
         in joined("m1", token, tmp_path, "--token-file", tmp_path / "token").stderr

@@ -108,8 +108,8 @@ def test_no_command_prints_untrusted_control_sequences(hostile, tmp_path, monkey
         outputs[verb] = typed(line.format(home=tmp_path), monkeypatch)
         allowed = outputs[verb].replace("\x1b[35mred", "") if verb in ("logs", "run") else outputs[verb]
         assert not OBEYED.search(allowed), (verb, allowed)
-    heard = [verb for verb, text in outputs.items() if "title" in text]
-    assert len(heard) > (25 if refuses else 8), heard
+    affected = [verb for verb, text in outputs.items() if "title" in text]
+    assert len(affected) > (25 if refuses else 8), affected
 
 
 def test_pipe_gets_raw_logs_and_escaped_json(hostile, capfdbinary):

@@ -514,8 +514,8 @@ def test_version_shows_which_build_runs_on_which_host(cli, api):
     nodes = [{"name": "m1", "version": "v0.1.2+gb"}, {"name": "w1", "version": "v0.1.1+ga"}]
     api.canned[("GET", "/version")] = (200, {"gitVersion": "v1.34.0"})
     api.canned[("GET", "/orchestr8/v1/status")] = (200, cluster_status(masters=masters, nodes=nodes))
-    said = cli.ok("version").splitlines()
-    assert said[1:] == ["server: v1.34.0", "m1: 0.1.2+gb", "m2, w1: 0.1.1+ga", "m3: unknown"]
+    lines = cli.ok("version").splitlines()
+    assert lines[1:] == ["server: v1.34.0", "m1: 0.1.2+gb", "m2, w1: 0.1.1+ga", "m3: unknown"]
     assert json.loads(cli.ok("version -o json"))["hosts"]["0.1.1+ga"] == ["m2", "w1"]
 
 

@@ -17,8 +17,8 @@ OTHER = 65534
 def test_files_written_by_root_belong_to_the_state_directory_owner(tmp_path: Path) -> None:
     os.chown(tmp_path, OTHER, OTHER)
     write_private(tmp_path / "bootstrap-tokens" / "a.json", b"{}")
-    for made in (tmp_path / "bootstrap-tokens", tmp_path / "bootstrap-tokens" / "a.json"):
-        assert (made.stat().st_uid, made.stat().st_gid) == (OTHER, OTHER)
+    for created in (tmp_path / "bootstrap-tokens", tmp_path / "bootstrap-tokens" / "a.json"):
+        assert (created.stat().st_uid, created.stat().st_gid) == (OTHER, OTHER)
 
 
 def test_file_is_private_and_its_ancestor_directories_are_traversable(tmp_path: Path) -> None:

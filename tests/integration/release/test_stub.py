@@ -66,10 +66,10 @@ def test_the_cache_keeps_three_versions(run, tmp_path):
 def test_unrunnable_file_reports_why_and_leaves_no_cache_entry(run, tmp_path):
     release = small_release(tmp_path / "release", "0.2.0")
     with release.open("rb") as piped:
-        said = {"from a pipe": run(stdin=piped)}
+        results = {"from a pipe": run(stdin=piped)}
     release.write_bytes(release.read_bytes()[:-1])
-    said["cut off or changed"] = run(release)
-    said["is for Linux riscv64"] = run(small_release(release, "0.2.0", architecture="riscv64"))
-    for words, done in said.items():
+    results["cut off or changed"] = run(release)
+    results["is for Linux riscv64"] = run(small_release(release, "0.2.0", architecture="riscv64"))
+    for words, done in results.items():
         assert (done.returncode, done.stdout) == (1, "") and words in done.stderr, done.stderr
     assert cached(tmp_path) == []

@@ -36,7 +36,9 @@ async def test_marker_file_signals_shutdown_without_systemd(tmp_path: Path) -> N
     lifecycle.mark_shutdown(tmp_path)
     assert await lifecycle.is_host_shutting_down(tmp_path, nowhere)
     with lifecycle.worker_lock(tmp_path):
-        assert not await lifecycle.is_host_shutting_down(tmp_path, nowhere), "the mark of the last boot is forgotten"
+        assert not await lifecycle.is_host_shutting_down(tmp_path, nowhere), (
+            "the previous boot's marker must be cleared"
+        )
 
 
 async def test_unavailable_systemctl_does_not_count_as_shutdown(

@@ -19,6 +19,6 @@ FOUND = HostDevices(
 async def devices() -> DeviceManager:
     host = FakeHost()
     host.found = FOUND
-    made = DeviceManager(device_patterns({"a.b/tty": ["/dev/tty*"]}))
-    await made.refresh(host)
-    return made
+    manager = DeviceManager(device_patterns({"a.b/tty": ["/dev/tty*"]}))
+    await manager.refresh(host)
+    return manager

@@ -303,10 +303,10 @@ class World:
 @asynccontextmanager
 async def world(seed: int = 1, *, agent: bool = True, masters: tuple[str, ...] = ("m1", "m2")) -> AsyncIterator[World]:
     async with trio.open_nursery() as nursery:
-        made = World(nursery, seed)
+        new_world = World(nursery, seed)
         for name in masters:
-            await made.start_master(name)
+            await new_world.start_master(name)
         if agent:
-            await made.start_agent()
-        yield made
+            await new_world.start_agent()
+        yield new_world
         nursery.cancel_scope.cancel()

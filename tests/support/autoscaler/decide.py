@@ -64,9 +64,11 @@ class Cluster(World):
         """Set the loads and create a ready pod, started an hour ago, for each additional one."""
         for number in range(len(self.loads), len(loads)):
             requests = ResourceRequirements(requests={"cpu": "1", "memory": "100Mi"})
-            made = pod(f"web-{number}", on="n1")
+            new_pod = pod(f"web-{number}", on="n1")
             containers = (Container(name="web", image="web:1", resources=requests),)
-            self.put(msgspec.structs.replace(made, spec=msgspec.structs.replace(made.spec, containers=containers)))
+            self.put(
+                msgspec.structs.replace(new_pod, spec=msgspec.structs.replace(new_pod.spec, containers=containers))
+            )
             self.starts(number, 3600)
         self.loads = list(loads)
 

@@ -180,8 +180,8 @@ def serving(api: ApiServer) -> Iterator[str]:
                 api.requests.append((self.command, self.path, body))
                 self.close_connection = True
                 return
-            code, said = api.answer(self.command, self.path, body, content_type, self.headers.get("Accept") or "")
-            data = said if isinstance(said, bytes) else json.dumps(said).encode()
+            code, response = api.answer(self.command, self.path, body, content_type, self.headers.get("Accept") or "")
+            data = response if isinstance(response, bytes) else json.dumps(response).encode()
             self.send_response(code)
             self.send_header("Content-Length", str(len(data)))
             stale = parse_qs(urlsplit(self.path).query).get("resourceVersion") == ["0"]

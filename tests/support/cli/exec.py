@@ -21,8 +21,8 @@ def web_1(api):
 
 def ended(code=0):
     """Return the final message of an exec stream, which holds the command's exit status."""
-    said = {"status": "Success"}
+    status = {"status": "Success"}
     if code:
         causes = [{"reason": "ExitCode", "message": str(code)}]
-        said = {"status": "Failure", "reason": "NonZeroExitCode", "message": "failed", "details": {"causes": causes}}
-    return bytes([3]) + json.dumps(said).encode()
+        status = {"status": "Failure", "reason": "NonZeroExitCode", "message": "failed", "details": {"causes": causes}}
+    return bytes([3]) + json.dumps(status).encode()

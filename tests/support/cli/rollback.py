@@ -17,19 +17,19 @@ async def with_revisions(api, kind, *images):
         if number == len(images):
             spec = {key: value for key, value in document["spec"].items() if key != "replicas"}
             body = {"metadata": {"name": "web", "annotations": notes}, "spec": spec}
-            made = await api.made("POST", f"{APPS}/{kind.lower()}s", body)
-        template = made["spec"]["template"]
+            created = await api.made("POST", f"{APPS}/{kind.lower()}s", body)
+        template = created["spec"]["template"]
         template["spec"]["containers"][0]["image"] = image
         owner = {
             "apiVersion": "apps/v1",
             "kind": kind,
             "name": "web",
-            "uid": made["metadata"]["uid"],
+            "uid": created["metadata"]["uid"],
             "controller": True,
         }
         metadata = {"name": f"web-{number}", "labels": {"app": "web"}, "annotations": notes, "ownerReferences": [owner]}
         if kind == "Deployment":
-            spec = {"replicas": 0, "selector": made["spec"]["selector"], "template": template}
+            spec = {"replicas": 0, "selector": created["spec"]["selector"], "template": template}
             await api.made("POST", f"{APPS}/replicasets", {"metadata": metadata, "spec": spec})
         else:
             data = {"spec": {"template": {**template, "$patch": "replace"}}}

@@ -57,8 +57,8 @@ class Hostile(api_server.ApiServer):
             return 422, api_server.status(422, "Invalid", f"no {HOSTILE}" * 2)
         if target.endswith("/log") or "/log?" in target:
             return 200, f"said {HOSTILE}\n".encode()
-        code, said = super().answer(method, target, body, content_type, accept)
-        return code, poisoned(said)
+        code, response = super().answer(method, target, body, content_type, accept)
+        return code, poisoned(response)
 
 
 def poisoned(value, key=""):

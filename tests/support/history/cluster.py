@@ -97,7 +97,11 @@ async def establish_definitions(api):
             for change in batch:
                 if change.key.kind == "CustomResourceDefinition" and change.before is None:
                     await trio.sleep(0.05)  # like the real controller, finish only after the response is sent
-                    made = msgspec.json.decode(change.after.json)
+                    created = msgspec.json.decode(change.after.json)
                     established = {"type": "Established", "status": "True"}
-                    status = {**made["status"], "acceptedNames": made["spec"]["names"], "conditions": [established]}
-                    api.write({**made, "status": status})
+                    status = {
+                        **created["status"],
+                        "acceptedNames": created["spec"]["names"],
+                        "conditions": [established],
+                    }
+                    api.write({**created, "status": status})

@@ -72,29 +72,29 @@ class Site:
 
     async def start(self, name: str, node: str, script: str, app: str = "web", **spec: Any) -> Pod:
         """Run a pod, and return when its container has started."""
-        made = pod(name, containers=spec.pop("containers", (container(script=script),)), **spec)
+        log_pod = pod(name, containers=spec.pop("containers", (container(script=script),)), **spec)
         now = self.clock.now().replace(microsecond=0)
-        meta = msgspec.structs.replace(made.metadata, labels={"app": app}, creation_timestamp=now)
-        made, cluster = msgspec.structs.replace(made, metadata=meta), self.worlds[node].cluster
-        cluster.put(made)
-        self.api.store.put(msgspec.structs.replace(made, spec=msgspec.structs.replace(made.spec, node_name=node)))
+        meta = msgspec.structs.replace(log_pod.metadata, labels={"app": app}, creation_timestamp=now)
+        log_pod, cluster = msgspec.structs.replace(log_pod, metadata=meta), self.worlds[node].cluster
+        cluster.put(log_pod)
+        self.api.store.put(msgspec.structs.replace(log_pod, spec=msgspec.structs.replace(log_pod.spec, node_name=node)))
         await cluster.until(lambda: cluster.phase(meta.uid) not in ("", "Pending"))
         self.copy_status(name)
-        return made
+        return log_pod
 
     def copy_status(self, name: str) -> None:
         stored = self.api.store.view().get(Pod, "default", name)
         status = self.worlds[stored.spec.node_name].cluster.statuses[stored.metadata.uid]
         self.api.store.put(msgspec.structs.replace(stored, status=status))
 
-    async def delete(self, made: Pod, *, by_force: bool = False) -> None:
-        node = self.worlds[self.api.store.view().get(Pod, "default", made.metadata.name).spec.node_name]
+    async def delete(self, log_pod: Pod, *, by_force: bool = False) -> None:
+        node = self.worlds[self.api.store.view().get(Pod, "default", log_pod.metadata.name).spec.node_name]
         if by_force:
-            node.cluster.remove(made)
+            node.cluster.remove(log_pod)
         else:
-            node.cluster.delete(made, self.clock, grace_seconds=1)
-            await node.cluster.until(lambda: made.metadata.uid in node.cluster.finished)
-        self.api.store.commit(Txn("", (), (Delete(Key("Pod", "default", made.metadata.name)),)))
+            node.cluster.delete(log_pod, self.clock, grace_seconds=1)
+            await node.cluster.until(lambda: log_pod.metadata.uid in node.cluster.finished)
+        self.api.store.commit(Txn("", (), (Delete(Key("Pod", "default", log_pod.metadata.name)),)))
 
     def user(self, name: str, *rules: PolicyRule) -> ClientCertificate:
         """Return the certificate of a user who has these permissions in the namespace default."""

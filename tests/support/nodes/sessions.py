@@ -29,6 +29,6 @@ def worker_service(**streams: Any) -> RpcService:
     return RpcService(streams={"pod.logs": logs, "pod.exec": echo, **streams}, roles=(MASTERS,))
 
 
-async def settled(made: Masters) -> None:
+async def settled(cluster: Masters) -> None:
     """Wait until the masters are connected and have exchanged reports."""
     await trio.sleep(3)

@@ -30,13 +30,13 @@ def archive(name: str) -> bytes:
     files = {f"blobs/sha256/{digest(data).partition(':')[2]}": data for data in (manifest.encode(), *dict(blobs))}
     files["oci-layout"] = b'{"imageLayoutVersion":"1.0.0"}'
     files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": [listed]}).encode()
-    made = io.BytesIO()
-    with tarfile.open(fileobj=made, mode="w") as tar:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as tar:
         for path, data in files.items():
             entry = tarfile.TarInfo(path)
             entry.size = len(data)
             tar.addfile(entry, io.BytesIO(data))
-    return made.getvalue()
+    return buffer.getvalue()
 
 
 def digest(data: bytes) -> str:

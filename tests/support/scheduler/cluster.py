@@ -123,13 +123,13 @@ def term(key: str, operator: str, *values: str) -> NodeSelectorTerm:
 
 
 def cluster(nodes: Iterable[Node], pods: Iterable[Pod] = ()) -> SchedulerCache:
-    made = SchedulerCache()
+    scheduler_cache = SchedulerCache()
     for each in nodes:
-        made.put_node(each)
+        scheduler_cache.put_node(each)
     for each in pods:
-        made.put_pod(each)
-    return made
+        scheduler_cache.put_pod(each)
+    return scheduler_cache
 
 
-def waiting(made: SchedulerCache) -> list[PodInfo]:
-    return [each for each in made.pending_pods() if not each.gates]
+def waiting(scheduler_cache: SchedulerCache) -> list[PodInfo]:
+    return [each for each in scheduler_cache.pending_pods() if not each.gates]

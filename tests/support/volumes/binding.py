@@ -9,5 +9,5 @@ from tests.support.controllers.cluster import World
 ALL = Key("PersistentVolumeClaim", "", "")
 
 
-def bind(made: World) -> None:
-    made.settle(volume_binding.decide, ALL)
+def bind(world: World) -> None:
+    world.settle(volume_binding.decide, ALL)

@@ -12,30 +12,30 @@ from tests.support.controllers.cluster import World, key
 
 
 def world(*objects: Any) -> World:
-    made = World()
+    world = World()
     for each in objects:
-        made.put(each)
-        made.seconds += 1
-    made.settle(volume_binding.decide, Key("PersistentVolumeClaim", "", ""))
-    return made
+        world.put(each)
+        world.seconds += 1
+    world.settle(volume_binding.decide, Key("PersistentVolumeClaim", "", ""))
+    return world
 
 
-def settle(made: World) -> None:
+def settle(world: World) -> None:
     for _ in range(10):
-        before = made.state.revision
-        for each in volume_lifecycle.all_keys(made.view):
-            made.settle(volume_lifecycle.decide, each)
-        if made.state.revision == before:
+        before = world.state.revision
+        for each in volume_lifecycle.all_keys(world.view):
+            world.settle(volume_lifecycle.decide, each)
+        if world.state.revision == before:
             return
 
 
-def delete(made: World, obj: Any) -> None:
+def delete(world: World, obj: Any) -> None:
     from orchestr8.master.controllers.transactions import transactions
     from orchestr8.store.plan import Plan
 
-    for txn in transactions(made.view, key(obj), Plan((Remove(obj),)), made.now.wall, made.names):
-        made.apply(txn)
+    for txn in transactions(world.view, key(obj), Plan((Remove(obj),)), world.now.wall, world.names):
+        world.apply(txn)
 
 
-def volumes(made: World) -> dict[str, PersistentVolume]:
-    return {each.metadata.name: each for each in made.list(PersistentVolume)}
+def volumes(world: World) -> dict[str, PersistentVolume]:
+    return {each.metadata.name: each for each in world.list(PersistentVolume)}

@@ -8,7 +8,7 @@ from tests.support.controllers.cluster import World
 
 
 def world(*objects: Any) -> World:
-    made = World()
+    new_world = World()
     for each in objects:
-        made.put(each)
-    return made
+        new_world.put(each)
+    return new_world

@@ -63,8 +63,8 @@ class Live(Api):
 
     def add_nodes(self, *names, **how):
         for name in names:
-            made = node(name, labels={"kubernetes.io/hostname": name}, **how)
-            self.store.put(with_metadata(made, annotations={VOLUMES_PATH: "/volumes"}))
+            new_node = node(name, labels={"kubernetes.io/hostname": name}, **how)
+            self.store.put(with_metadata(new_node, annotations={VOLUMES_PATH: "/volumes"}))
 
     async def create(self, *documents, namespace="default"):
         for document in documents:

@@ -62,12 +62,14 @@ def _refusal(server: Server, method: str, path: str, body: Any = None) -> str:
 
 
 def _outcome(number: int, refusal: str) -> str:
-    said = refusal.partition(" denied request: ")[2]
-    assert said.startswith(("is ", "expression ")), refusal
-    if said.startswith("is "):
-        return said
+    message = refusal.partition(" denied request: ")[2]
+    assert message.startswith(("is ", "expression ")), refusal
+    if message.startswith("is "):
+        return message
     return (
-        "fails" if EXPRESSIONS[number].startswith(OWN_WORDS) else f"fails: {said.partition('resulted in error: ')[2]}"
+        "fails"
+        if EXPRESSIONS[number].startswith(OWN_WORDS)
+        else f"fails: {message.partition('resulted in error: ')[2]}"
     )
 
 

@@ -54,7 +54,7 @@ class Maker:
         return self.random.random() < share
 
     def noun(self, cls: type[ApiStruct], depth: int, *, sure: tuple[str, ...] = ()) -> dict[str, Any]:
-        made: dict[str, Any] = {}
+        generated: dict[str, Any] = {}
         for name, field in fields_of(cls).items():
             free = "free" in (field.shape.form, field.shape.item and field.shape.item.form)
             if free or name in PASSED_OVER:
@@ -62,12 +62,12 @@ class Maker:
             if name not in sure and not self.often(0.5 if depth > DEPTH - 4 else 0.25):
                 continue
             if self.patching and name not in sure and self.often(0.1):
-                made[name] = None
+                generated[name] = None
             elif field.shape.form == "list" and "merge" in (field.strategy or ""):
-                made |= self.merged_list(field, depth)
+                generated |= self.merged_list(field, depth)
             elif depth > 0 or field.shape.form == "scalar":
-                made[name] = self.value(field.shape, depth - 1)
-        return made
+                generated[name] = self.value(field.shape, depth - 1)
+        return generated
 
     def value(self, shape: Shape, depth: int) -> Any:
         match shape.form:
@@ -92,10 +92,10 @@ class Maker:
         chosen = self.random.sample(keys, self.random.randrange(1, len(keys) + 1))
         gone = {value for value in chosen if self.patching and self.often(0.2)}
         if cls is None or key is None:
-            made = {field.name: [value for value in chosen if value not in gone]}
-            return made | ({f"$deleteFromPrimitiveList/{field.name}": sorted(gone)} if gone else {})
+            generated = {field.name: [value for value in chosen if value not in gone]}
+            return generated | ({f"$deleteFromPrimitiveList/{field.name}": sorted(gone)} if gone else {})
         items = [self.noun(cls, depth - 1) | {key: value} if depth > 0 else {key: value} for value in chosen]
-        made = {
+        generated = {
             field.name: [
                 {key: value, "$patch": "delete"} if value in gone else item
                 for value, item in zip(chosen, items, strict=True)
@@ -105,8 +105,8 @@ class Maker:
             order = [value for value in chosen if value not in gone]
             for value in (value for value in keys if value not in chosen):
                 order.insert(self.random.randint(0, len(order)), value)
-            made[f"$setElementOrder/{field.name}"] = [{key: value} for value in order]
-        return made
+            generated[f"$setElementOrder/{field.name}"] = [{key: value} for value in order]
+        return generated
 
 
 def documents(text: str) -> Iterator[Any]:
@@ -131,9 +131,9 @@ def test_a_kind_is_patched_as_kubectl_does(kind: Kind, tmp_path: Path) -> None:
     head = {"apiVersion": kind.api_version, "kind": kind.kind}
     targets = []
     for number in range(TARGETS):
-        made = Maker(f"{kind.kind} {number}", patching=False).noun(kind.cls, DEPTH, sure=("metadata", "spec"))
-        made["metadata"]["name"] = f"n{number}"
-        targets.append(head | made)
+        generated = Maker(f"{kind.kind} {number}", patching=False).noun(kind.cls, DEPTH, sure=("metadata", "spec"))
+        generated["metadata"]["name"] = f"n{number}"
+        targets.append(head | generated)
     file = tmp_path / "targets.json"
     file.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": targets}))
     for number in range(PATCHES):

@@ -24,9 +24,9 @@ def test_ipv6_address_is_bracketed_when_a_port_follows(tmp_path):
     init = ["master", "init", "--name", "m1", "--address", "fd00::1", "--data-dir", tmp_path / "m1", "--config", file]
     bare = run(*init, "--member", "m2=fd00::2:7443", home=tmp_path)
     assert bare.exit_code != 0 and "write an IPv6 address in brackets, [fd00::11]:7443" in bare.output
-    said = ok(*init, "--member", "m2=[fd00::2]:7443", home=tmp_path).output
+    output = ok(*init, "--member", "m2=[fd00::2]:7443", home=tmp_path).output
     assert config.load_master(file).members == {"m1": "[fd00::1]:7443", "m2": "[fd00::2]:7443"}
-    assert "orchestr8 join [fd00::1]:7443 o8." in said
+    assert "orchestr8 join [fd00::1]:7443 o8." in output
     servers = yaml.safe_load((tmp_path / ".kube" / "config").read_text())["clusters"][0]["cluster"]["extensions"]
     assert "https://[fd00::1]:6443" in servers[0]["extension"]["servers"]
 
@@ -47,14 +47,14 @@ def test_master_address_gets_the_default_port_if_it_has_none(written, meant):
 
 
 def test_init_creates_the_ca_settings_kubeconfig_and_join_commands(first, tmp_path):
-    file, said = first
+    file, output = first
     settings = config.load_master(file)
     assert settings.members == {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}
     assert files.load_authority(tmp_path / "m1" / "pki") is not None
     written = yaml.safe_load((tmp_path / ".kube" / "config").read_text())
     assert written["clusters"][0]["cluster"]["server"] == "https://127.0.0.1:6443"
-    assert "orchestr8 join 127.0.0.1:7443 o8." in said
-    assert "--master --name m2" in said
+    assert "orchestr8 join 127.0.0.1:7443 o8." in output
+    assert "--master --name m2" in output
 
 
 def test_second_init_is_rejected(first, tmp_path):
@@ -121,9 +121,9 @@ def test_the_default_kubeconfig_is_merged_and_the_printed_command_switches(first
     own = tmp_path / ".kube" / "config"
     assert contexts_in(own) == ("orchestr8", {"orchestr8"}), "on a fresh host the new context is current"
     own.write_text(THEIRS)
-    said = ok("kubeconfig", "--config", file, "-o", own, home=tmp_path).stderr
+    output = ok("kubeconfig", "--config", file, "-o", own, home=tmp_path).stderr
     assert contexts_in(own) == ("kind-a", {"kind-a", "orchestr8"})
-    command = said.partition("To switch:  ")[2].splitlines()[0]
+    command = output.partition("To switch:  ")[2].splitlines()[0]
     environment = {"HOME": str(tmp_path), "PATH": os.environ["PATH"]}
     subprocess.run([sys.executable, "-m", *command.split()], env=environment, check=True)
     assert contexts_in(own)[0] == "orchestr8"
@@ -146,9 +146,9 @@ def test_init_preserves_other_clusters_and_existing_settings(tmp_path, monkeypat
     words = ("master", "init", "--name", "m1", "--data-dir", tmp_path / "m1", "--config", settings)
     refused = run(*words, "--address", "m1.lan", home=tmp_path)
     assert refused.exit_code == 2 and "specify an IP address" in refused.stderr
-    assert not (tmp_path / "master.d").exists(), "a mistake changes nothing"
-    said = ok(*words, "--address", "10.0.0.1", home=tmp_path).stdout
-    assert f"orchestr8 kubectl config use-context orchestr8 --kubeconfig={b}" in said
+    assert not (tmp_path / "master.d").exists(), "a rejected command must change nothing"
+    output = ok(*words, "--address", "10.0.0.1", home=tmp_path).stdout
+    assert f"orchestr8 kubectl config use-context orchestr8 --kubeconfig={b}" in output
     assert contexts_in(b) == ("kind-a", {"kind-a", "orchestr8"}) and not a.exists()
     master_config = config.load_master(settings)
     assert (master_config.network.cluster_cidr, master_config.master.address) == ("10.80.0.0/16", "10.0.0.1")
@@ -164,8 +164,8 @@ def test_token_for_an_unlisted_master_is_rejected(first):
 
 
 def test_second_master_joins_with_the_printed_command(first, tmp_path):
-    _, said = first
-    token = next(word for word in said.split() if word.startswith("o8."))
+    _, output = first
+    token = next(word for word in output.split() if word.startswith("o8."))
     members = {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}
     words = ["--master", "--name", "m2", "--own-address", "127.0.0.2"]
     places = ["--data-dir", tmp_path / "m2", "--config-dir", tmp_path / "etc2"]
@@ -188,8 +188,8 @@ def test_second_master_joins_with_the_printed_command(first, tmp_path):
 
 
 def test_joining_a_cluster_with_another_ca_sends_nothing(first, tmp_path):
-    _, said = first
-    token = next(word for word in said.split() if word.startswith("o8."))
+    _, output = first
+    token = next(word for word in output.split() if word.startswith("o8."))
     files.save_authority(tmp_path / "other" / "pki", ca.create(today()))
     with desk_of(tmp_path / "other", {"m1": "127.0.0.1:7443"}) as address:
         result = run(

@@ -61,9 +61,9 @@ async def test_auth(tmp_path: Path) -> None:
 def event(name: str, kind: str = "Pod", **more: Any) -> dict[str, Any]:
     """Return an event from years ago, so that both programs show the same age."""
     of = {"apiVersion": "apps/v1" if kind == "Deployment" else "v1", "kind": kind, "name": "a", "namespace": "default"}
-    said = {"reason": "Pulled", "message": "it was pulled\n", "type": "Normal"}
+    defaults = {"reason": "Pulled", "message": "it was pulled\n", "type": "Normal"}
     metadata = {"name": name, "namespace": "default"}
-    return {"apiVersion": "v1", "kind": "Event", "metadata": metadata, "involvedObject": of, **said, **more}
+    return {"apiVersion": "v1", "kind": "Event", "metadata": metadata, "involvedObject": of, **defaults, **more}
 
 
 async def test_events(tmp_path: Path) -> None:

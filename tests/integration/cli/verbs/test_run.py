@@ -98,8 +98,8 @@ async def test_invalid_arguments_are_rejected(tmp_path: Path) -> None:
 
 async def test_dry_run_output_is_a_valid_manifest(tmp_path: Path) -> None:
     async with both(tmp_path) as two:
-        made = json.loads((await two.cli("run", "a", "--image=b", "--dry-run=client", "-o", "json")).stdout)
-        await two("create", "-f", "-", stdin=json.dumps(made))
+        manifest = json.loads((await two.cli("run", "a", "--image=b", "--dry-run=client", "-o", "json")).stdout)
+        await two("create", "-f", "-", stdin=json.dumps(manifest))
 
 
 async def test_debug_adds_the_container_that_kubectl_adds(tmp_path: Path) -> None:

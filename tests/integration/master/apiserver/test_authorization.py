@@ -34,7 +34,11 @@ async def test_unauthenticated_request_gets_401(api: Api, path: str) -> None:
 @pytest.mark.parametrize("path", ["/healthz", "/livez", "/readyz", "/version"])
 async def test_health_and_version_need_no_credentials_as_in_kubernetes(api: Api, kubernetes_server, path: str) -> None:
     # kube-apiserver creates its default roles shortly after it starts.
-    until("Kubernetes answers", lambda: kubernetes_server_status(kubernetes_server, path), holds=(200).__eq__)
+    until(
+        "kube-apiserver responds with 200",
+        lambda: kubernetes_server_status(kubernetes_server, path),
+        holds=(200).__eq__,
+    )
     assert (await api.call("GET", path, who=None)).status == 200
     assert (await api.call("GET", path, who=None, authorization="Bearer wrong")).status == 401
     assert (await api.call("POST", path, who=None)).status == 401

@@ -107,10 +107,10 @@ async def test_claim_uses_the_beta_storage_class_annotation(api: Api, tmp_path: 
 
 
 async def test_disabling_session_affinity_clears_its_config(api: Api) -> None:
-    made = await api.made("POST", SERVICES, {**SERVICE, "spec": {**SERVICE["spec"], "sessionAffinity": "ClientIP"}})
-    assert made["spec"]["sessionAffinityConfig"]
-    made["spec"]["sessionAffinity"] = "None"
-    assert "sessionAffinityConfig" not in (await api.made("PUT", f"{SERVICES}/s", made))["spec"]
+    created = await api.made("POST", SERVICES, {**SERVICE, "spec": {**SERVICE["spec"], "sessionAffinity": "ClientIP"}})
+    assert created["spec"]["sessionAffinityConfig"]
+    created["spec"]["sessionAffinity"] = "None"
+    assert "sessionAffinityConfig" not in (await api.made("PUT", f"{SERVICES}/s", created))["spec"]
 
 
 async def test_a_json_patch_without_a_value_means_null(api: Api) -> None:

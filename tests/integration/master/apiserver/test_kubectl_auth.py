@@ -22,9 +22,9 @@ async def kubectl(api: Api, tmp_path: Path) -> AsyncIterator[Kubectl]:
 
 async def make(kubectl: Kubectl, *words: str) -> str:
     """Send what ``kubectl create`` would send, as YAML."""
-    made = (await kubectl("create", *words, "--dry-run=client", "-o", "yaml")).stdout
-    await kubectl("apply", "-f", "-", stdin=made)
-    return made
+    manifest = (await kubectl("create", *words, "--dry-run=client", "-o", "yaml")).stdout
+    await kubectl("apply", "-f", "-", stdin=manifest)
+    return manifest
 
 
 async def test_create_bind_describe_and_check_roles(kubectl: Kubectl) -> None:

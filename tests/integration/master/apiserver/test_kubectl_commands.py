@@ -49,14 +49,14 @@ async def test_run_patch_replace_and_label_a_pod(api: Api, tmp_path: Path) -> No
 
     async with kubectl_for(api, tmp_path) as kubectl:
         await kubectl("run", "one", "--image=web:1", "--restart=Never")
-        made = await api.made("GET", f"{PODS}/one")
-        assert (await image(), made["spec"]["restartPolicy"]) == ("web:1", "Never")
+        created = await api.made("GET", f"{PODS}/one")
+        assert (await image(), created["spec"]["restartPolicy"]) == ("web:1", "Never")
 
         change = '{"spec":{"containers":[{"name":"one","image":"web:2"}]}}'
         await kubectl("patch", "pod", "one", "-p", change, "--dry-run=server")
         assert await image() == "web:1"
-        made["spec"]["containers"][0]["image"] = "web:3"
-        await kubectl("replace", "-f", "-", stdin=json.dumps(made))
+        created["spec"]["containers"][0]["image"] = "web:3"
+        await kubectl("replace", "-f", "-", stdin=json.dumps(created))
         assert await image() == "web:3"
 
         await kubectl("label", "pod", "one", "testing=yes")

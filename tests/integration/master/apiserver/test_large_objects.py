@@ -24,8 +24,8 @@ NETWORKING = "/apis/networking.k8s.io/v1/namespaces/default"
 RBAC = "/apis/rbac.authorization.k8s.io/v1/namespaces/default"
 APPS = "/apis/apps/v1/namespaces/default"
 TAGS = {"type": "array", "items": {"type": "string", "maxLength": 9}}
-TIMES_LONGER = 10
-TIMES_DEARER = 35  # quadratic growth would cost 100 times as much
+SIZE_FACTOR = 10
+COST_FACTOR_MAX = 35  # quadratic growth would cost 100 times as much
 
 
 def _container(name: str = "c", **fields: Any) -> dict[str, Any]:
@@ -136,9 +136,9 @@ async def _cost(api: Api, path: str, obj: dict[str, Any]) -> float:
     """Return the CPU time to create, replace and patch an object, and then delete the object."""
     body = json.dumps(obj).encode()
     began = time.process_time()
-    made = await api.made("POST", path, body)
+    created = await api.made("POST", path, body)
     await api.made(
-        "PUT", f"{path}/x", json.dumps({**made, "metadata": {**made["metadata"], "labels": {"a": "b"}}}).encode()
+        "PUT", f"{path}/x", json.dumps({**created, "metadata": {**created["metadata"], "labels": {"a": "b"}}}).encode()
     )
     await api.made("PATCH", f"{path}/x", b'{"metadata":{"finalizers":null,"labels":{"c":"d"}}}', content_type=MERGE)
     seconds = time.process_time() - began
@@ -152,9 +152,9 @@ async def test_cost_grows_linearly_with_object_size(api: Api, no_collection: Non
     await define(api, definition(version(spec={"type": "object", "properties": {"tags": TAGS}})))
     await _cost(api, path, make(1))  # warm up: exclude one-time compilation
     short, long = [
-        min([await _cost(api, path, make(length)) for _ in range(2)]) for length in (count // TIMES_LONGER, count)
+        min([await _cost(api, path, make(length)) for _ in range(2)]) for length in (count // SIZE_FACTOR, count)
     ]
-    assert long < TIMES_DEARER * short
+    assert long < COST_FACTOR_MAX * short
 
 
 @pytest.mark.parametrize("grows", [False, True])
@@ -195,8 +195,8 @@ async def test_large_object_does_not_block_the_event_loop(api: Api, no_collectio
     body, dry = json.dumps(make(count)).encode(), "dryRun=All"
     share, tried = await _share_of_the_loop(api, "POST", f"{path}?{dry}", body)
     assert tried.status == 201 and share < 0.2
-    made = await api.call("POST", path, body)
-    share, changed = await _share_of_the_loop(api, "PUT", f"{path}/x?{dry}", made.body)
+    created = await api.call("POST", path, body)
+    share, changed = await _share_of_the_loop(api, "PUT", f"{path}/x?{dry}", created.body)
     assert changed.status == 200 and share < 0.2
     patch = b'{"metadata":{"labels":{"c":"d"}}}'
     share, patched = await _share_of_the_loop(api, "PATCH", f"{path}/x?{dry}", patch, content_type=MERGE)

@@ -132,16 +132,16 @@ async def test_object_metrics_require_list_permission():
     binding = {"metadata": {"name": "ann"}, "roleRef": role, "subjects": [{"kind": "User", "name": "ann"}]}
     await api.made("POST", f"{RBAC}/clusterrolebindings", binding)
 
-    async def told(**how):
+    async def visible_metrics(**how):
         found = await scraped(api, **how)
         return [
             bool(values(found, each))
             for each in ("orchestr8_is_leader", "kube_namespace_status_phase", "kube_secret_info")
         ]
 
-    assert await told() == [True, True, True]
-    assert await told(impersonate_user="vera", impersonate_group="orchestr8:viewers") == [True, True, False]
-    assert await told(impersonate_user="ann") == [True, False, False]
+    assert await visible_metrics() == [True, True, True]
+    assert await visible_metrics(impersonate_user="vera", impersonate_group="orchestr8:viewers") == [True, True, False]
+    assert await visible_metrics(impersonate_user="ann") == [True, False, False]
 
 
 async def test_requests_are_counted_with_the_labels_of_kube_apiserver(monkeypatch):

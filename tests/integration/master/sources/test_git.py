@@ -20,8 +20,8 @@ def repository(tmp_path, monkeypatch):
     scratch = tmp_path / "scratch"
     scratch.mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(scratch))
-    with git_server(tmp_path) as made:
-        yield made
+    with git_server(tmp_path) as served:
+        yield served
     assert not list(scratch.iterdir())
 
 

@@ -85,9 +85,9 @@ class Leader:
 @pytest.fixture
 def repository(tmp_path, monkeypatch):
     monkeypatch.setattr(limits, "SOURCE_PAUSE_SECONDS", 0)
-    with git_server(tmp_path) as made:
-        made.commit({"a.yaml": config_map("a", k="1"), "b.yaml": config_map("b", k="1")}, "Open the shop")
-        yield made
+    with git_server(tmp_path) as served:
+        served.commit({"a.yaml": config_map("a", k="1"), "b.yaml": config_map("b", k="1")}, "Open the shop")
+        yield served
 
 
 @pytest.fixture

@@ -116,13 +116,13 @@ async def test_kernel_rules_converge_after_random_changes(autojump_clock: MockCl
             change(rng.choice((some_node, some_service, some_policy))(rng.randrange(3), step))
             await trio.sleep(rng.choice((0.0, 0.02, 0.1, 0.3)))
         await trio.sleep(5)
-        set_bit_by_bit = w.network
+        incremental = w.network
         await w.kill_agent()
         w.network = FakeNetwork()
         await w.start_agent()
         await trio.sleep(5)
         for part in ("routes", "ports", "policies"):
-            assert getattr(set_bit_by_bit, part) == getattr(w.network, part)
+            assert getattr(incremental, part) == getattr(w.network, part)
         assert w.network.routes or w.network.ports or w.network.policies.pods, "nothing was left to compare"
 
 

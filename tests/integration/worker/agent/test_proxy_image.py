@@ -55,8 +55,8 @@ async def test_only_the_kube_system_proxy_mounts_host_programs(namespace, mounte
 
         w.host.own_image = making  # type: ignore[method-assign]
         await w.start_agent()
-        made = pod(containers=(Container(name="main", image=HAPROXY_IMAGE, image_pull_policy="Never"),))
-        w.cluster.put(with_metadata(made, namespace=namespace))
+        proxy_pod = pod(containers=(Container(name="main", image=HAPROXY_IMAGE, image_pull_policy="Never"),))
+        w.cluster.put(with_metadata(proxy_pod, namespace=namespace))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         (spec,) = (each.spec for each in w.runtime._containers.values())
         assert [each.source for each in spec.mounts if each.source == each.target and each.read_only] == mounted

@@ -64,9 +64,9 @@ class Values:
         del known[:-_KNOWN_AT_MOST]
         for pointer, item in places(value):
             if isinstance(item, str):
-                said = self._said.setdefault(_field(pointer), [])
-                said.append(item)
-                del said[:-_KNOWN_AT_MOST]
+                known_values = self._said.setdefault(_field(pointer), [])
+                known_values.append(item)
+                del known_values[:-_KNOWN_AT_MOST]
 
     def name(self, kind: str) -> str:
         """Return the name of an object that probably exists."""
@@ -80,8 +80,8 @@ class Values:
         rng = self._rng
         known = self._known.get(kind["kind"])
         schema = self._kinds.get((kind["apiVersion"], kind["kind"]), {})
-        made = copy.deepcopy(rng.choice(known)) if known and rng.random() < 0.8 else self._of(schema, "", 6)
-        value: dict[str, Any] = {**(made if isinstance(made, dict) else {}), **kind}
+        generated = copy.deepcopy(rng.choice(known)) if known and rng.random() < 0.8 else self._of(schema, "", 6)
+        value: dict[str, Any] = {**(generated if isinstance(generated, dict) else {}), **kind}
         if isinstance(meta := value.get("metadata"), dict) and rng.random() < 0.8:
             meta.pop("resourceVersion", None)
             if rng.random() < 0.3:
@@ -93,8 +93,8 @@ class Values:
         return value
 
     def word(self, field: str = "") -> str:
-        said = self._said.get(field)
-        return self._rng.choice(said if said and self._rng.random() < 0.6 else self._words)
+        known_values = self._said.get(field)
+        return self._rng.choice(known_values if known_values and self._rng.random() < 0.6 else self._words)
 
     def odd(self) -> Any:
         return copy.deepcopy(self._rng.choice(ODD))

@@ -18,7 +18,7 @@ AUTHORITY = ca.create(dt.datetime.now(dt.UTC))
 
 def ingress(name: str, *rules: tuple[str, str, str], **spec: Any) -> dict[str, Any]:
     """Return an Ingress. Each rule is (host, path prefix, Service name)."""
-    made = [
+    ingress_rules = [
         {
             "host": host,
             "http": {
@@ -34,7 +34,12 @@ def ingress(name: str, *rules: tuple[str, str, str], **spec: Any) -> dict[str, A
         for host, path, target in rules
     ]
     meta = {"name": name}
-    return {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": meta, "spec": {"rules": made, **spec}}
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "Ingress",
+        "metadata": meta,
+        "spec": {"rules": ingress_rules, **spec},
+    }
 
 
 def web(name: str, replicas: int = 1) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -42,13 +47,13 @@ def web(name: str, replicas: int = 1) -> tuple[dict[str, Any], dict[str, Any]]:
 
 
 def asked_until(address: str, host: str, path: str = "/", *, status: int = 200, trust: str = "") -> str:
-    def look() -> tuple[int, str]:
+    def request() -> tuple[int, str]:
         try:
             return ask(address, host, path, trust=trust)
         except OSError as error:
             return 0, repr(error)
 
-    answer = until(f"{host}{path} answers {status} at {address}", look, holds=lambda seen: seen[0] == status)
+    answer = until(f"{host}{path} returns {status} at {address}", request, holds=lambda seen: seen[0] == status)
     return answer[1]
 
 

@@ -27,8 +27,8 @@ def serve(proxy, echoes):
         moved = tuple(replace(each, port=HTTP if each.protocol == "HTTP" else HTTPS) for each in listeners)
         files = haproxy.configuration(Routes(listeners=moved))
         main = re.sub(r"ipv[46]@(?!127\.96\.)(\S+)", lambda found: echo(found[1]), files[haproxy.MAIN_FILE])
-        said = proxy.offer({**files, haproxy.MAIN_FILE: main})
-        assert said.startswith("proxy: serves"), said
+        verdict = proxy.offer({**files, haproxy.MAIN_FILE: main})
+        assert verdict.startswith("proxy: serves"), verdict
         return proxy
 
     return serving

@@ -31,7 +31,7 @@ def ingress(
     name: str = "web", *rules: tuple[str, str, str, str], minute: int = 0, annotations: Any = None, **spec: Any
 ) -> dict[str, Any]:
     """Return an Ingress. Each rule is (host, pathType, path, service:port)."""
-    made = [
+    ingress_rules = [
         {
             **({"host": host} if host else {}),
             "http": {"paths": [{"pathType": kind, **({"path": path} if path else {}), "backend": backend(target)}]},
@@ -40,7 +40,11 @@ def ingress(
     ]
     created = (NOW + dt.timedelta(minutes=minute)).isoformat().replace("+00:00", "Z")
     meta = {"name": name, "namespace": "shop", "creationTimestamp": created, "annotations": annotations or {}}
-    return {"kind": "Ingress", "metadata": meta, "spec": {**({"rules": made} if made else {}), **spec}}
+    return {
+        "kind": "Ingress",
+        "metadata": meta,
+        "spec": {**({"rules": ingress_rules} if ingress_rules else {}), **spec},
+    }
 
 
 def backend(target: str) -> dict[str, Any]:

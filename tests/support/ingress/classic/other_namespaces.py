@@ -8,8 +8,8 @@ from orchestr8.master.ingress.classic import routing
 from orchestr8.store.view import View
 
 
-def of(namespace: str, made: dict[str, Any]) -> dict[str, Any]:
-    return {**made, "metadata": {**made["metadata"], "namespace": namespace}}
+def of(namespace: str, manifest: dict[str, Any]) -> dict[str, Any]:
+    return {**manifest, "metadata": {**manifest["metadata"], "namespace": namespace}}
 
 
 def plain_host(view: View, host: str) -> Any:

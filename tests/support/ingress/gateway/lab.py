@@ -71,9 +71,9 @@ class Lab:
         self._seen, self._offered = 0, None
         self.events = []
         self._look_at_everything("role")
-        made, addresses = node("n1"), (NodeAddress(type="InternalIP", address=NODE_ADDRESS),)
-        status = msgspec.structs.replace(made.status, addresses=addresses, declared_features=(HAPROXY_FEATURE,))
-        self.api.store.put(msgspec.structs.replace(made, status=status))
+        new_node, addresses = node("n1"), (NodeAddress(type="InternalIP", address=NODE_ADDRESS),)
+        status = msgspec.structs.replace(new_node.status, addresses=addresses, declared_features=(HAPROXY_FEATURE,))
+        self.api.store.put(msgspec.structs.replace(new_node, status=status))
         self.apply(*({**core("Namespace", name), "metadata": {"name": name}} for name in ("kube-system", "third")))
 
     @property
@@ -241,8 +241,8 @@ class Lab:
     def _serve(self, name):
         data = self.view.get(Secret, "kube-system", name).data
         if data != self._offered:
-            said = self.proxy.offer(self.configuration(name))
-            assert said.startswith("proxy: serves"), said
+            verdict = self.proxy.offer(self.configuration(name))
+            assert verdict.startswith("proxy: serves"), verdict
             self._offered = data
 
     def ask(self, url="/", *, port=80, gateway="main", **how):

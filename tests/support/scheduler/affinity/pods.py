@@ -49,9 +49,9 @@ def asking(
     **more: Any,
 ) -> Pod:
     """Return a pod with the label app=web, unless ``labels`` is given. ``more`` is passed to ``pod``."""
-    made = pod(name, **more)
+    new_pod = pod(name, **more)
     affinity = Affinity(
-        node_affinity=made.spec.affinity.node_affinity if made.spec.affinity is not None else None,
+        node_affinity=new_pod.spec.affinity.node_affinity if new_pod.spec.affinity is not None else None,
         pod_affinity=PodAffinity(
             required_during_scheduling_ignored_during_execution=tuple(near),
             preferred_during_scheduling_ignored_during_execution=_weighted(likes),
@@ -63,9 +63,9 @@ def asking(
     )
     labels = labels if labels is not None else {"app": "web"}
     return msgspec.structs.replace(
-        made,
-        metadata=msgspec.structs.replace(made.metadata, labels=labels, namespace=namespace),
-        spec=msgspec.structs.replace(made.spec, affinity=affinity, topology_spread_constraints=tuple(spread)),
+        new_pod,
+        metadata=msgspec.structs.replace(new_pod.metadata, labels=labels, namespace=namespace),
+        spec=msgspec.structs.replace(new_pod.spec, affinity=affinity, topology_spread_constraints=tuple(spread)),
     )
 
 

@@ -29,9 +29,9 @@ MERGE = "application/merge-patch+json"
 def there(api: Api) -> Api:
     """Create the object as its controller does at startup."""
     world = World()
-    (made,) = overlay_mode.decide(world.view, Key("ClusterSettings", "", "cluster"), world.now).writes
-    assert isinstance(made, Create)
-    api.store.put(with_metadata(made.obj, uid="first"))
+    (write,) = overlay_mode.decide(world.view, Key("ClusterSettings", "", "cluster"), world.now).writes
+    assert isinstance(write, Create)
+    api.store.put(with_metadata(write.obj, uid="first"))
     return api
 
 

@@ -78,9 +78,9 @@ async def test_usage_starts_at_zero_and_tracks_creation_and_deletion(api: Api, c
     control(api, resource_quotas)
     (name,) = used(api)
     assert used(api) == {name: "0"}
-    made = await api.made("POST", path_of(kind), example(kind))
+    created = await api.made("POST", path_of(kind), example(kind))
     assert used(api) == {name: "1"}
-    await api.made("DELETE", f"{path_of(kind)}/{made['metadata']['name']}?propagationPolicy=Background")
+    await api.made("DELETE", f"{path_of(kind)}/{created['metadata']['name']}?propagationPolicy=Background")
     control(api, resource_quotas)
     assert used(api) == {name: "0"}
 
@@ -105,7 +105,7 @@ async def test_pod_requests_are_charged_and_released(api: Api) -> None:
     taken = {"cpu": "500m", "memory": "252Mi", "ephemeral-storage": "30Gi", "requests.example.com/dongle": "2"}
     assert used(api) == nothing | taken | {"pods": "1"}
     assert (await api.call("POST", PODS, asks("b", "600m"))).status == 403
-    assert (await api.call("PUT", f"{PODS}/a", asks("a", "100m"))).status == 422, "a pod's requests stay"
+    assert (await api.call("PUT", f"{PODS}/a", asks("a", "100m"))).status == 422, "a pod's requests are immutable"
     await api.made("DELETE", f"{PODS}/a")
     control(api, resource_quotas)
     assert used(api) == nothing
@@ -145,10 +145,10 @@ async def test_kubectl_shows_quotas_and_limit_ranges(api: Api, tmp_path: Path) -
             (await kubectl("describe", *words)).stdout
             for words in (("quota", "quota"), ("limits", "bounds"), ("ns", "default"))
         ]
-    quota_told, limits_told, both = (" ".join(each.split()) for each in described)
-    for output in (quota_told, both):
+    quota_output, limits_output, both = (" ".join(each.split()) for each in described)
+    for output in (quota_output, both):
         assert "count/configmaps 1 3" in output
-    for output in (limits_told, both):
+    for output in (limits_output, both):
         assert "Container cpu 100m 1 1 1 4" in output
 
 

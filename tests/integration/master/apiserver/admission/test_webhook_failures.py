@@ -138,7 +138,7 @@ def webhooks(kubernetes_server: Server) -> Iterator[Webhooks]:
     with Webhooks() as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         theirs.request("POST", MUTATING, server.configuration(), timeout_seconds=30)
-        until("Kubernetes asks the webhooks", lambda: _their_refusal(kubernetes_server, "denies"), holds=bool)
+        until("kube-apiserver calls the webhooks", lambda: _their_refusal(kubernetes_server, "denies"), holds=bool)
         yield server
         theirs.request("DELETE", f"{MUTATING}/{LABEL}", timeout_seconds=30)
         server.ending.set()

@@ -41,9 +41,9 @@ async def test_built_in_group_cannot_be_delegated(api: Api) -> None:
 
 
 async def test_api_service_has_a_status_subresource(api: Api) -> None:
-    made, path = await api.made("POST", SERVICES, api_service()), f"{SERVICES}/v1.a.example"
+    created, path = await api.made("POST", SERVICES, api_service()), f"{SERVICES}/v1.a.example"
     status = {"conditions": [{"type": "Available", "status": "False", "reason": "Resting"}]}
-    assert (await api.made("PUT", path, {**made, "status": status}))["status"] == {}
+    assert (await api.made("PUT", path, {**created, "status": status}))["status"] == {}
     await api.made("PATCH", f"{path}/status", {"status": status}, content_type=MERGE)
     table = (await api.call("GET", path, accept=TABLE)).value
     assert table["rows"][0]["cells"][:3] == ["v1.a.example", "default/web", "False (Resting)"]

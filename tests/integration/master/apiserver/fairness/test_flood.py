@@ -165,11 +165,11 @@ async def test_flooding_client_gets_429_while_others_are_served(master: Path) ->
             served = 0
             while served < GETS:
                 status, _ = await alice.ask("GET", f"{CONFIG_MAPS}/a")
-                assert status != 429, "somebody else was to wait"
+                assert status != 429, "a user who is not flooding was throttled"
                 served += status == 200
             meanwhile = status_counts[201] - before
             nursery.cancel_scope.cancel()
     await alice.close()
     assert waits == {"1"}
     assert status_counts.keys() <= {201, 429, 503, 504} and status_counts[201], status_counts
-    assert meanwhile / GETS < CONNECTIONS, "others wait for all that he asks"
+    assert meanwhile / GETS < CONNECTIONS, "other users wait behind the flooding user's requests"

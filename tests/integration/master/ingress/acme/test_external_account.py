@@ -63,7 +63,7 @@ async def _no_addresses(host: str) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("secret_name", "key", "reason", "said"),
+    ("secret_name", "key", "reason", "message_part"),
     [
         ("eab", KEY, "CertificateObtained", "for h.com"),
         ("eab", KEY[::-1], "CertificateFailed", "verification error"),
@@ -74,7 +74,7 @@ async def _no_addresses(host: str) -> list[str]:
     ids=["right key", "wrong key", "no key", "no secret", "no binding"],
 )
 async def test_certificate_requires_the_correct_external_account_key(
-    pebble: dict[str, str], nursery: trio.Nursery, secret_name: str, key: str, reason: str, said: str
+    pebble: dict[str, str], nursery: trio.Nursery, secret_name: str, key: str, reason: str, message_part: str
 ) -> None:
     binding = {"externalAccountBinding": {"keyId": "customer", "secretName": secret_name}} if secret_name else {}
     data = {"secret": base64.b64encode(f"{key}\n".encode()).decode()}
@@ -91,5 +91,5 @@ async def test_certificate_requires_the_correct_external_account_key(
             async for _ in changes:
                 if events := store.view().list(Event):
                     break
-    assert events[0].reason == reason and said in events[0].message
+    assert events[0].reason == reason and message_part in events[0].message
     assert (store.view().get(Secret, "shop", "t") is not None) == (reason == "CertificateObtained")

@@ -106,9 +106,9 @@ def test_host_serves_only_certificates_from_its_own_namespace(served) -> None:
     )
     with served(view) as shown:
         assert shown("shop.example.com") == "system:master:z-shop"
-        assert shown("plain.example.com") == "system:master:z-shop", "the namespace's only one, though for another name"
+        assert shown("plain.example.com") == "system:master:z-shop", "the namespace's only certificate is the fallback"
         assert shown("thief.example.com") == "system:master:a-all"
-        assert shown("bare.example.com") == "", "nobody's rather than somebody else's"
+        assert shown("bare.example.com") == "", "another namespace's certificate must not be served"
     problems = routing.ingress_routes(view).problems["thief/web-3"]
     assert "shop.example.com belongs to an older Ingress in another namespace" in problems
 

@@ -32,13 +32,13 @@ def heavy_route(number):
 
 
 def heavy_ingress(number, host=""):
-    made = ingress(f"other/big-{number}", host or f"big-{number}.test", "far")
-    paths = made["spec"]["rules"][0]["http"]["paths"]
+    manifest = ingress(f"other/big-{number}", host or f"big-{number}.test", "far")
+    paths = manifest["spec"]["rules"][0]["http"]["paths"]
     paths += [{**paths[0], "path": each} for each in heavy(number)]
-    return made
+    return manifest
 
 
-def told(lab):
+def dropped_routes(lab):
     return [each.regarding.metadata.name for each in lab.events if each.reason == "TooMuch"]
 
 
@@ -51,7 +51,7 @@ def test_namespace_that_fills_the_configuration_loses_only_its_newest_routes(lab
     *big, late = lab.reaches(*(f"big-{number}.test" for number in range(8)), "late.test", port=port).split()
     kept = big.count("far")
     assert (late, big) == ("v1", ["far"] * kept + ["404"] * (8 - kept)) and 3 <= kept < 8
-    assert sorted(told(lab)) == [f"big-{number}" for number in range(kept, 8)]
+    assert sorted(dropped_routes(lab)) == [f"big-{number}" for number in range(kept, 8)]
     assert [each.hurts for each in ingress_problems(lab.view)] == ["namespace other"]
     lab.delete("HTTPRoute", "other/big-0")
     assert lab.reaches(f"big-{kept}.test", port=port) == "far"
@@ -62,7 +62,7 @@ def test_oversized_ingresses_on_a_shared_host_do_not_affect_its_owner(lab):
     lab.apply(ingress("shop", "shop.test", "v1"), *(heavy_ingress(number, "shop.test") for number in range(8)))
     lab.apply(ingress("late", "late.test", "v2"))
     assert lab.reaches("shop.test", f"shop.test{heavy(0)[0]}", "late.test", port=8088) == "v1 v1 v2"
-    assert sorted(told(lab)) == [f"big-{number}" for number in range(8)]
+    assert sorted(dropped_routes(lab)) == [f"big-{number}" for number in range(8)]
     for number in range(1, 8):
         lab.delete("Ingress", f"other/big-{number}")
     assert lab.reaches(f"shop.test{heavy(0)[0]}", port=8088) == "far"

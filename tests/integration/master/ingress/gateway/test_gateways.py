@@ -112,9 +112,9 @@ def test_invalid_certificate_ref_affects_only_its_listener(lab):
     listeners = [https(f"l{index}", f"l{index}.example.com", secret=each) for index, each in enumerate(wrong)]
     broken = tls_secret("broken", msgspec.structs.replace(SITE, chain="no PEM"))
     lab.apply(broken, gateway(*listeners, https("good", "good.example.com")), route())
-    told = lab.listeners()
-    assert told.pop("good")["Programmed"] == "Programmed"
-    assert {(each["ResolvedRefs"], each["Programmed"]) for each in told.values()} == {
+    statuses = lab.listeners()
+    assert statuses.pop("good")["Programmed"] == "Programmed"
+    assert {(each["ResolvedRefs"], each["Programmed"]) for each in statuses.values()} == {
         ("not InvalidCertificateRef", "not Invalid")
     }
     assert (
@@ -196,10 +196,10 @@ def test_a_gateway_gets_a_service_with_its_labels_and_an_address(lab):
     lab.patch(
         "Service", "main-orchestr8", {"metadata": {"annotations": {"dns": "seen"}}, "spec": {"selector": {"a": "b"}}}
     )
-    made = lab.get("Service", "main-orchestr8")
-    assert made["metadata"]["labels"].items() >= {"team": "web", f"{GROUP}/gateway-name": "main"}.items()
-    assert made["metadata"]["annotations"].items() >= {"note": "mine", "dns": "seen"}.items()
-    assert "selector" not in made["spec"]
+    created = lab.get("Service", "main-orchestr8")
+    assert created["metadata"]["labels"].items() >= {"team": "web", f"{GROUP}/gateway-name": "main"}.items()
+    assert created["metadata"]["annotations"].items() >= {"note": "mine", "dns": "seen"}.items()
+    assert "selector" not in created["spec"]
     assert lab.get("Gateway", "main")["status"]["addresses"] == [{"type": "IPAddress", "value": "192.0.2.10"}]
     lab.apply(gateway())
     assert "team" not in lab.get("Service", "main-orchestr8")["metadata"]["labels"]

@@ -177,8 +177,8 @@ def test_only_the_route_that_exceeds_the_match_limit_is_rejected(monkeypatch, la
     lab.apply(gateway(*(listener(f"l{number}", port=80 + number) for number in range(2))))
     lab.apply(route(*many, name="wide", hostnames=hosts), route(rule("v1", "/a"), hostnames=hosts))
     lab.apply(route(*many, name="any"), route(rule("v3"), name="small"))
-    told = [lab.parents(name)[0]["Accepted"] for name in ("wide", "web", "any", "small")]
-    assert told == ["not UnsupportedValue", "Accepted", "not UnsupportedValue", "Accepted"]
+    reasons = [lab.parents(name)[0]["Accepted"] for name in ("wide", "web", "any", "small")]
+    assert reasons == ["not UnsupportedValue", "Accepted", "not UnsupportedValue", "Accepted"]
     assert lab.reaches("h1.test/a", "h1.test/0/0") == "v1 v3"
     lab.apply(route(rule("v1"), hostnames=hosts))  # this update frees enough of the limit for the route "any"
     assert (lab.parents("any")[0]["Accepted"], lab.reaches("h1.test/0/0", "/0/0")) == ("Accepted", "v1 v2")

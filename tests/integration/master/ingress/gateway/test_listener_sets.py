@@ -76,9 +76,9 @@ def test_allowed_routes_are_relative_to_the_namespace_of_the_set(lab):
     lab.apply(route(rule("far", "/far"), name="other/web", parents=[of_set("more")]))
     lab.apply(route(rule("v1", "/v1"), parents=[of_set("other/more"), of_set("other/more") | {"kind": "Gateway"}]))
     assert [lab.reaches(f"{name}.test/far", f"{name}.test/v1") for name in allowed] == ["far v1", "far 404", "404 v1"]
-    told = lab.listeners("other/more", "ListenerSet")
-    assert [each["routes"] for each in told.values()] == [2, 1, 1, 0]
-    assert told["tls"]["ResolvedRefs"] == "not InvalidRouteKinds"
+    statuses = lab.listeners("other/more", "ListenerSet")
+    assert [each["routes"] for each in statuses.values()] == [2, 1, 1, 0]
+    assert statuses["tls"]["ResolvedRefs"] == "not InvalidRouteKinds"
 
 
 @conformance(

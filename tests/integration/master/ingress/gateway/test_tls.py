@@ -57,7 +57,7 @@ def over_tls(*names):
     return route(*(rule([backend(name, 8443)], f"/{name}") for name in names))
 
 
-def told(lab, name):
+def policy_status(lab, name):
     (only,) = lab.parents(name, "BackendTLSPolicy")
     return only
 
@@ -175,11 +175,11 @@ def test_listener_with_an_invalid_client_ca_is_not_served(lab):
 def test_backend_is_verified_by_hostname_and_ca(lab):
     lab.apply(gateway(listener(), https()), over_tls("v1", "v2", "v3"), authorities("own", STRANGE_TRUST))
     lab.apply(policy("good", "v1#tls"), policy("name", "v2", "wrong.test"), policy("own", "v3", **trusting("own")))
-    assert [told(lab, name) for name in ("good", "name", "own")] == [WELL, WELL, WELL]
+    assert [policy_status(lab, name) for name in ("good", "name", "own")] == [WELL, WELL, WELL]
     assert lab.ask("a.example.com/v1", **SECURE).seen["server_name"] == "backend.test"
     assert lab.reaches("/v1", "/v2", "/v3") == "v1 503 503"
     lab.apply(policy("name", "v2"), authorities("own", TRUST))
-    assert (told(lab, "name"), lab.reaches("/v2", "/v3")) == (WELL, "v2 v3")
+    assert (policy_status(lab, "name"), lab.reaches("/v2", "/v3")) == (WELL, "v2 v3")
     lab.delete("HTTPRoute", "web")
     assert lab.parents("good", "BackendTLSPolicy") == []
 
@@ -189,7 +189,7 @@ def test_invalid_backend_tls_policy_never_falls_back_to_cleartext(lab):
     wrong = {"v1": trusting("missing"), "v2": trusting("empty"), "v3": trusting("ca", kind="Vault")}
     lab.apply(core("ConfigMap", "empty"), gateway(), route(*(rule(name, f"/{name}") for name in wrong)))
     lab.apply(*(policy(name, name, **each) for name, each in wrong.items()))
-    assert [told(lab, name) for name in wrong] == [
+    assert [policy_status(lab, name) for name in wrong] == [
         {"Accepted": "not NoValidCACertificate", "ResolvedRefs": f"not {reason}"}
         for reason in ("InvalidCACertificateRef", "InvalidCACertificateRef", "InvalidKind")
     ]
@@ -202,7 +202,7 @@ def test_port_specific_policy_wins_and_then_the_older_policy(lab):
     lab.apply(
         gateway(), over_tls("v1", "v2"), *(policy(name, to, f"{name}.example.com") for name, to in targets.items())
     )
-    assert [told(lab, name)["Accepted"] for name in targets] == [
+    assert [policy_status(lab, name)["Accepted"] for name in targets] == [
         *("Accepted", "not Conflicted", "Accepted", "Accepted", "not Conflicted", "not TargetNotFound")
     ]
     assert [lab.ask(path).seen["server_name"] for path in ("/v1", "/v2")] == ["f.example.com", "c.example.com"]
@@ -215,7 +215,7 @@ def test_sans_must_include_the_hostname_and_system_cas_reject_a_private_ca(lab):
     lab.apply(gateway(), over_tls("v1", "v2", "v3"), policy("system", "v3", wellKnownCACertificates="System"))
     lab.apply(policy("among", "v1", subjectAltNames=named("x.test", "backend.test")))
     lab.apply(policy("apart", "v2", subjectAltNames=named("x.test")))
-    assert [told(lab, name)["Accepted"] for name in ("among", "apart", "system")] == [
+    assert [policy_status(lab, name)["Accepted"] for name in ("among", "apart", "system")] == [
         "Accepted",
         "not Invalid",
         "Accepted",
@@ -243,8 +243,8 @@ def test_invalid_client_certificate_ref_is_reported(lab):
         ref("site", kind="Vault"),
         ref("other/site"),
     ]
-    said = []
+    reasons = []
     for each in wrong:
         lab.apply(gateway(tls={"backend": {"clientCertificateRef": each}}))
-        said.append((lab.says("Gateway", "main")["Accepted"], lab.says("Gateway", "main")["ResolvedRefs"]))
-    assert said == [*4 * [("Accepted", "not InvalidClientCertificateRef")], ("Accepted", "not RefNotPermitted")]
+        reasons.append((lab.says("Gateway", "main")["Accepted"], lab.says("Gateway", "main")["ResolvedRefs"]))
+    assert reasons == [*4 * [("Accepted", "not InvalidClientCertificateRef")], ("Accepted", "not RefNotPermitted")]

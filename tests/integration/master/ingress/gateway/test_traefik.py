@@ -60,12 +60,16 @@ def test_both_controllers_serve_a_shared_route_and_keep_separate_statuses(lab, t
                 for name in ("v1", "v2"):
                     lab.patch("HTTPRoute", "web", {"spec": {"rules": [rule(name)]}})
                     until(
-                        f"Traefik leads to {name}",
+                        f"Traefik routes to {name}",
                         lambda: backend_at(address),
                         holds=lambda it, name=name: it == name,
                         seconds=60,
                     )
-                    until("both have accepted it", accepted_by, holds=[(CONTROLLER, "main"), (THEIRS, "theirs")].__eq__)
+                    until(
+                        "both controllers have accepted the route",
+                        accepted_by,
+                        holds=[(CONTROLLER, "main"), (THEIRS, "theirs")].__eq__,
+                    )
                     assert lab.reaches() == name
             finally:
                 traefik.kill()

@@ -70,7 +70,7 @@ def test_open_connections_survive_route_certificate_and_backend_changes(proxy, e
         body.close()
     for each in sockets:
         each.shutdown()
-    until("the old process has ended with its last connection", lambda: is_running(first), holds=lambda it: not it)
+    until("the old process exits after its last connection", lambda: is_running(first), holds=lambda it: not it)
 
 
 @pytest.fixture(params=["", "all"], ids=["signals", "no-signals"])
@@ -104,7 +104,12 @@ def test_no_request_fails_during_reloads(either_proxy, echoes):
     try:
         for number in range(1, 9):
             proxy.serve(routes(addresses[number % 2]))
-            until("more requests", lambda known=len(statuses): len(statuses) - known, holds=lambda more: more > 20)  # noqa: B008
+            target = len(statuses) + 20
+            until(
+                "the clients have sent more requests",
+                lambda: len(statuses),
+                holds=lambda sent, target=target: sent > target,
+            )
     finally:
         stop.set()
         for client in clients:
@@ -156,7 +161,7 @@ def test_package_update_starts_a_new_process_and_keeps_connections(tmp_path, ech
         first, opened = proxy.pid, open_websocket(proxy)
         assert "updated" not in proxy.log
         install()
-        until("it serves anew", lambda: proxy.log.count("proxy: serves"), holds=lambda count: count == 2)
+        until("the updated HAProxy serves", lambda: proxy.log.count("proxy: serves"), holds=lambda count: count == 2)
         assert proxy.pid != first and os.readlink(f"/proc/{proxy.pid}/exe") == str(tmp_path / "haproxy")
         assert (echoed(opened, "still"), proxy.ask(HTTP, "h.com").backend) == ("still", "a")
         opened.shutdown()
@@ -179,7 +184,11 @@ def test_last_good_configuration_survives_rejection_crash_and_restart(tmp_path, 
         assert "unknown keyword" in last_verdict(proxy.offer(broken).encode()).refusal
         assert proxy.ask(HTTP, "h.com").backend == "good"
         os.kill(proxy.pid, signal.SIGKILL)
-        until("it is started again", lambda: proxy.log.partition("started again")[2], holds=lambda it: "refuses" in it)
+        until(
+            "the supervisor has restarted HAProxy",
+            lambda: proxy.log.partition("started again")[2],
+            holds=lambda it: "refuses" in it,
+        )
         # A thread of the killed process may still have held the port, in which case the supervisor tries again.
         until("the proxy listens again", lambda: is_listening(proxy), holds=bool)
         assert proxy.ask(HTTP, "h.com").backend == "good"
@@ -196,14 +205,16 @@ def test_port_in_use_keeps_the_old_configuration_until_it_is_free(tmp_path, echo
     with running_proxy(tmp_path) as proxy:
         proxy.serve(routes(echoes.start("old")))
         with socket.create_server((proxy.address, HTTPS), reuse_port=True):
-            said = proxy.offer(haproxy.configuration(routes(echoes.start("new"), name="h.com")))
-            assert "Address already in use" in said and proxy.ask(HTTP, "h.com").backend == "old"
-        until("it has tried again", lambda: last_verdict(proxy.log.encode()).refusal, holds=lambda it: not it)
+            verdict = proxy.offer(haproxy.configuration(routes(echoes.start("new"), name="h.com")))
+            assert "Address already in use" in verdict and proxy.ask(HTTP, "h.com").backend == "old"
+        until(
+            "the supervisor's retry succeeds", lambda: last_verdict(proxy.log.encode()).refusal, holds=lambda it: not it
+        )
         assert proxy.ask(HTTPS, "h.com", tls=True).backend == "new"
 
 
 def wait_ended(pid: int) -> None:
-    until("the old process has ended", lambda: is_running(pid), holds=lambda it: not it)
+    until("the old process has exited", lambda: is_running(pid), holds=lambda it: not it)
 
 
 def wait_for_denied_signals(proxy):
@@ -244,7 +255,7 @@ def test_without_signals_an_old_process_accepts_nothing_while_it_drains(tmp_path
 
             assert ask_on_kept_connection() == "old"
             proxy.serve(routes(echoes.start("new")))
-            until("the kept connection has moved", ask_on_kept_connection, holds=lambda it: it == "new")
+            until("the keep-alive client reaches the new process", ask_on_kept_connection, holds=lambda it: it == "new")
         assert {proxy.ask(HTTP, "h.com").backend for _ in range(30)} == {"new"}
         assert echoed(opened, "still") == "still"
         opened.shutdown()

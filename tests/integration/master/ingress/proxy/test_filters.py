@@ -52,8 +52,10 @@ def serve(proxy, *rules, **more):
 def test_forwarded_headers_are_set_and_cannot_be_spoofed(proxy, a):
     lies = {"X-Forwarded-For": "10.1.1.1", "X-Real-IP": "10.1.1.1", "X-Forwarded-Proto": "https"}
     seen = serve(proxy, to(a))("/x?y=1", headers=lies).seen
-    told = [seen["headers"][name] for name in ("x-forwarded-for", "x-real-ip", "x-forwarded-proto", "x-forwarded-host")]
-    assert (seen["host"], seen["path"], told) == ("h.com", "/x?y=1", ["127.0.0.1", "127.0.0.1", "http", "h.com"])
+    forwarded = [
+        seen["headers"][name] for name in ("x-forwarded-for", "x-real-ip", "x-forwarded-proto", "x-forwarded-host")
+    ]
+    assert (seen["host"], seen["path"], forwarded) == ("h.com", "/x?y=1", ["127.0.0.1", "127.0.0.1", "http", "h.com"])
 
 
 def test_headers_are_set_added_and_removed_both_ways(proxy, a):

@@ -19,10 +19,10 @@ from orchestr8.worker.agent.host.files import HostFiles
 def files(tmp_path: Path) -> Iterator[HostFiles]:
     """Yield files whose in-memory directory is under /dev/shm, so that nothing has to be mounted."""
     memory = Path("/dev/shm") / f"orchestr8-test-{os.getpid()}"
-    made = HostFiles(tmp_path / "state", memory, EncryptionKeys(tmp_path / "state" / "pki", Random(1)))
-    made.prepare()
-    yield made
-    made.remove_pod("uid")
+    host_files = HostFiles(tmp_path / "state", memory, EncryptionKeys(tmp_path / "state" / "pki", Random(1)))
+    host_files.prepare()
+    yield host_files
+    host_files.remove_pod("uid")
     memory.rmdir()
 
 

@@ -24,10 +24,10 @@ from orchestr8.worker.agent.host.volumes.pod_mounts import mount_command
 
 @pytest.fixture
 def volumes(tmp_path: Path) -> Iterator[LinuxVolumes]:
-    made = LinuxVolumes(tmp_path / "state", tmp_path / "run")
-    made.prepare()
-    yield made
-    made._mounts.unmount("uid")
+    linux_volumes = LinuxVolumes(tmp_path / "state", tmp_path / "run")
+    linux_volumes.prepare()
+    yield linux_volumes
+    linux_volumes._mounts.unmount("uid")
 
 
 async def test_directory_is_created_once_and_accessible_only_to_root(volumes: LinuxVolumes) -> None:
@@ -61,9 +61,11 @@ async def test_sub_path_is_a_bind_mount_from_the_volume(volumes: LinuxVolumes) -
     assert stat.S_IMODE((root / "a").stat().st_mode) == 0o777
     single = Path(await volumes.mount_sub_path("uid", "part-main-1", str(root), "a/b/file"))
     assert single.read_text() == "x"
-    assert await volumes.mount_sub_path("uid", "part-main-0", str(root), "a") == str(part), "a place is used again"
+    assert await volumes.mount_sub_path("uid", "part-main-0", str(root), "a") == str(part), (
+        "an existing mount point is reused"
+    )
     await volumes.unmount("uid")
-    assert (root / "a/b/file").read_text() == "x", "what was mounted is still there"
+    assert (root / "a/b/file").read_text() == "x", "unmounting must keep the volume's files"
 
 
 @pytest.mark.parametrize("target", ["/etc", "../../..", "..", "loop"])

@@ -30,9 +30,9 @@ def image(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def volumes(tmp_path: Path) -> LinuxVolumes:
-    made = LinuxVolumes(tmp_path / "state", tmp_path / "run")
-    made.prepare()
-    return made
+    linux_volumes = LinuxVolumes(tmp_path / "state", tmp_path / "run")
+    linux_volumes.prepare()
+    return linux_volumes
 
 
 @pytest.mark.parametrize("place", ["/srv/data", "/absolute"])

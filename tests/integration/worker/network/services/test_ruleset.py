@@ -185,9 +185,9 @@ def test_source_ranges_restrict_load_balancer_ips_but_not_external_ips() -> None
 def test_external_changes_are_detected_and_repaired(nft: list[str], harm: str, why: str) -> None:
     desired = made((WEB,))
     port_ = parse_table(listed(nft, nft_table.replacement(desired), harm), desired)
-    mending = nft_table.difference(port_, desired)
-    if mending is None:
-        mending = nft_table.replacement(desired)
-    assert mending, why
-    text = listed(nft, nft_table.replacement(desired), harm, mending)
+    repair = nft_table.difference(port_, desired)
+    if repair is None:
+        repair = nft_table.replacement(desired)
+    assert repair, why
+    text = listed(nft, nft_table.replacement(desired), harm, repair)
     assert nft_table.difference(parse_table(text, desired), desired) == ""

@@ -133,7 +133,7 @@ async def test_status_headers_and_redirects_of_the_pod_come_back(api: Api) -> No
         assert (status, body, client.headers["content-type"]) == (302, b"there", TEXT)
         assert client.headers["location"] == f"{NAMESPACE}/pods/web/proxy/a/b?c"
         assert client.headers["set-cookie"] == "a=1" and "access-control-allow-origin" not in client.headers
-        assert (await client.ask("GET", f"{NAMESPACE}/pods/web/proxy/b"))[0] == 302, "the connection goes on"
+        assert (await client.ask("GET", f"{NAMESPACE}/pods/web/proxy/b"))[0] == 302, "the connection must stay usable"
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,7 @@ async def test_unreachable_target_gets_a_status_with_the_reason(
     refusal = json.loads(body)
     assert (status_code, refusal["kind"], refusal["code"]) == (status, "Status", status)
     assert message in refusal["message"]
-    assert "retry-after" not in client.headers, "a client would ask the pod again by itself"
+    assert "retry-after" not in client.headers, "a client would retry the request automatically"
 
 
 async def test_service_proxy_uses_only_ready_pods_in_its_namespace(api: Api) -> None:
@@ -211,11 +211,11 @@ async def test_response_is_streamed_and_stops_when_the_client_disconnects(api: A
 
 
 async def _until(client: Any, text: bytes) -> None:
-    heard = b""
-    while text not in heard:
+    received = b""
+    while text not in received:
         data = await client.stream.receive_some()
-        assert data, heard
-        heard += data
+        assert data, received
+        received += data
 
 
 async def test_slow_client_applies_backpressure_to_the_pod(api: Api) -> None:
@@ -280,11 +280,11 @@ async def test_request_over_the_per_node_limit_waits_and_then_times_out(
     api: Api, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "PROXY_REQUESTS_PER_NODE", 1)
-    ends = trio.Event()
+    finish = trio.Event()
 
     async def until_then(send: Send) -> None:
         await send(b"first")
-        await ends.wait()
+        await finish.wait()
 
     async with serving(api) as front:
         front.pods.serve = lambda request: StreamResponse(until_then, content_type=TEXT)
@@ -293,7 +293,7 @@ async def test_request_over_the_per_node_limit_waits_and_then_times_out(
         await _until(first, b"first")
         status, body = await second.ask("GET", f"{NAMESPACE}/pods/web/proxy/")
         assert (status, "could not be reached within" in json.loads(body)["message"]) == (503, True)
-        ends.set()
+        finish.set()
         assert await second.ask("GET", f"{NAMESPACE}/pods/web/proxy/") == (200, b"first")
 
 

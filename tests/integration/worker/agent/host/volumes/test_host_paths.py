@@ -43,10 +43,10 @@ def test_paths_are_checked_by_their_type(kind: str, exists: bool, allowed: bool,
 
 @pytest.fixture
 def volumes(tmp_path: Path) -> Iterator[LinuxVolumes]:
-    made = LinuxVolumes(tmp_path / "state", tmp_path / "run")
-    made.prepare()
-    yield made
-    made._mounts.unmount("uid")
+    linux_volumes = LinuxVolumes(tmp_path / "state", tmp_path / "run")
+    linux_volumes.prepare()
+    yield linux_volumes
+    linux_volumes._mounts.unmount("uid")
 
 
 @pytest.fixture
