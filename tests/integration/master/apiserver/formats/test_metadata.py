@@ -64,7 +64,7 @@ def theirs(kubernetes_server) -> Iterator:
 
 
 @pytest.fixture
-def same(api: Api, theirs, autojump_clock) -> Api:
+def same(api: Api, theirs) -> Api:
     """Store the object exactly as Kubernetes stored it, except for its revision."""
     stored = json.loads(theirs(f"{MAPS}/metadata-alone", JSON)[2])
     api.store.commit(Txn("", (), (Put(Key("ConfigMap", "default", "metadata-alone"), json.dumps(stored).encode()),)))
@@ -120,7 +120,7 @@ async def test_get_and_list_responses_match_kubernetes(same: Api, theirs, media_
 
 
 @pytest.mark.parametrize("media_type", [JSON, PROTOBUF])
-async def test_watch_response_matches_kubernetes(same: Api, theirs, media_type) -> None:
+async def test_watch_response_matches_kubernetes(same: Api, theirs, media_type, autojump_clock) -> None:
     _, content_type, body = theirs(WATCH, accept(media_type))
     ours = await same.call("GET", WATCH, accept=accept(media_type))
     events = read_events(media_type, ours.body)
