@@ -79,11 +79,11 @@ def test_unwritable_directory_is_reported_up_front(first, tmp_path):
 
 def test_expired_token_error_says_how_to_create_a_new_one(first, tmp_path):
     authority = files.load_authority(tmp_path / "m1" / "pki")
-    made = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
+    token = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
         "m2", source=random.SystemRandom(), ca_sha256=ca.spki_sha256(authority.certificate_pem), now=today() - DAY
     )
     with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}) as address:
-        result = joined(address, made.text(), tmp_path, "--master", "--name", "m2")
+        result = joined(address, token.text(), tmp_path, "--master", "--name", "m2")
     assert result.exit_code == 5
     assert result.stderr == "error: this token has expired: create a new one on the first master\n"
 
@@ -109,24 +109,29 @@ def test_missing_kubeconfig_error_names_the_path(tmp_path):
     assert (result.exit_code, f"no kubeconfig found at {tmp_path}/none: " in result.stderr) == (2, True)
 
 
+def shows_current_date(error, started):
+    """Return whether the error has this host's date. Midnight may have passed since the test ``started``."""
+    return any(f"this host's clock says {moment:%Y-%m-%d}" in error for moment in (started, today()))
+
+
 def test_clock_skew_error_shows_both_times(api, tmp_path, monkeypatch):
     """Date the master and its CA tomorrow, because a test cannot change this host's clock."""
-    now, tomorrow = f"{today():%Y-%m-%d}", f"{today() + DAY:%Y-%m-%d}"
-    files.save_authority(tmp_path / "m1" / "pki", authority := ca.create(today() + DAY))
-    made = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
+    started = today()
+    tomorrow = started + DAY
+    files.save_authority(tmp_path / "m1" / "pki", authority := ca.create(tomorrow))
+    token = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
         "m2", source=random.SystemRandom(), ca_sha256=ca.spki_sha256(authority.certificate_pem), now=today()
     )
-    with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443"}, now=today() + DAY) as address:
-        joining = joined(address, made.text(), tmp_path, "--master", "--name", "m2")
-    monkeypatch.setattr(
-        api_server, "MASTER", identity(authority, certificates.master("m1", ["127.0.0.1"]), today() + DAY)
-    )
+    with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443"}, now=tomorrow) as address:
+        joining = joined(address, token.text(), tmp_path, "--master", "--name", "m2")
+    monkeypatch.setattr(api_server, "MASTER", identity(authority, certificates.master("m1", ["127.0.0.1"]), tomorrow))
     with api_server.serving(api) as url:
         (tmp_path / "k").write_text(kubeconfig.render(authority, certificates.admin(), [url], today()))
         asking = run("get", "pods", "--kubeconfig", tmp_path / "k")
     for result in (joining, asking):
         assert result.exit_code == 5
-        assert f"this host's clock says {now}" in result.stderr and f"not valid before {tomorrow}" in result.stderr
+        assert shows_current_date(result.stderr, started)
+        assert f"not valid before {tomorrow - ca.BACKDATED:%Y-%m-%d}" in result.stderr
         assert "`timedatectl`" in result.stderr and "next:" not in result.stderr
 
 
@@ -141,16 +146,17 @@ def test_expired_kubeconfig_error_shows_the_expiry(api, tmp_path):
 
 
 def test_master_reports_a_not_yet_valid_ca_at_startup(tmp_path):
-    files.save_authority(tmp_path / "pki", ca.create(today() + DAY))
+    started = today()
+    files.save_authority(tmp_path / "pki", ca.create(started + DAY))
     result = run("master", "--name", "m1", "--data-dir", tmp_path)
     assert result.exit_code == 2
-    assert f"this host's clock says {today():%Y-%m-%d}" in result.stderr
-    assert f"the cluster's CA is only valid from {today() + DAY:%Y-%m-%d}" in result.stderr
+    assert shows_current_date(result.stderr, started)
+    assert f"the cluster's CA is only valid from {started + DAY - ca.BACKDATED:%Y-%m-%d}" in result.stderr
 
 
 def test_a_token_comes_from_a_file_or_standard_input(first, tmp_path):
-    _, said = first
-    token = next(word for word in said.split() if word.startswith("o8."))
+    _, output = first
+    token = next(word for word in output.split() if word.startswith("o8."))
     (tmp_path / "token").write_text(token + "\r\n", encoding="utf-16")
     members = {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}
     words = ("--master", "--name", "m2", "--force")
@@ -158,7 +164,7 @@ def test_a_token_comes_from_a_file_or_standard_input(first, tmp_path):
         assert joined(address, "", tmp_path, *words, "--token-file", tmp_path / "token").exit_code == 0
         for again in ({"stdin": token}, {"stdin": f"{token}\n", "more": ("--token-file", "-")}):
             result = joined(address, "", tmp_path, *words, *again.get("more", ()), stdin=again["stdin"])
-            assert "no quorum yet" in result.stderr, "a used token is looked for in the store"
+            assert "no quorum yet" in result.stderr, "a used token must be looked up in the store"
     assert (
         "either as TOKEN or with --token-file"
         in joined("m1", token, tmp_path, "--token-file", tmp_path / "token").stderr
@@ -239,8 +245,10 @@ def test_deleting_a_missing_token_names_the_token_not_its_secret(cli):
 
 
 def test_token_output_shows_uses_and_expiry(cli):
+    started = today()
     assert (
         "on up to 3 new hosts. It is valid for 90 minutes."
         in cli("token create --address m1 --uses 3 --ttl 90m").stderr
     )
-    assert f"{today() + dt.timedelta(minutes=90):%Y-%m-%d %H:}" in cli.ok("token list")
+    listed = cli.ok("token list")
+    assert any(f"{moment + dt.timedelta(minutes=90):%Y-%m-%d %H:}" in listed for moment in (started, today()))

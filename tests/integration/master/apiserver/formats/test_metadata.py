@@ -29,11 +29,18 @@ MAP = {
     },
     "data": {"key": "value"},
 }
-WATCH = f"{MAPS}?watch=true&resourceVersion=0&timeoutSeconds=1&{CHOSEN}"
+WATCH = f"{MAPS}?watch=true&resourceVersion=0&timeoutSeconds=30&{CHOSEN}"
 
 
 def accept(media_type: str, kind: str = "PartialObjectMetadata", version: str = "v1") -> str:
     return f"{media_type};as={kind};g=meta.k8s.io;v={version}"
+
+
+def read_first_event(watch: http.client.HTTPResponse) -> bytes:
+    if watch.headers["content-type"] == JSON:
+        return watch.readline()
+    length = watch.read(4)
+    return length + watch.read(int.from_bytes(length, "big"))
 
 
 @pytest.fixture(scope="module")
@@ -46,14 +53,18 @@ def theirs(kubernetes_server) -> Iterator:
             sent = json.dumps(body) if body else None
             client.request("POST" if body else "GET", path, sent, {"accept": accepted, "content-type": JSON})
             response = client.getresponse()
-            return response.status, response.headers["content-type"], response.read()
+            content_type = response.headers["content-type"]
+            if "watch=true" not in path:
+                return response.status, content_type, response.read()
+            with contextlib.closing(client), response:  # the next request opens a new connection
+                return response.status, content_type, read_first_event(response)
 
         assert ask(MAPS, JSON, MAP)[0] == 201
         yield ask
 
 
 @pytest.fixture
-def same(api: Api, theirs, autojump_clock) -> Api:
+def same(api: Api, theirs) -> Api:
     """Store the object exactly as Kubernetes stored it, except for its revision."""
     stored = json.loads(theirs(f"{MAPS}/metadata-alone", JSON)[2])
     api.store.commit(Txn("", (), (Put(Key("ConfigMap", "default", "metadata-alone"), json.dumps(stored).encode()),)))
@@ -109,7 +120,7 @@ async def test_get_and_list_responses_match_kubernetes(same: Api, theirs, media_
 
 
 @pytest.mark.parametrize("media_type", [JSON, PROTOBUF])
-async def test_watch_response_matches_kubernetes(same: Api, theirs, media_type) -> None:
+async def test_watch_response_matches_kubernetes(same: Api, theirs, media_type, autojump_clock) -> None:
     _, content_type, body = theirs(WATCH, accept(media_type))
     ours = await same.call("GET", WATCH, accept=accept(media_type))
     events = read_events(media_type, ours.body)

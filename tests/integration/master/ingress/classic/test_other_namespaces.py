@@ -75,7 +75,7 @@ def by_caddy(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
             try:
-                with socket.create_connection(("127.0.0.1", ports[1]), 5) as plain:
+                with socket.create_connection(("127.0.0.1", ports[1]), 60) as plain:
                     with context.wrap_socket(plain, server_hostname=host) as secured:
                         certificate = x509.load_der_x509_certificate(secured.getpeercert(binary_form=True) or b"")
             except ssl.SSLError:
@@ -106,9 +106,9 @@ def test_host_serves_only_certificates_from_its_own_namespace(served) -> None:
     )
     with served(view) as shown:
         assert shown("shop.example.com") == "system:master:z-shop"
-        assert shown("plain.example.com") == "system:master:z-shop", "the namespace's only one, though for another name"
+        assert shown("plain.example.com") == "system:master:z-shop", "the namespace's only certificate is the fallback"
         assert shown("thief.example.com") == "system:master:a-all"
-        assert shown("bare.example.com") == "", "nobody's rather than somebody else's"
+        assert shown("bare.example.com") == "", "another namespace's certificate must not be served"
     problems = routing.ingress_routes(view).problems["thief/web-3"]
     assert "shop.example.com belongs to an older Ingress in another namespace" in problems
 

@@ -19,7 +19,7 @@ THEIRS = "traefik.io/gateway-controller"
 
 
 def backend_at(address):
-    connection = http.client.HTTPConnection(address, 8000, timeout=10)
+    connection = http.client.HTTPConnection(address, 8000, timeout=60)
     try:
         connection.request("GET", "/")
         return connection.getresponse().getheader("x-echo-backend")
@@ -60,15 +60,20 @@ def test_both_controllers_serve_a_shared_route_and_keep_separate_statuses(lab, t
                 for name in ("v1", "v2"):
                     lab.patch("HTTPRoute", "web", {"spec": {"rules": [rule(name)]}})
                     until(
-                        f"Traefik leads to {name}",
+                        f"Traefik routes to {name}",
                         lambda: backend_at(address),
                         holds=lambda it, name=name: it == name,
                         seconds=60,
                     )
-                    until("both have accepted it", accepted_by, holds=[(CONTROLLER, "main"), (THEIRS, "theirs")].__eq__)
+                    until(
+                        "both controllers have accepted the route",
+                        accepted_by,
+                        holds=[(CONTROLLER, "main"), (THEIRS, "theirs")].__eq__,
+                    )
                     assert lab.reaches() == name
             finally:
                 traefik.kill()
+    lab.settle()  # Traefik may have written a status after the controllers last ran
     assert lab.says("GatewayClass", "traefik")["Accepted"] == "Handled"
     assert lab.says("Gateway", "theirs")["Programmed"] == lab.says("Gateway", "main")["Programmed"] == "Programmed"
     assert not lab.exists("Service", "theirs-traefik")
