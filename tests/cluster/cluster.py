@@ -29,6 +29,8 @@ BIN = Path(sys.executable).parent
 ORCHESTR8, KUBECTL = str(BIN / "orchestr8"), str(BIN / "kubectl")
 API_PORT, RPC_PORT = 6443, 7443
 _JOIN_LINE = re.compile(r"orchestr8 (join \S+ \S+.*)")
+# Podman's service logs these in bursts, which would push the worker's own lines out of a failure report.
+_PODMAN_NOISE = re.compile("IdleTracker|Failed to json encode error|The storage 'driver' option")
 
 
 class Cluster:
@@ -54,7 +56,7 @@ class Cluster:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if error is not None:
-            print(f"\nwhat the processes said last:\n{self.logs()}", file=sys.stderr)
+            print(f"\nthe end of each log:\n{self.logs()}", file=sys.stderr)
         self.inside.__exit__(kind, error, trace)
 
     # -- lifecycle ----------------------------------------------------------------------------------
@@ -165,7 +167,8 @@ class Cluster:
         """Return the last lines of every role's log."""
         parts = []
         for file in sorted(self.lab.folder.glob("*-*.log")):
-            tail = file.read_text(errors="replace").splitlines()[-lines:]
+            logged = file.read_text(errors="replace").splitlines()
+            tail = [line for line in logged if not _PODMAN_NOISE.search(line)][-lines:]
             parts.append("\n".join([f"--- {file.name}", *tail]))
         return "\n".join(parts)
 
