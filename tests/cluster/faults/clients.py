@@ -13,6 +13,7 @@ from __future__ import annotations
 import http.client
 import itertools
 import json
+import math
 import random
 import ssl
 import sys
@@ -24,6 +25,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from orchestr8.client import access
+from tests.cluster.api import QUICK_CURVE
 from tests.simulation.checkers.history import Call, Op, dump
 
 WRITERS = 8
@@ -31,7 +33,12 @@ REGISTERS = 6
 ANSWER_SECONDS = 3.0
 _PACE_SECONDS = 0.07  # between the starts of calls: about 90 writes a second, even if responses are slow
 _AFTER_FAILURE_SECONDS = 0.05
-_LOOK_SECONDS = 0.1
+_AFTER_EXPIRY_SECONDS = 1.0  # an expired watch keeps failing, because the watcher never relists
+_START_SECONDS = 60.0
+# A status request makes the master query all its peers several times, so it costs much more than a write.
+_POLL_SECONDS = 0.1
+_STABLE_POLL_SECONDS = 0.5
+_STABLE_AFTER_SECONDS = 2.0
 _STATUS = "/orchestr8/v1/status"
 _FAILED = (400, 403, 404, 422, 429, 503, 507)  # statuses that guarantee that the call had no effect
 
@@ -46,6 +53,7 @@ class Place:
         self.servers = servers[first % len(servers) :] + servers[: first % len(servers)]
         self.path = f"/api/v1/namespaces/{namespace}/configmaps"
         self.context: ssl.SSLContext = access.ssl_context(credentials)
+        self.context.set_ecdh_curve(QUICK_CURVE)
 
     def connect(self, timeout_seconds: float) -> http.client.HTTPSConnection:
         """Connect to the first master eagerly, so that a failure here means that no request was sent."""
@@ -81,7 +89,7 @@ class Writer(threading.Thread):
         self._name = f"c{number}"
         self._place = place
         self._ops = ops
-        self._stop_asked = stop
+        self._stopping = stop
         self._random = random.Random(number)
         self._known: dict[str, int] = {}  # register -> revision it was last seen at
         self._connection: http.client.HTTPSConnection | None = None
@@ -89,7 +97,7 @@ class Writer(threading.Thread):
     def run(self) -> None:
         due = time.monotonic() + self._random.uniform(0, _PACE_SECONDS)
         for number in itertools.count():
-            if self._stop_asked.wait(max(0, due - time.monotonic())):
+            if self._stopping.wait(max(0, due - time.monotonic())):
                 return
             due = time.monotonic() + _PACE_SECONDS
             value = f"{self._name}-{number}"
@@ -111,31 +119,32 @@ class Writer(threading.Thread):
                 self._connection = self._place.connect(ANSWER_SECONDS)
         except OSError:
             call.failed(now())
-            self._give_up()
+            self._fail_over()
         else:
             try:
-                status, answer = self._ask(key, kind, value, expected)
+                status, answer = self._send(key, kind, value, expected)
             except (OSError, http.client.HTTPException):
-                self._give_up()  # sent without a response: the outcome is unknown
+                self._fail_over()  # sent without a response: the outcome is unknown
             else:
-                self._judge(call, status, answer)
+                self._record_response(call, status, answer)
         self._ops.add(dump([call.op]))
 
-    def _ask(self, key: str, kind: str, value: str | None, expected: int | None) -> tuple[int, dict[str, Any]]:
+    def _send(self, key: str, kind: str, value: str | None, expected: int | None) -> tuple[int, dict[str, Any]]:
         assert self._connection is not None
         metadata: dict[str, Any] = {"name": key}
         if expected:
             metadata["resourceVersion"] = str(expected)
         body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"value": value}}
-        one = f"{self._place.path}/{key}"
-        method, path = ("GET", one) if kind == "read" else ("POST", self._place.path) if expected == 0 else ("PUT", one)
+        item = f"{self._place.path}/{key}"
+        method = "GET" if kind == "read" else "POST" if expected == 0 else "PUT"
+        path = self._place.path if method == "POST" else item
         payload = None if kind == "read" else json.dumps(body)
         self._connection.request(method, path, payload, {"Content-Type": "application/json"})
         answer = self._connection.getresponse()
         text = answer.read()
         return answer.status, json.loads(text)
 
-    def _judge(self, call: Call, status: int, answer: dict[str, Any]) -> None:
+    def _record_response(self, call: Call, status: int, answer: dict[str, Any]) -> None:
         now, op = time.monotonic(), call.op
         if status in (200, 201):
             revision = int(answer["metadata"]["resourceVersion"])
@@ -147,11 +156,11 @@ class Writer(threading.Thread):
             self._known.pop(op.key, None)
         elif status in (*_FAILED, 409):
             call.failed(now)
-            self._give_up()
+            self._fail_over()
         else:
-            self._give_up()
+            self._fail_over()
 
-    def _give_up(self) -> None:
+    def _fail_over(self) -> None:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
@@ -162,15 +171,14 @@ class Writer(threading.Thread):
 class Watcher(threading.Thread):
     """A thread that watches one master and, if that fails, resumes on the next from the same revision."""
 
-    def __init__(self, number: int, place: Place, revision: int, folder: Path, stop: threading.Event) -> None:
+    def __init__(self, number: int, place: Place, revision: int, folder: Path) -> None:
         super().__init__(daemon=True)
         self._place = place
         self._revision = revision
         self._lines = Lines(folder / f"watch-{number}.jsonl")
-        self._stop_asked = stop
 
     def run(self) -> None:
-        while not self._stop_asked.is_set():
+        while True:
             connection = None
             try:
                 connection = self._place.connect(ANSWER_SECONDS)
@@ -193,6 +201,8 @@ class Watcher(threading.Thread):
             obj = event["object"]
             if event["type"] == "ERROR":
                 self._lines.add_json(type="ERROR", code=obj.get("code"), at=time.monotonic())
+                if obj.get("code") == 410:
+                    time.sleep(_AFTER_EXPIRY_SECONDS)
                 raise http.client.HTTPException("the watch has ended")
             self._revision = int(obj["metadata"]["resourceVersion"])
             if "value" not in obj.get("data", {}):
@@ -207,16 +217,23 @@ class Watcher(threading.Thread):
 
 
 class Observer(threading.Thread):
-    def __init__(self, place: Place, lines: Lines, stop: threading.Event) -> None:
+    """A thread that records every change of one master's term and leader.
+
+    It polls less often while the master keeps reporting the same leader. Terms only increase, so an election between
+    two polls is still noticed.
+    """
+
+    def __init__(self, place: Place, lines: Lines) -> None:
         super().__init__(daemon=True)
         self._place = place
         self._lines = lines
-        self._stop_asked = stop
 
     def run(self) -> None:
         connection: http.client.HTTPSConnection | None = None
         last: tuple[Any, ...] = ()
-        while not self._stop_asked.wait(_LOOK_SECONDS):
+        stable_at = math.inf
+        while True:
+            time.sleep(_STABLE_POLL_SECONDS if time.monotonic() > stable_at else _POLL_SECONDS)
             try:
                 connection = connection or self._place.connect(ANSWER_SECONDS)
                 connection.request("GET", _STATUS)
@@ -224,13 +241,14 @@ class Observer(threading.Thread):
             except (OSError, http.client.HTTPException):
                 if connection is not None:
                     connection.close()
-                connection = None
+                connection, stable_at = None, time.monotonic() + _STABLE_AFTER_SECONDS
                 continue
-            if status.get("reason") == "MasterReplaced":
-                continue
+            if "answeredBy" not in status:
+                continue  # an error response, for example from a master that was replaced
             seen = (status["answeredBy"], status["term"], status["leader"], status.get("claim"))
             if seen != last:
                 last = seen
+                stable_at = time.monotonic() + _STABLE_AFTER_SECONDS if status["leader"] else math.inf
                 self._lines.add_json(master=seen[0], term=seen[1], leader=seen[2], claim=seen[3], at=time.monotonic())
 
 
@@ -239,14 +257,14 @@ def main(kubeconfig: str, namespace: str, folder: Path) -> None:
     credentials = access.load([Path(kubeconfig)])
     ops, seen = Lines(folder / "ops.jsonl"), Lines(folder / "seen.jsonl")
     start = Place(credentials, namespace, 0)
-    begun = start.connect(ANSWER_SECONDS)
-    begun.request("GET", start.path)
-    revision = int(json.loads(begun.getresponse().read())["metadata"]["resourceVersion"])
-    begun.close()
+    connection = start.connect(_START_SECONDS)
+    connection.request("GET", start.path)
+    revision = int(json.loads(connection.getresponse().read())["metadata"]["resourceVersion"])
+    connection.close()
     masters = range(len(credentials.servers))
     threads: list[threading.Thread] = [
-        *(Watcher(number, Place(credentials, namespace, number), revision, folder, stop) for number in masters),
-        *(Observer(Place(credentials, namespace, number), seen, stop) for number in masters),
+        *(Watcher(number, Place(credentials, namespace, number), revision, folder) for number in masters),
+        *(Observer(Place(credentials, namespace, number), seen) for number in masters),
     ]
     writers = [Writer(number, Place(credentials, namespace, number), ops, stop) for number in range(WRITERS)]
     for thread in [*threads, *writers]:

@@ -54,17 +54,18 @@ class Image:
         self.mount()
 
     # -- full disk ----------------------------------------------------------------------------------
-    def fill(self) -> None:
+    def fill(self, *, sparing: str = "/dev/null") -> None:
         """Fill the disk to the last byte, so that further writes get ENOSPC.
 
-        A second call fills what was freed meanwhile.
+        A second call fills what was freed meanwhile. The file ``sparing`` is held open during the call, so its space
+        stays free for its owner even if the owner deletes it before the call returns.
         """
         script = (
-            'fallocate -l "$(df -B1 --output=avail "$1" | tail -n 1)" "$1/filler.$2" || true;'
+            'exec 3<"$3"; fallocate -l "$(df -B1 --output=avail "$1" | tail -n 1)" "$1/filler.$2" || true;'
             ' if cat /dev/zero >"$1/rest.$2"; then exit 1; fi'
         )
         self._fills += 1
-        self._host.run(["sh", "-c", script, "fill", self._place, str(self._fills)])
+        self._host.run(["sh", "-c", script, "fill", self._place, str(self._fills), sparing])
 
     def relieve(self) -> None:
         self._host.run(["sh", "-c", 'rm -f "$1"/filler.* "$1"/rest.*', "relieve", self._place])

@@ -24,7 +24,7 @@ from typing import Any
 
 import msgspec
 
-from tests.cluster.api import NODES, until
+from tests.cluster.api import NODES, Api, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import verdicts
 from tests.cluster.faults.clients import REGISTERS
@@ -37,6 +37,15 @@ from tests.simulation.checkers.history import load as read_ops
 FLOOR_PER_SECOND = 50
 REPORT = "ORCHESTR8_FAULTS_REPORT"  # environment variable: the file to append one line per result to
 _FLOOR_WINDOW_SECONDS = 1.0
+_REQUEST_SECONDS = 30.0
+
+
+class PatientApi(Api):
+    """A client for requests that are sent only once, and must not time out because a master is short of CPU."""
+
+    def request(self, method: str, path: str, body: object = None, **options: Any) -> dict[str, Any]:
+        options.setdefault("timeout_seconds", _REQUEST_SECONDS)
+        return super().request(method, path, body, **options)
 
 
 @dataclass(frozen=True)
@@ -78,7 +87,13 @@ class Load:
 
     # -- during the run -----------------------------------------------------------------------------
     def fault_begins(self) -> None:
-        """Wait for the minimum write rate, then start measuring gaps and leader changes."""
+        """Wait for a complete cluster and the minimum write rate, then start measuring gaps and leader changes."""
+        until(
+            "every master is a voter",  # a master that has just joined or rejoined is a learner at first
+            lambda: self.cluster.status()["masters"],
+            holds=lambda members: all(each.get("role") != "learner" for each in members),
+            seconds=60,
+        )
         until(
             f"{FLOOR_PER_SECOND} acknowledged writes a second",
             self._recent_per_second,
@@ -87,6 +102,7 @@ class Load:
             step=0.2,
         )
         self._floor = self._recent_per_second()
+        self._wait_for_observers()
         self._begun = time.monotonic()
 
     def fault_ends(self, in_force: str) -> None:
@@ -121,6 +137,22 @@ class Load:
     def seen(self) -> list[Seen]:
         return [Seen(**fields) for fields in _lines(self._folder / "seen.jsonl")]
 
+    def list_on(self, master: str, query: str = "") -> list[dict[str, Any]]:
+        """List the clients' ConfigMaps on one master."""
+        return self.here.api.at(self.cluster.lab[master].ip).items(self.here.path("ConfigMap") + query)
+
+    def _wait_for_observers(self) -> None:
+        """Wait until an observer has recorded the current term and leader."""
+        until(
+            "an observer has recorded the current leader",
+            self.cluster.status,
+            holds=lambda status: (
+                (status["term"], status["leader"]) in {(each.term, each.leader) for each in self.seen() if each.leader}
+            ),
+            seconds=60,
+            step=0.1,
+        )
+
     def _recent_per_second(self) -> float:
         now = time.monotonic()
         begun = now - _FLOOR_WINDOW_SECONDS
@@ -136,19 +168,20 @@ class Load:
         """Stop the writers and wait for their calls to finish. The watchers keep running."""
         assert self._clients.stdin is not None
         self._clients.stdin.close()
-        self.hear("done writing")
+        self.expect_line("done writing")
 
-    def hear(self, word: str) -> None:
+    def expect_line(self, expected: str) -> None:
         assert self._clients.stdout is not None
-        said = self._clients.stdout.readline().decode().strip()
-        assert said == word, f"the clients said {said!r}: {(self._folder / 'clients.log').read_text()}"
+        line = self._clients.stdout.readline().decode().strip()
+        assert line == expected, f"the clients printed {line!r}: {(self._folder / 'clients.log').read_text()}"
 
     def judge(self, *, anew: bool = False) -> None:
         """Raise AssertionError that lists every violation. Call this after repairing the cluster and stopping writes.
 
         ``anew`` means that the history was reset on purpose, so watches must have expired.
         """
-        assert self._ended, "the test did not say when its fault ended and how it knows that it was real"
+        assert self._ended, "the test did not call fault_ends"
+        self._wait_for_observers()
         answer = self.here.api.get(self.here.path("ConfigMap"))
         ended = time.monotonic()
         self.listed, newest = answer["items"], int(answer["metadata"]["resourceVersion"])
@@ -167,17 +200,19 @@ class Load:
             failed=sum(op.outcome == "failed" for op in ops),
             in_force=self._in_force,
         )
-        complaints = [
+        if anew:
+            self._wait_for_expired_watches()
+        violations = [
             *verdicts.lost_or_moved(ops, stored),
             *verdicts.undead(ops, stored),
             *verdicts.not_linearizable(ops, stored, ended),
-            *(self._went_on_watching() if anew else verdicts.watched_wrongly(self._watched(stored), ops)),
+            *([] if anew else verdicts.watched_wrongly(self._watched(stored), ops)),
             *verdicts.led_at_once(seen),
             *verdicts.claimed_too_often(seen, self._begun),
             *self._differing(stored, newest),
             *([] if self._nodes() == self._ready_since else [f"nodes were not ready for a while: {self._nodes()}"]),
         ]
-        assert not complaints, f"{self._row}: " + "\n".join(complaints)
+        assert not violations, f"{self._row}: " + "\n".join(violations)
         note(self.result)
 
     def _watched(self, stored: verdicts.Stored) -> dict[str, list[dict[str, Any]]]:
@@ -185,7 +220,7 @@ class Load:
         last = max((revision for revision, _ in stored.values()), default=0)
         return {
             file.stem: until(
-                f"{file.stem} gets to revision {last}",
+                f"{file.stem} reaches revision {last}",
                 lambda file=file: list(_lines(file)),  # type: ignore[misc]
                 holds=lambda events: events and events[-1].get("revision", 0) >= last,
                 seconds=60,
@@ -193,17 +228,20 @@ class Load:
             for file in sorted(self._folder.glob("watch-*.jsonl"))
         }
 
-    def _went_on_watching(self) -> list[str]:
+    def _wait_for_expired_watches(self) -> None:
         files = sorted(self._folder.glob("watch-*.jsonl"))
-        return [f"{file.stem} was not told to start anew" for file in files if b'"code": 410' not in file.read_bytes()]
+        until(
+            "every watcher has received 410 Gone",
+            lambda: [file.stem for file in files if b'"code": 410' not in file.read_bytes()],
+            holds=lambda remaining: not remaining,
+            seconds=60,
+        )
 
     def _differing(self, stored: verdicts.Stored, newest: int) -> list[str]:
         """Return a violation for each master whose local data differs from the consistent read."""
-        path = f"{self.here.path('ConfigMap')}?resourceVersion={newest}"
-        by_master = {
-            master.name: contents(self.cluster.api.at(master.ip).items(path)) for master in self.cluster.masters
-        }
-        return [f"{name} holds something else than its peers" for name, held in by_master.items() if held != stored]
+        query = f"?resourceVersion={newest}"
+        by_master = {master.name: contents(self.list_on(master.name, query)) for master in self.cluster.masters}
+        return [f"{name} has different data than its peers" for name, held in by_master.items() if held != stored]
 
     def _nodes(self) -> dict[str, str]:
         """Return the time at which each node became ready."""
@@ -219,7 +257,7 @@ class Load:
 def under_load(cluster: Cluster, row: str, *, anew: bool = False) -> Iterator[Load]:
     """Write continuously in a new namespace. On exit, repair the cluster and run the checks of Load.judge."""
     name = f"row-{row.split()[0].lower()}-{time.monotonic_ns() // 1_000_000 % 1_000_000}"
-    with space(cluster.api, name) as here, working(cluster, row, here) as load:
+    with space(PatientApi(cluster.inside, cluster.kubeconfig), name) as here, working(cluster, row, here) as load:
         yield load
         cluster.mend()
         load.has_healed()
@@ -233,14 +271,14 @@ def working(cluster: Cluster, row: str, here: Space) -> Iterator[Load]:
     """Run the clients during the block, without repairs or checks."""
     folder = cluster.lab.folder / f"clients-{here.name}"
     folder.mkdir()
-    (folder / "ops.jsonl").write_bytes(dump(_made_register(here, number) for number in range(REGISTERS)))
+    (folder / "ops.jsonl").write_bytes(dump(_create_register(here, number) for number in range(REGISTERS)))
     program = [sys.executable, "-m", "tests.cluster.faults.clients", str(cluster.kubeconfig), here.name, str(folder)]
     with (folder / "clients.log").open("wb") as log:
         process = cluster.lab.popen_outside(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
     assert process.stdin is not None and process.stdout is not None
     try:
         load = Load(cluster, row, here, folder, process)
-        load.hear("started")
+        load.expect_line("started")
         yield load
     finally:
         process.kill()
@@ -250,10 +288,11 @@ def working(cluster: Cluster, row: str, here: Space) -> Iterator[Load]:
     shutil.rmtree(folder)
 
 
-def _made_register(here: Space, number: int) -> Op:
+def _create_register(here: Space, number: int) -> Op:
     """Create a register, and return the operation that starts its history."""
     name, began = f"register-{number}", time.monotonic()
-    made = here.api.request("POST", here.path("ConfigMap"), {**config_map(name), "data": {"value": f"first of {name}"}})
+    register = {**config_map(name), "data": {"value": f"first of {name}"}}
+    created = here.api.request("POST", here.path("ConfigMap"), register)
     return Op(
         client="setup",
         key=name,
@@ -261,9 +300,9 @@ def _made_register(here: Space, number: int) -> Op:
         started=began,
         ended=time.monotonic(),
         outcome="ok",
-        value=made["data"]["value"],
+        value=created["data"]["value"],
         expected=0,
-        revision=int(made["metadata"]["resourceVersion"]),
+        revision=int(created["metadata"]["resourceVersion"]),
     )
 
 

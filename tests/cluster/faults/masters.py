@@ -28,6 +28,7 @@ class FaultyMasters(Cluster):
         super().__init__(lab, NAMES, workers)
         self.shims = {name: Shim(lab.folder, name) for name in NAMES}
         self.images = {name: Image(lab[name], lab.folder / f"{name}.img", _STATE) for name in NAMES}
+        self._log_offsets = dict.fromkeys(NAMES, 0)
         for name, shim in self.shims.items():
             self.programs[name] = [*shim.prefix, ORCHESTR8]
 
@@ -35,6 +36,11 @@ class FaultyMasters(Cluster):
         for image in self.images.values():
             image.make()
         super().start_masters()
+
+    def start_master(self, name: str) -> None:
+        log = self._log_path(name)
+        self._log_offsets[name] = log.stat().st_size if log.exists() else 0
+        super().start_master(name)
 
     def process(self, name: str) -> HostProcess:
         return self.processes[f"{name}-master"]
@@ -62,8 +68,14 @@ class FaultyMasters(Cluster):
             self.images[name].after_power_cut(copy)
 
     def log(self, name: str) -> str:
-        """Return what the master has logged so far."""
-        return (self.lab.folder / f"{name}-master.log").read_text(errors="replace")
+        """Return what the master has logged since the last ``start_master``.
+
+        Earlier lines would mislead: a master that is slow to join a new cluster is also rejected once by its peers.
+        """
+        return self._log_path(name).read_bytes()[self._log_offsets[name] :].decode(errors="replace")
+
+    def _log_path(self, name: str) -> Path:
+        return self.lab.folder / f"{name}-master.log"
 
     def log_files(self, name: str) -> bytes:
         """Return the current contents of the Raft log files on a master's disk."""

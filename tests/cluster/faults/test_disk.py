@@ -11,13 +11,14 @@ from tests.cluster.manifests import config_map
 from tests.cluster.space import Space
 
 _DELAY_MS = 500
+_RESERVE = "/var/lib/orchestr8/master/raft/reserve"
 
 
 def test_slow_follower_disk_does_not_disrupt_the_cluster(masters: FaultyMasters) -> None:
     with under_load(masters, "7a follower fsync 500 ms") as load:
+        load.fault_begins()
         leader = masters.leader()
         slow, _ = masters.others(leader)
-        load.fault_begins()
         masters.shims[slow].slow_fsync(_DELAY_MS)
         load.lasts(6)
         load.wait_for_writes()
@@ -27,8 +28,8 @@ def test_slow_follower_disk_does_not_disrupt_the_cluster(masters: FaultyMasters)
 
 def test_slow_leader_disk_causes_no_election(masters: FaultyMasters) -> None:
     with under_load(masters, "7b leader fsync 500 ms") as load:
-        leader = masters.leader()
         load.fault_begins()
+        leader = masters.leader()
         masters.shims[leader].slow_fsync(_DELAY_MS)
         load.lasts(8)
         load.wait_for_writes()
@@ -39,18 +40,18 @@ def test_slow_leader_disk_causes_no_election(masters: FaultyMasters) -> None:
 
 def test_leader_with_full_disk_steps_down_serves_reads_and_recovers(masters: FaultyMasters) -> None:
     with under_load(masters, "6a leader's disk full") as load:
+        load.fault_begins()
         leader = masters.leader()
         alone = masters.api.at(masters.lab[leader].ip)
-        load.fault_begins()
         masters.images[leader].fill()
-        until("another leads", masters.leader, holds=lambda name: name != leader)
+        until("another master is the leader", masters.leader, holds=lambda name: name != leader)
         load.wait_for_writes()
-        until("its status says why", lambda: _warnings(alone), holds=lambda warnings: "No space left" in warnings)
+        until("the status warns of the full disk", lambda: _warnings(alone), holds=lambda text: "No space left" in text)
         assert masters.process(leader).poll() is None
-        assert alone.items(f"{load.here.path('ConfigMap')}?resourceVersion=0")
-        load.fault_ends(f"the disk of {leader} refused a byte more")
+        assert load.list_on(leader, "?resourceVersion=0")
+        load.fault_ends(f"the disk of {leader} was full")
         masters.images[leader].relieve()
-        until("it has room again", lambda: _warnings(alone), holds=lambda warnings: "No space left" not in warnings)
+        until("the warning is gone", lambda: _warnings(alone), holds=lambda text: "No space left" not in text)
     assert len(load.result.changes) == 1
 
 
@@ -59,8 +60,9 @@ def test_cluster_with_all_disks_full_accepts_deletes_and_recovers(masters: Fault
         load.here.create(config_map("spare"))
         load.fault_begins()
         for image in masters.images.values():
-            image.fill()
-        until("nothing that grows is taken", lambda: _refusal(load.here), holds=lambda code: code == 507)
+            image.fill(sparing=_RESERVE)
+        probes = Space(masters.api, load.here.name)
+        until("new objects are rejected", lambda: _refusal(probes), holds=lambda code: code == 507)
         load.here.delete("ConfigMap", "spare")
         assert "spare" not in {obj["metadata"]["name"] for obj in load.here.objects("ConfigMap")}
         for image in masters.images.values():
@@ -68,11 +70,11 @@ def test_cluster_with_all_disks_full_accepts_deletes_and_recovers(masters: Fault
         load.lasts(3)
         for name in NAMES:
             assert masters.process(name).poll() is None
-            assert masters.api.at(masters.lab[name].ip).items(f"{load.here.path('ConfigMap')}?resourceVersion=0")
-        load.fault_ends("all three disks refused a byte more, twice")
+            assert load.list_on(name, "?resourceVersion=0")
+        load.fault_ends("all three disks were filled twice")
         for image in masters.images.values():
             image.relieve()
-        until("all is taken again", lambda: _refusal(load.here), holds=lambda code: not code)
+        until("new objects are accepted again", lambda: _refusal(probes), holds=lambda code: not code)
 
 
 def _warnings(api: Api) -> str:
@@ -90,9 +92,9 @@ def _refusal(here: Space) -> int:
 
 def test_follower_resyncs_after_fsync_failure(masters: FaultyMasters) -> None:
     with under_load(masters, "7c follower fsync EIO once") as load:
+        load.fault_begins()
         leader = masters.leader()
         failing = masters.others(leader)[0]
-        load.fault_begins()
         masters.shims[failing].failing_fsync()
         masters.shims[failing].wait_for("fsync")
         masters.wait_masters()
@@ -104,11 +106,11 @@ def test_follower_resyncs_after_fsync_failure(masters: FaultyMasters) -> None:
 
 def test_leader_is_replaced_and_resyncs_after_fsync_failure(masters: FaultyMasters) -> None:
     with under_load(masters, "7d leader fsync EIO once") as load:
-        leader = masters.leader()
         load.fault_begins()
+        leader = masters.leader()
         masters.shims[leader].failing_fsync()
         masters.shims[leader].wait_for("fsync")
-        until("another leads", masters.leader, holds=lambda name: name != leader)
+        until("another master is the leader", masters.leader, holds=lambda name: name != leader)
         masters.wait_masters()
         load.wait_for_writes()
         load.fault_ends(f"{masters.shims[leader].seen('fsync')} fsync of {leader} failed")

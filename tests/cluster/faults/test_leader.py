@@ -11,11 +11,11 @@ from tests.cluster.faults.masters import FaultyMasters
 
 def test_killed_leader_is_replaced_and_rejoins_without_an_election(masters: FaultyMasters) -> None:
     with under_load(masters, "1 leader killed") as load:
-        leader = masters.leader()
         load.fault_begins()
+        leader = masters.leader()
         process = masters.process(leader)
         masters.kill(leader, "master")
-        until("another leads", masters.leader, holds=lambda name: name != leader)
+        until("another master is the leader", masters.leader, holds=lambda name: name != leader)
         load.wait_for_writes()
         load.fault_ends(f"{leader} ended with {process.returncode}")
     assert len(load.result.changes) == 1
@@ -23,10 +23,10 @@ def test_killed_leader_is_replaced_and_rejoins_without_an_election(masters: Faul
 
 def test_frozen_leader_resumes_as_follower_without_stale_acknowledgements(masters: FaultyMasters) -> None:
     with under_load(masters, "2 leader frozen for 10 s") as load:
-        leader = masters.leader()
         load.fault_begins()
+        leader = masters.leader()
         masters.signal(leader, signal.SIGSTOP)
-        until("another leads", masters.leader, holds=lambda name: name != leader)
+        until("another master is the leader", masters.leader, holds=lambda name: name != leader)
         load.lasts(10)
         load.wait_for_writes()
         load.fault_ends(f"{leader} was in state {masters.state_of(leader)}")

@@ -17,35 +17,35 @@ _LINKS = [(a, b) for a in NAMES for b in NAMES if a < b]
 
 def test_majority_continues_without_an_isolated_leader(masters: FaultyMasters) -> None:
     with under_load(masters, "3a leader cut off") as load:
+        load.fault_begins()
         leader = masters.leader()
         alone = masters.api.at(masters.lab[leader].ip)
-        load.fault_begins()
         for other in masters.others(leader):
             masters.lab.cut(leader, other)
         until(
-            "another leads",
+            "another master is the leader",
             lambda: _leader_at(masters, masters.others(leader)[0]),
             holds=lambda n: n not in ("", leader),
         )
-        until("the old one knows that it is alone", lambda: _leader_at(masters, leader), holds=lambda name: not name)
+        until("the old leader reports no quorum", lambda: _leader_at(masters, leader), holds=lambda name: not name)
         with pytest.raises(Refused) as refused:
-            alone.request("POST", load.here.path("ConfigMap"), config_map("never"), timeout_seconds=20)
+            alone.request("POST", load.here.path("ConfigMap"), config_map("never"), timeout_seconds=60)
         assert refused.value.code in (503, 504)
-        assert alone.items(f"{load.here.path('ConfigMap')}?resourceVersion=0"), "what it has is told when asked for"
+        assert load.list_on(leader, "?resourceVersion=0"), "the isolated master must serve stale reads"
         load.wait_for_writes()
         load.fault_ends(_dropped(masters))
-    assert len(load.result.changes) == 1, "its return disturbs the one that leads"
+    assert len(load.result.changes) == 1, "the old leader's return caused an election"
     assert "never" not in {obj["metadata"]["name"] for obj in load.listed}
 
 
 def test_isolated_follower_causes_no_election(masters: FaultyMasters) -> None:
     with under_load(masters, "3b follower cut off") as load:
+        load.fault_begins()
         leader = masters.leader()
         cut, _ = masters.others(leader)
-        load.fault_begins()
         for other in masters.others(cut):
             masters.lab.cut(cut, other)
-        until("it knows that it is alone", lambda: _leader_at(masters, cut), holds=lambda name: not name)
+        until("the follower reports no quorum", lambda: _leader_at(masters, cut), holds=lambda name: not name)
         load.lasts(5)
         load.wait_for_writes()
         load.fault_ends(_dropped(masters))
@@ -120,5 +120,5 @@ def _leader_at(masters: FaultyMasters, name: str) -> str:
 
 def _dropped(masters: FaultyMasters) -> str:
     packets = sum(masters.lab.fault_packets(name) for name in NAMES)
-    assert packets, "no packet met a fault"
+    assert packets, "no packet was dropped"
     return f"{packets} packets dropped"

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 
 from tests.cluster.api import until
-from tests.cluster.faults.load import under_load, working
+from tests.cluster.faults.load import PatientApi, under_load, working
 from tests.cluster.faults.masters import NAMES, FaultyMasters
 from tests.cluster.faults.verdicts import is_acknowledged_write
 from tests.cluster.lab import Lab
@@ -42,7 +42,8 @@ def test_power_cut_loses_writes_when_fsync_is_a_no_op(lab_of: Callable[..., Abst
     """Show that the previous test can fail: if fsync does nothing, acknowledged writes are on no disk."""
     with lab_of(*NAMES) as lab, FaultyMasters(lab, workers=()) as masters:
         masters.start_masters()
-        with working(masters, "18 with disks that lie", Space(masters.api, "default")) as load:
+        here = Space(PatientApi(masters.inside, masters.kubeconfig), "default")
+        with working(masters, "18 with disks that lie", here) as load:
             load.fault_begins()
             for shim in masters.shims.values():
                 shim.lying_fsync()
@@ -53,7 +54,9 @@ def test_power_cut_loses_writes_when_fsync_is_a_no_op(lab_of: Callable[..., Abst
             acknowledged = [op for op in load.ops() if is_acknowledged_write(op)]
         disks = b"".join(masters.log_files(name) for name in NAMES)
         lost = [op for op in acknowledged if str(op.value).encode() not in disks]
-        assert len(lost) >= 100, f"only {len(lost)} of {len(acknowledged)} are on no disk: the cut takes too little"
+        assert len(lost) >= 100, (
+            f"only {len(lost)} of {len(acknowledged)} writes were lost: the power cut discards too little"
+        )
 
 
 def test_power_cut_discards_only_unsynced_data(masters: FaultyMasters) -> None:
@@ -71,4 +74,4 @@ def test_power_cut_discards_only_unsynced_data(masters: FaultyMasters) -> None:
     assert sizes.stdout.split()[:2] == ["1000", "synced"]
     assert sizes.stdout.split()[2:4] != ["1000", "unsynced"]
     masters.mend()
-    until("it follows again", masters.leader, holds=bool)
+    until("the cluster has a leader", masters.leader, holds=bool)

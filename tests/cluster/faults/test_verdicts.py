@@ -19,7 +19,7 @@ def _op(key: str, kind: Any, started: float, revision: int | None, value: str | 
     return Op(client="c", key=key, kind=kind, started=started, revision=revision, value=value, **known)
 
 
-def _sound() -> tuple[list[Op], dict[str, tuple[int, str]], dict[str, list[dict[str, Any]]]]:
+def _valid_run() -> tuple[list[Op], dict[str, tuple[int, str]], dict[str, list[dict[str, Any]]]]:
     """Return valid operations, the final stored state and the events of two watchers."""
     ops = [
         _op("a", "cas", 1, 11, "va", expected=0),
@@ -39,7 +39,7 @@ def _sound() -> tuple[list[Op], dict[str, tuple[int, str]], dict[str, list[dict[
     return ops, stored, {"watch-0": list(events), "watch-1": list(events)}
 
 
-def _complaints(ops: list[Op], stored: Any, watches: Any) -> list[str]:
+def _violations(ops: list[Op], stored: Any, watches: Any) -> list[str]:
     return [
         *verdicts.lost_or_moved(ops, stored),
         *verdicts.undead(ops, stored),
@@ -49,7 +49,7 @@ def _complaints(ops: list[Op], stored: Any, watches: Any) -> list[str]:
 
 
 def test_valid_history_has_no_violations() -> None:
-    assert not _complaints(*_sound())
+    assert not _violations(*_valid_run())
 
 
 def _lose(ops: list[Op], stored: Any, watches: Any) -> None:
@@ -69,7 +69,7 @@ def _repeat_a_create(ops: list[Op], stored: Any, watches: Any) -> None:
     stored["d"] = (17, "vd")
 
 
-def _read_what_is_old(ops: list[Op], stored: Any, watches: Any) -> None:
+def _read_a_stale_value(ops: list[Op], stored: Any, watches: Any) -> None:
     ops.append(_op("register-0", "read", 10, 12, "v1"))
 
 
@@ -92,7 +92,7 @@ def _apply_twice(ops: list[Op], stored: Any, watches: Any) -> None:
         events.insert(2, {**events[1], "revision": 13})
 
 
-def _tell_one_watcher_less(ops: list[Op], stored: Any, watches: Any) -> None:
+def _drop_an_event_of_one_watcher(ops: list[Op], stored: Any, watches: Any) -> None:
     del watches["watch-1"][3]
 
 
@@ -104,23 +104,23 @@ def _expire_a_watch(ops: list[Op], stored: Any, watches: Any) -> None:
 @pytest.mark.parametrize(
     ("plant", "expected"),
     [
-        (_lose, "1 of 1 acknowledged writes are not there"),
-        (_move, "1 of 1 acknowledged writes are not there"),
-        (_revive, "refused, and yet there"),
+        (_lose, "1 of 1 acknowledged writes are missing"),
+        (_move, "1 of 1 acknowledged writes are missing"),
+        (_revive, "rejected writes were stored"),
         (_repeat_a_create, "applied twice"),
-        (_read_what_is_old, "violated"),
+        (_read_a_stale_value, "violated"),
         (_forget_the_last_overwrite, "violated"),
         (_skip_an_event, "misses 1 writes"),
-        (_repeat_an_event, "went back or said something twice"),
+        (_repeat_an_event, "received events twice or out of order"),
         (_apply_twice, "written more than once"),
-        (_tell_one_watcher_less, "told different things"),
-        (_expire_a_watch, "had to start anew"),
+        (_drop_an_event_of_one_watcher, "received different events"),
+        (_expire_a_watch, "the watch ended with an error"),
     ],
 )
 def test_injected_violation_is_detected(plant: Callable[[list[Op], Any, Any], None], expected: str) -> None:
-    run = _sound()
+    run = _valid_run()
     plant(*run)
-    assert any(expected in complaint for complaint in _complaints(*run))
+    assert any(expected in violation for violation in _violations(*run))
 
 
 def _seen(at: float, master: str, term: int, leader: str | None, claim: int | None = 1) -> Seen:

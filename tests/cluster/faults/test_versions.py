@@ -17,7 +17,7 @@ from tests.cluster import containers
 from tests.cluster.api import Refused, is_live, until
 from tests.cluster.cluster import API_PORT, ORCHESTR8, Cluster
 from tests.cluster.faults import previous
-from tests.cluster.faults.load import under_load
+from tests.cluster.faults.load import PatientApi, under_load
 from tests.cluster.faults.masters import NAMES, WORKERS
 from tests.cluster.ingress.conftest import SETTINGS, settings
 from tests.cluster.lab import Lab, cgroups, registry
@@ -40,11 +40,16 @@ def test_rolling_upgrade_under_load_and_downgrade_of_one_master(
         cluster.programs = dict.fromkeys([*NAMES, *WORKERS], old)
         cluster.start_masters()
         cluster.start_workers()
+        cluster.api = PatientApi(cluster.inside, cluster.kubeconfig)
         cluster.api.request("POST", SETTINGS, settings(enabled=True))
         cluster.api.request("POST", _INGRESSES, ingress("old", ("old.lab", "/", "none")))
         kept = _backup(cluster)
         cluster.cli("create", "secret", "generic", "old", "--from-literal=password=hunter2")
-        until("all have it in the clear", lambda: [_files_with_the_secret(cluster, name) for name in NAMES], holds=all)
+        until(
+            "every master stores the secret unencrypted",
+            lambda: [_files_with_the_secret(cluster, name) for name in NAMES],
+            holds=all,
+        )
         _wait_served(lab, "old.lab")
         caddy = until("Caddy runs", lambda: proxy_on(cluster, "w1").get("containerID"), holds=bool)
         with under_load(cluster, "29 rolling upgrade and back") as load:
@@ -59,12 +64,12 @@ def test_rolling_upgrade_under_load_and_downgrade_of_one_master(
             _restart(cluster, back, "master", old)
             load.wait_for_writes()
             load.fault_ends(f"three masters upgraded from {previous.BASELINE[:7]}, {back} put back")
-        assert len(load.result.changes) <= 2, "only the restart of a leader changes it"
+        assert len(load.result.changes) <= 2, "only the leader's restart may change the leader"
         newer, older = next(name for name in NAMES if name != back), {back, *WORKERS}
         until("doctor names the older hosts", lambda: _not_checked(cluster, newer), holds=lambda names: names == older)
         cluster.api.request("POST", _INGRESSES, ingress("new", ("new.lab", "/", "none")))
         _wait_served(lab, "new.lab")
-        assert proxy_on(cluster, "w1")["containerID"] == caddy, "it was never started again"
+        assert proxy_on(cluster, "w1")["containerID"] == caddy, "Caddy was restarted"
         assert without_haproxy(cluster.api.at(lab[newer].ip)) == ["node w1"]
         # An old worker does not announce its restart, so its node may briefly be NotReady.
         _restart(cluster, "w1", "worker", [ORCHESTR8])
@@ -77,7 +82,9 @@ def test_rolling_upgrade_under_load_and_downgrade_of_one_master(
         _restart(cluster, back, "master", [sys.executable, "-c", _WITHOUT_WAY_BACK])
         cluster.wait_nodes()
         until(
-            "it has encrypted its files", lambda: _files_with_the_secret(cluster, back), holds=lambda files: not files
+            "the master has encrypted its files",
+            lambda: _files_with_the_secret(cluster, back),
+            holds=lambda files: not files,
         )
         until("HAProxy runs", lambda: proxy_on(cluster, "w1"), holds=lambda it: it.get("name") == "haproxy")
         _wait_served(lab, "old.lab")
@@ -95,6 +102,7 @@ def test_upgrade_from_the_latest_release_keeps_pods_running(
         cluster.programs = dict.fromkeys([*NAMES, *WORKERS], old)
         cluster.start_masters()
         cluster.start_workers()
+        cluster.api = PatientApi(cluster.inside, cluster.kubeconfig)
         here, w1 = Space(cluster.api, "default"), lab["w1"]
         here.create(pod("limited", container(), container(name="other"), resources={"limits": {"memory": "64Mi"}}))
         before = here.pod_when("limited", "runs", is_live)
@@ -111,7 +119,11 @@ def test_upgrade_from_the_latest_release_keeps_pods_running(
 
         # A restarted container must join the old control group, where the pod's other container still is.
         containers.kill(w1, next(iter(running)))
-        until("it runs again", lambda: containers.running(w1, before), holds=lambda now: len(now - running) == 1)
+        until(
+            "the container has restarted",
+            lambda: containers.running(w1, before),
+            holds=lambda now: len(now - running) == 1,
+        )
         group = f"*/libpod_parent/pod{before['metadata']['uid'].replace('-', '_')}"
         hierarchy = "/sys/fs/cgroup/" if cgroups.is_unified() else "/sys/fs/cgroup/memory/"
 

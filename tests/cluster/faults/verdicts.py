@@ -38,7 +38,7 @@ def lost_or_moved(ops: Iterable[Op], stored: Stored) -> list[str]:
     """Check that every acknowledged create is stored with the revision and value that its client received."""
     created = [op for op in ops if _creates(op) and op.outcome == "ok" and op.revision]
     wrong = [op for op in created if stored.get(op.key) != (op.revision, op.value)]
-    return [f"{len(wrong)} of {len(created)} acknowledged writes are not there: {_first(wrong)}"] if wrong else []
+    return [f"{len(wrong)} of {len(created)} acknowledged writes are missing: {_first(wrong)}"] if wrong else []
 
 
 def undead(ops: Iterable[Op], stored: Stored) -> list[str]:
@@ -47,11 +47,8 @@ def undead(ops: Iterable[Op], stored: Stored) -> list[str]:
     wrong = [op for op in created if op.outcome == "failed" and op.key in stored]
     twice = [op for op in created if op.outcome == "ok" and op.revision == REFUSED]
     return [
-        *([f"refused, and yet there: {_first(wrong)}"] if wrong else []),
-        *(
-            [f"a name that nobody had written was taken, so one request was applied twice: {_first(twice)}"]
-            * bool(twice)
-        ),
+        *([f"rejected writes were stored: {_first(wrong)}"] if wrong else []),
+        *([f"a unique name already existed, so a request was applied twice: {_first(twice)}"] * bool(twice)),
     ]
 
 
@@ -77,7 +74,7 @@ def not_linearizable(ops: Sequence[Op], stored: Stored, ended: float) -> list[st
 
 def watched_wrongly(watches: Mapping[str, Sequence[Mapping[str, Any]]], ops: Sequence[Op]) -> list[str]:
     """Check that revisions increase, no write is missing or duplicated, and all watchers saw the same events."""
-    complaints = []
+    violations = []
     acknowledged = {
         op.revision: op
         for op in ops
@@ -86,22 +83,22 @@ def watched_wrongly(watches: Mapping[str, Sequence[Mapping[str, Any]]], ops: Seq
     for name, events in watches.items():
         ended = [event for event in events if event["type"] == "ERROR"]
         if ended:
-            complaints.append(f"{name}: had to start anew ({ended[0]})")
+            violations.append(f"{name}: the watch ended with an error ({ended[0]})")
         revisions = [event["revision"] for event in events if event["type"] != "ERROR"]
         if revisions != sorted(set(revisions)):
-            complaints.append(f"{name}: went back or said something twice")
+            violations.append(f"{name}: received events twice or out of order")
         missing = set(acknowledged) - set(revisions)
         if missing:
-            complaints.append(f"{name}: misses {len(missing)} writes: {_first(acknowledged[at] for at in missing)}")
+            violations.append(f"{name}: misses {len(missing)} writes: {_first(acknowledged[at] for at in missing)}")
         values = Counter(event["value"] for event in events if event["type"] in ("ADDED", "MODIFIED"))
         # None: not written by a client
         again = [value for value, count in values.items() if count > 1 and value is not None]
         if again:
-            complaints.append(f"{name}: saw {again[:_SHOWN]} written more than once")
+            violations.append(f"{name}: saw {again[:_SHOWN]} written more than once")
     histories = {tuple((event.get("revision"), event.get("name")) for event in events) for events in watches.values()}
     if len(histories) > 1:
-        complaints.append(f"the watchers were told different things: {[len(each) for each in histories]} events")
-    return complaints
+        violations.append(f"the watchers received different events: {[len(each) for each in histories]} events")
+    return violations
 
 
 def led_at_once(seen: Iterable[Seen]) -> list[str]:
