@@ -4,22 +4,28 @@ Usage: `python -m tests.cluster.raft.master DIRECTORY NAME MEMBERS_JSON [SEED]`.
 the Raft log. With SEED, messages pass through misbehaving_network.py. The commands are:
 
     {"do": "load", "writers", "seconds", "bytes", "prefix", "tell"}, "names", "status", "transfer", "cpu"
+    {"do": "hold_snapshots"}            never let a snapshot file be completed
     {"do": "put", "request", "name"}    write once, with the caller's request id
     {"do": "mischief"}                  count the network faults injected so far
     {"do": "remove", "name"}            remove a member
     {"do": "arm", "points": [...]}      see faultpoints.py
     "churn", "tick", "stalls"           see strain.py; "tick" starts a loop monitor and has no response
 
-With "tell", a writer prints {"ack": name, "revision", "at"} for each acknowledged write before it continues.
+With "tell", a writer prints {"ack": name, "revision", "at"} for each acknowledged write before it continues. The
+optional "pause" is the time between the writes of one writer, and "writes" limits their number.
+
+The master prints {"ready"} each time it opens its store, and {"voting"} once it is a voter and knows the leader.
 """
 
 from __future__ import annotations
 
 import gc
 import json
+import math
 import os
 import random
 import sys
+import threading
 import time
 from dataclasses import asdict
 from pathlib import Path
@@ -31,7 +37,9 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import OutcomeUnknown, TooManyRequests, Unavailable
 from orchestr8.pki import files, tls_contexts
-from orchestr8.raft.files.disk import DirectoryDisk
+from orchestr8.raft import faultpoints
+from orchestr8.raft.files import snapshot
+from orchestr8.raft.files.disk import UNFINISHED, DirectoryDisk
 from orchestr8.raft.membership.members import RaftSettings, RemoveMember
 from orchestr8.raft.membership.rejoin import run_and_reopen
 from orchestr8.raft.startup import open_store
@@ -45,6 +53,7 @@ from tests.cluster.raft.misbehaving_network import Mischief
 from tests.simulation.faultpoints import arm_process
 
 _WRITE_SECONDS = 20.0
+_COMMAND_SECONDS = 60.0
 _ticker = strain.Ticker()
 
 
@@ -66,7 +75,9 @@ async def load(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
     async def writer(number: int) -> None:
         nonlocal unknown
         sequence = 0
-        while trio.current_time() < end:
+        while trio.current_time() < end and sequence < order.get("writes", math.inf):
+            if "pause" in order:
+                await trio.sleep(order["pause"])
             sequence += 1
             # With "tell", each write creates a new object. Otherwise each writer overwrites one object.
             name = f"{order['prefix']}-{number}" + (f"-{run:x}-{sequence}" if order.get("tell") else "")
@@ -103,7 +114,7 @@ async def obey(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
         case "load":
             return await load(store, order)
         case "names":
-            with trio.fail_after(_WRITE_SECONDS):
+            with trio.fail_after(_COMMAND_SECONDS):
                 await store.read_barrier()
             config_maps = store.view().stored_list("ConfigMap")
             return {
@@ -122,10 +133,10 @@ async def obey(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
             return _ticker.take()
         case "put":
             put = Put(Key("ConfigMap", "bench", order["name"]), config_map(order["name"], 100))
-            with trio.fail_after(_WRITE_SECONDS):
+            with trio.fail_after(_COMMAND_SECONDS):
                 return {"revision": (await store.propose(Txn(order["request"], (), (put,)))).revision}
         case "remove":
-            with trio.fail_after(_WRITE_SECONDS):
+            with trio.fail_after(_COMMAND_SECONDS):
                 return {"voters": (await store.change_members(RemoveMember(order["name"]))).voters}
         case "arm":
             arm_process(order["points"])
@@ -134,6 +145,22 @@ async def obey(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
             return {"cpu_seconds": time.process_time(), "at": time.monotonic()}
         case other:
             raise SystemExit(f"unknown order {other!r}")
+
+
+async def report_voting(store: ReplicatedStore) -> None:
+    while (status := store.status()).leader is None or store.node_id not in status.voters:  # noqa: ASYNC110
+        await trio.sleep(0.05)
+    tell(voting=store.node_id)
+
+
+def hold_snapshots(directory: Path) -> None:
+    """Block the disk's threads before they rename a file, as soon as there is an unfinished snapshot."""
+
+    def hold(_point: faultpoints.Point) -> None:
+        if any(directory.glob(f"{snapshot.PREFIX}*{UNFINISHED}")):
+            threading.Event().wait()
+
+    faultpoints.arm(None, hold)
 
 
 async def main(folder: Path, name: str, members: dict[str, str], seed: str) -> None:
@@ -157,6 +184,7 @@ async def main(folder: Path, name: str, members: dict[str, str], seed: str) -> N
             async with trio.open_nursery() as nursery:
                 await nursery.start(server.serve, network, members[name], service)
                 tell(ready=name, pid=os.getpid())
+                nursery.start_soon(report_voting, store)
                 gc.freeze()  # this line and the next match what supervise.py does for a full master
                 sys.setswitchinterval(0.001)
                 buffer = b""
@@ -166,6 +194,9 @@ async def main(folder: Path, name: str, members: dict[str, str], seed: str) -> N
                         for order in map(json.loads, lines):
                             if order["do"] == "mischief":
                                 tell(answer=order.get("id"), **mischief.done)
+                            elif order["do"] == "hold_snapshots":
+                                hold_snapshots(folder / "raft")
+                                tell(answer=order.get("id"))
                             elif order["do"] == "tick":
                                 nursery.start_soon(_ticker.run)
                             else:

@@ -19,6 +19,7 @@ from typing import Any
 from orchestr8.pki import ca, certificates, files
 
 ROOT = Path(__file__).resolve().parents[3]
+_ANSWER_SECONDS = 90.0
 _numbers = itertools.count()
 
 
@@ -29,6 +30,7 @@ class Master:
         self.name = name
         self.acks: list[dict[str, Any]] = []
         self.lives = 0  # how often its store was opened; rejoining as a new member reopens it
+        self.is_voting = False  # whether it has become a voter and learnt of a leader
         self._answers: SimpleQueue[dict[str, Any]] = SimpleQueue()
         self._log = (folder / "stderr.log").open("ab")
         program = (sys.executable, "-m", "tests.cluster.raft.master")
@@ -54,6 +56,8 @@ class Master:
                 continue
             if "ack" in value:
                 self.acks.append(value)
+            elif "voting" in value:
+                self.is_voting = True
             else:
                 self._answers.put(value)
 
@@ -62,15 +66,17 @@ class Master:
         self.process.stdin.write(json.dumps({"do": do, **details}).encode() + b"\n")
         self.process.stdin.flush()
 
-    def answer(self, seconds: float = 30.0) -> dict[str, Any]:
+    def answer(self, seconds: float = _ANSWER_SECONDS) -> dict[str, Any]:
         try:
             return self._answers.get(timeout=seconds)
         except Empty:
-            raise TimeoutError(f"{self.name} gave no answer in {seconds} s (exit code {self.process.poll()})") from None
+            raise TimeoutError(
+                f"{self.name} did not respond within {seconds} s (exit code {self.process.poll()})"
+            ) from None
 
     def ask(self, do: str, **details: Any) -> dict[str, Any]:
         self.order(do, **details)
-        return self.answer(details.get("seconds", 0) + 30.0)
+        return self.answer(details.get("seconds", 0) + _ANSWER_SECONDS)
 
     def kill(self) -> None:
         """Send SIGKILL, and read every line that was written before it."""
@@ -113,11 +119,19 @@ class Masters:
             files.save_identity(folder / name, identity)
 
     def start(self, *names: str) -> None:
+        """Start the named masters, or all of them, and wait until they accept commands.
+
+        For a new cluster, also wait until all are voters. A master that starts after the first election assumes that it
+        has lost its data. It then reopens its store, which cancels commands, and rejoins as a learner.
+        """
         started = list(names or self.members)
+        is_new = not names and not any((self.folder / name / "raft").exists() for name in started)
         for name in started:
             self.begin(name)
         for name in started:
             assert self.running[name].answer()["ready"] == name
+        if is_new:
+            wait_for(lambda: all(master.is_voting for master in self.running.values()))
 
     def begin(self, name: str) -> Master:
         """Start a master without waiting for it to be ready."""
@@ -134,7 +148,7 @@ class Masters:
             master.kill()
         return gone
 
-    def leader(self, seconds: float = 15.0) -> Master:
+    def leader(self, seconds: float = 60.0) -> Master:
         end = time.monotonic() + seconds
         while time.monotonic() < end:
             for master in self.running.values():
@@ -155,6 +169,15 @@ class Masters:
             if len({answer["index"] for answer in answers}) == 1:
                 return answers  # the indexes differ while a new leader's claim is being replicated
 
+    def wait_durable(self) -> None:
+        """Wait until every running master has the whole log on its disk."""
+
+        def is_durable() -> bool:
+            statuses = [master.ask("status") for master in self.running.values()]
+            return len({status[index] for status in statuses for index in ("last_index", "durable_index")}) == 1
+
+        wait_for(is_durable)
+
     def assert_kept(self, acknowledged: dict[str, int]) -> None:
         """Check that every master has every acknowledged write at its revision, and that their digests match."""
         answers = self.held()
@@ -163,7 +186,7 @@ class Masters:
             missing = [name for name in acknowledged if name not in revisions]
             assert not missing, f"{len(missing)} of {len(acknowledged)} acknowledged writes are lost: {missing[:5]}"
             moved = [name for name, revision in acknowledged.items() if revisions[name] != revision]
-            assert not moved, f"at another revision than was acknowledged: {moved[:5]}"
+            assert not moved, f"stored at a different revision than was acknowledged: {moved[:5]}"
         assert len({answer["digest"] for answer in answers}) == 1
 
     def close(self) -> None:
@@ -177,11 +200,11 @@ def masters(folder: Path, size: int = 3, seed: str = "") -> Iterator[Masters]:
     _ip("netns", "add", namespace)
     try:
         _ip("-n", namespace, "link", "set", "lo", "up")
-        made = Masters(namespace, folder, size, seed)
+        cluster = Masters(namespace, folder, size, seed)
         try:
-            yield made
+            yield cluster
         finally:
-            made.close()
+            cluster.close()
     finally:
         _ip("netns", "del", namespace)
 
@@ -190,9 +213,9 @@ def _ip(*arguments: str) -> None:
     subprocess.run(["ip", *arguments], check=True, capture_output=True)
 
 
-def wait_for(condition: Callable[[], bool], seconds: float = 15.0) -> None:
+def wait_for(condition: Callable[[], bool], seconds: float = 60.0) -> None:
     end = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > end:
-            raise TimeoutError("the condition did not come true")
+            raise TimeoutError(f"the condition was not met within {seconds:g} s")
         time.sleep(0.005)

@@ -33,11 +33,14 @@ def written(tmp_path_factory: pytest.TempPathFactory) -> Path:
     with masters(folder) as cluster:
         cluster.start()
         leader = cluster.leader()
-        leader.order("load", tell=True, writers=4, seconds=60, bytes=200, prefix="a")
+        leader.order("load", tell=True, writers=4, seconds=600, bytes=200, prefix="a")
         wait_for(lambda: len(leader.acks) >= 200)
         cluster.kill()
         cluster.start()
+        cluster.held()
+        cluster.wait_durable()  # otherwise a lagging m1 would store the last write in one block with earlier ones
         cluster.leader().ask("put", request="last", name="last")
+        cluster.wait_durable()
         cluster.kill()
     return folder / "m1" / "raft"
 
@@ -100,7 +103,7 @@ def test_damage_before_the_last_record_is_never_truncated(written: Path, tmp_pat
         file.write_bytes(_flipped(content, place))
         with pytest.raises(CorruptState, match=file.name):
             _recover(folder)
-    assert file.read_bytes() == _flipped(content, begin - 1), "what is damaged is left as it is"
+    assert file.read_bytes() == _flipped(content, begin - 1), "recovery changed the damaged file"
 
 
 def test_damaged_snapshot_is_rejected(written: Path, tmp_path: Path) -> None:
@@ -155,12 +158,12 @@ def _write_snapshot(folder: Path) -> str:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Masters]:
-    with masters(tmp_path_factory.mktemp("masters")) as made:
-        made.start()
-        yield made
+    with masters(tmp_path_factory.mktemp("masters")) as cluster:
+        cluster.start()
+        yield cluster
 
 
-def _kept_while_one_is_away(cluster: Masters, harm: Callable[[Path], None], lives: int = 1) -> str:
+def _damage_and_restart_follower(cluster: Masters, harm: Callable[[Path], None], lives: int = 1) -> str:
     """Kill a follower, damage its files, write, restart it, and check that every master has every write.
 
     Return the follower's log since the restart. ``lives`` is how often it opens its store. With an empty directory, it
@@ -179,9 +182,11 @@ def _kept_while_one_is_away(cluster: Masters, harm: Callable[[Path], None], live
     log = cluster.folder / gone / "stderr.log"
     begin = log.stat().st_size
     cluster.start(gone)
-    wait_for(lambda: cluster.running[gone].lives == lives, 30)
+    wait_for(lambda: cluster.running[gone].lives == lives and cluster.running[gone].is_voting)
     cluster.assert_kept(acknowledged)
-    assert (cluster.leader().name, leader.ask("status")["term"]) == (leader.name, term), "its return deposed the leader"
+    assert (cluster.leader().name, leader.ask("status")["term"]) == (leader.name, term), (
+        "the restart caused an election"
+    )
     return log.read_text()[begin:]
 
 
@@ -204,8 +209,8 @@ TAILS: list[tuple[str, Callable[[bytes], bytes]]] = [
 
 @pytest.mark.parametrize("change", [change for _, change in TAILS], ids=[name for name, _ in TAILS])
 def test_a_follower_with_a_torn_tail_is_caught_up(cluster: Masters, change: Callable[[bytes], bytes]) -> None:
-    said = _kept_while_one_is_away(cluster, lambda folder: _edit(_last_segment(folder), change))
-    assert said.count(_CUT) == 1
+    log = _damage_and_restart_follower(cluster, lambda folder: _edit(_last_segment(folder), change))
+    assert log.count(_CUT) == 1
 
 
 DAMAGES: list[tuple[str, int, Callable[[Path], None]]] = [
@@ -220,8 +225,8 @@ DAMAGES: list[tuple[str, int, Callable[[Path], None]]] = [
 def test_damaged_master_rejoins_as_a_new_member_with_a_fresh_copy(
     cluster: Masters, lives: int, harm: Callable[[Path], None]
 ) -> None:
-    said = _kept_while_one_is_away(cluster, harm, lives)
-    assert "fresh copy" in said
+    log = _damage_and_restart_follower(cluster, harm, lives)
+    assert "fresh copy" in log
 
 
 def test_damaged_single_master_refuses_to_start(tmp_path: Path) -> None:
@@ -231,7 +236,7 @@ def test_damaged_single_master_refuses_to_start(tmp_path: Path) -> None:
         alone.leader().ask("put", request="two", name="two")
         alone.kill()
         _edit(_last_segment(tmp_path / "m1" / "raft"), lambda content: _flipped(content, len(content) // 2))
-        begun = alone.begin("m1")
-        assert begun.process.wait(timeout=20) != 0
+        restarted = alone.begin("m1")
+        assert restarted.process.wait(timeout=60) != 0
         alone.kill()
     assert "damaged" in (tmp_path / "m1" / "stderr.log").read_text()

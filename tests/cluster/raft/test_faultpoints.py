@@ -10,9 +10,9 @@ from tests.simulation.faultpoints import EXIT_CODE
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Masters:  # type: ignore[misc]
-    with masters(tmp_path_factory.mktemp("masters")) as made:
-        made.start()
-        yield made  # type: ignore[misc]
+    with masters(tmp_path_factory.mktemp("masters")) as cluster:
+        cluster.start()
+        yield cluster  # type: ignore[misc]
 
 
 @pytest.mark.parametrize(
@@ -33,7 +33,7 @@ def test_crash_at_a_fault_point_loses_no_acknowledged_write(cluster: Masters, po
     for master in (victim, witness):
         details = {
             "writers": 4,
-            "seconds": 60,
+            "seconds": 600,
             "bytes": 256,
             "prefix": f"{point.partition('@')[0]}-{who}-{master.name}",
         }
@@ -41,7 +41,7 @@ def test_crash_at_a_fault_point_loses_no_acknowledged_write(cluster: Masters, po
     wait_for(lambda: victim.process.poll() is not None)
     assert victim.process.returncode == EXIT_CODE
     before = len(witness.acks)
-    wait_for(lambda: len(witness.acks) >= before + 50, seconds=30.0)
+    wait_for(lambda: len(witness.acks) >= before + 50)
     acknowledged = {ack["ack"]: ack["revision"] for master in cluster.kill() for ack in master.acks}
     cluster.start()
     cluster.leader()

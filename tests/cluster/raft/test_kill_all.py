@@ -15,7 +15,7 @@ def test_killing_all_masters_loses_no_acknowledged_write(tmp_path: Path) -> None
             cluster.leader()
             running = list(cluster.running.values())
             for master in running:
-                details = {"writers": 8, "seconds": 60, "bytes": 256, "prefix": f"{master.name}-{round_number}"}
+                details = {"writers": 8, "seconds": 600, "bytes": 256, "prefix": f"{master.name}-{round_number}"}
                 master.order("load", tell=True, **details)
             wait_for(lambda masters=running: all(len(each.acks) >= 150 for each in masters))  # type: ignore[misc]
             for master in cluster.kill():

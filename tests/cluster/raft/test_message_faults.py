@@ -13,16 +13,16 @@ def test_repeated_replayed_and_reordered_messages_change_nothing(tmp_path: Path)
         cluster.start()
         leader = cluster.leader()
         for master in cluster.running.values():
-            details = {"writers": 4, "seconds": 60, "bytes": 200, "prefix": master.name}
+            details = {"writers": 4, "seconds": 600, "bytes": 200, "prefix": master.name}
             master.order("load", tell=True, **details)
         wait_for(lambda: all(len(each.acks) >= 150 for each in cluster.running.values()), 60)
         (gone,) = cluster.kill(leader.name)
         rest = list(cluster.running.values())
         before = [len(each.acks) for each in rest]
         wait_for(lambda: all(len(each.acks) >= count + 150 for each, count in zip(rest, before, strict=True)), 60)
-        done = [master.ask("mischief") for master in rest]
-        for kind in ("repeated", "replayed", "swapped"):
-            assert all(each.get(kind, 0) > 10 for each in done), f"the mischief was not done: {done}"
+        # The number of frames per write depends on batching, so the load continues until every fault is frequent.
+        kinds = ("repeated", "replayed", "swapped")
+        wait_for(lambda: all(each.ask("mischief").get(kind, 0) > 10 for each in rest for kind in kinds))
         for master in [gone, *cluster.kill()]:
             acknowledged.update({ack["ack"]: ack["revision"] for ack in master.acks})
         cluster.start()

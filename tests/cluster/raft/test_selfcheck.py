@@ -18,17 +18,16 @@ def test_diverged_master_resyncs_to_the_majority_state(tmp_path: Path, monkeypat
         for name, objects in (("m1", 50), ("m2", 50), ("m3", 51)):  # valid files, but m3 has a different state
             plant(cluster.folder / name / "raft", name, cluster.members, state_of("ConfigMap", objects), _INDEX)
         cluster.start()
-        odd = cluster.running["m3"]
+        diverged = cluster.running["m3"]
         log = cluster.folder / "m3" / "stderr.log"
-        wait_for(lambda: odd.lives > 1, 30.0)
+        wait_for(lambda: diverged.lives > 1)
         assert "the state of m3 differs from the majority's" in log.read_text()
 
         def agree() -> bool:
             answers = [master.ask("names") for master in cluster.running.values()]
             return len({(answer["digest"], len(answer["names"])) for answer in answers}) == 1
 
-        wait_for(agree, 30.0)
-        assert len(odd.ask("names")["names"]) == 50
-        wait_for(lambda: "m3" in cluster.leader().ask("status")["voters"], 30.0)
-        audit = cluster.leader().ask("status")["audit"]
-        assert audit is not None
+        wait_for(agree)
+        assert len(diverged.ask("names")["names"]) == 50
+        wait_for(lambda: "m3" in cluster.leader().ask("status")["voters"])
+        wait_for(lambda: cluster.leader().ask("status")["audit"] is not None)

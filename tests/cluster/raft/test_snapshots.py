@@ -29,10 +29,11 @@ def _has_snapshot(cluster: Masters, name: str) -> bool:
 
 
 def _load(master: Master, prefix: str) -> None:
-    master.order("load", tell=True, writers=4, seconds=120, bytes=_VALUE_BYTES, prefix=prefix)
+    """Write at most 80 MB. A full store would reject the writes, which would crash the test's master."""
+    master.order("load", tell=True, writers=4, seconds=600, writes=100, pause=0.1, bytes=_VALUE_BYTES, prefix=prefix)
 
 
-def _told(gone: list[Master]) -> dict[str, int]:
+def _acknowledged(gone: list[Master]) -> dict[str, int]:
     return {ack["ack"]: ack["revision"] for master in gone for ack in master.acks}
 
 
@@ -40,10 +41,12 @@ def test_kill_during_a_snapshot_loses_nothing(tmp_path: Path) -> None:
     with masters(tmp_path) as cluster:
         cluster.start()
         leader = cluster.leader()
+        for master in cluster.running.values():
+            master.ask("hold_snapshots")
         _load(leader, "a")
         wait_for(lambda: len(leader.acks) > _WRITES_BEFORE_SNAPSHOT / 2, 60)
         wait_for(lambda: any(_is_being_written(cluster, name) for name in cluster.members), 60)
-        acknowledged = _told(cluster.kill())
+        acknowledged = _acknowledged(cluster.kill())
         cluster.start()
         cluster.leader()
         cluster.assert_kept(acknowledged)
@@ -66,7 +69,7 @@ def test_lagging_follower_gets_a_snapshot_despite_a_crash(tmp_path: Path, victim
         gone = cluster.kill(behind if victim == "follower" else leader.name)
         cluster.start(*(master.name for master in gone))
         stopped = cluster.kill()
-        acknowledged = _told([*gone, *stopped])
+        acknowledged = _acknowledged([*gone, *stopped])
         cluster.start()
         cluster.leader()
         cluster.assert_kept(acknowledged)
