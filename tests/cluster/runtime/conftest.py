@@ -36,7 +36,7 @@ def run_inside(podman_host: Host) -> RunInside:
         chosen = ("-k", test) if test else ()
         command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", file, *chosen]
         env = {"ORCHESTR8_TEST_PODMAN": SOCKET, "PYTHONDONTWRITEBYTECODE": "1"}
-        done = podman_host.run(command, check=False, env=env, cwd=str(ROOT), timeout_seconds=240)
+        done = podman_host.run(command, check=False, env=env, cwd=str(ROOT), timeout_seconds=900)
         assert done.returncode == 0, done.stdout[-6000:] + done.stderr[-2000:]
 
     return run

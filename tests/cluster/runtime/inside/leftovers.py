@@ -41,24 +41,24 @@ def storage() -> Path:
 
 
 @contextmanager
-def database_taken_back(storage: Path) -> Iterator[None]:
+def database_rolled_back(storage: Path) -> Iterator[None]:
     (file,) = (each for each in (storage / "libpod" / "bolt_state.db", storage / "db.sql") if each.exists())
     before = file.read_bytes()
     yield
     file.write_bytes(before)
 
 
-def strike_from_storage(storage: Path, name: str, *, only_its_layer: bool) -> None:
+def remove_from_storage(storage: Path, name: str, *, only_its_layer: bool) -> None:
     containers = storage / "overlay-containers" / "containers.json"
     (record,) = (each for each in json.loads(containers.read_text()) if name in each["names"])
     file = storage / "overlay-layers" / "layers.json" if only_its_layer else containers
-    struck = record["layer" if only_its_layer else "id"]
+    removed = record["layer" if only_its_layer else "id"]
     records = json.loads(file.read_text())
-    assert struck in [each["id"] for each in records]
-    file.write_text(json.dumps([each for each in records if each["id"] != struck]))
+    assert removed in [each["id"] for each in records]
+    file.write_text(json.dumps([each for each in records if each["id"] != removed]))
 
 
-async def runs_and_leaves_nothing(runtime: PodmanRuntime, sandbox: Sandbox) -> None:
+async def run_and_check_cleanup(runtime: PodmanRuntime, sandbox: Sandbox) -> None:
     state = await runtime.start_container(await runtime.create_container(sandbox, MAIN))
     assert state.phase is ContainerPhase.RUNNING
     await runtime.remove_sandbox(sandbox.id)
@@ -71,11 +71,11 @@ async def test_container_missing_from_storage_is_removed(storage: Path, name: st
     async with open_podman(SOCKET) as runtime:
         sandbox = await runtime.create_sandbox(SANDBOX)
         await runtime.create_container(sandbox, MAIN)
-    strike_from_storage(storage, f"o8-{UID}-{name}", only_its_layer=only_its_layer)
+    remove_from_storage(storage, f"o8-{UID}-{name}", only_its_layer=only_its_layer)
     async with open_podman(SOCKET) as runtime:
         listed = [(each.id, each.containers) for each in await runtime.list_sandboxes()]
         assert listed == ([] if name == "infra" else [(sandbox.id, ())])
-        await runs_and_leaves_nothing(runtime, sandbox if listed else await runtime.create_sandbox(SANDBOX))
+        await run_and_check_cleanup(runtime, sandbox if listed else await runtime.create_sandbox(SANDBOX))
 
 
 async def test_image_volumes_of_a_lost_container_are_removed(storage: Path, tmp_path: Path) -> None:
@@ -85,17 +85,17 @@ async def test_image_volumes_of_a_lost_container_are_removed(storage: Path, tmp_
         sandbox = await runtime.create_sandbox(SANDBOX)
         await runtime.create_container(sandbox, msgspec.structs.replace(MAIN, image="localhost/declares:1"))
     assert len(podman("volume", "ls", "-q")) == 1
-    strike_from_storage(storage, f"o8-{UID}-main-0", only_its_layer=False)
+    remove_from_storage(storage, f"o8-{UID}-main-0", only_its_layer=False)
     async with open_podman(SOCKET) as runtime:
         await runtime.list_sandboxes()
-        await runs_and_leaves_nothing(runtime, sandbox)
+        await run_and_check_cleanup(runtime, sandbox)
     assert podman("volume", "ls", "-q") == []
 
 
 async def test_container_missing_from_the_database_is_removed(storage: Path) -> None:
     async with open_podman(SOCKET) as runtime:
         sandbox = await runtime.create_sandbox(SANDBOX)
-    with database_taken_back(storage):
+    with database_rolled_back(storage):
         async with open_podman(SOCKET) as runtime:
             await runtime.create_container(sandbox, MAIN)
         podman("create", "--network=none", "--name=o8-of-others", IMAGE, "true")
@@ -103,7 +103,7 @@ async def test_container_missing_from_the_database_is_removed(storage: Path) -> 
         await runtime.list_sandboxes()
         assert sorted(podman("ps", "--all", "--external", "--format={{.Names}}")) == [f"o8-{UID}-infra", "o8-of-others"]
         podman("rm", "--force", "o8-of-others")
-        await runs_and_leaves_nothing(runtime, sandbox)
+        await run_and_check_cleanup(runtime, sandbox)
 
 
 async def test_pod_without_an_infra_container_is_removed() -> None:
@@ -116,7 +116,7 @@ async def test_pod_without_an_infra_container_is_removed() -> None:
         assert await runtime.list_sandboxes() == []
         assert podman("pod", "ps", "--format={{.Name}}") == ["of-others"]
         podman("pod", "rm", "of-others")
-        await runs_and_leaves_nothing(runtime, await runtime.create_sandbox(SANDBOX))
+        await run_and_check_cleanup(runtime, await runtime.create_sandbox(SANDBOX))
 
 
 async def test_image_without_a_manifest_is_pulled_again(storage: Path) -> None:

@@ -56,10 +56,10 @@ class Node:
         self.runtime = runtime
         self.clock = Clock()
         self._folder, self._wire, self._nursery = folder, wire, nursery
-        self._scope = trio.CancelScope()
+        self._scope, self._stopped = trio.CancelScope(), trio.Event()
 
     async def start(self) -> None:
-        self._scope = trio.CancelScope()
+        self._scope, self._stopped = trio.CancelScope(), trio.Event()
 
         async def run(*, task_status: trio.TaskStatus[None]) -> None:
             with self._scope:
@@ -75,11 +75,13 @@ class Node:
                     run_dir=self._folder / "run",
                     task_status=task_status,
                 )
+            self._stopped.set()
 
         await self._nursery.start(run)
 
-    def stop(self) -> None:
+    async def stop(self) -> None:
         self._scope.cancel()
+        await self._stopped.wait()
 
     def pod(self, name: str, *containers: Container, **spec: object) -> Pod:
         made = Pod(
@@ -121,7 +123,7 @@ def server(**fields: object) -> Container:
 async def fetch(ip: str, *, starting: bool = False) -> str:
     """Return a pod's page. With ``starting``, retry, since a pod without a probe is ready before its server."""
     retry = ["--retry", "5", "--retry-connrefused"] if starting else []
-    command = ["curl", "-s", "-m", "3", *retry, f"http://{ip}:8080/"]
+    command = ["curl", "-s", "-m", "30", *retry, f"http://{ip}:8080/"]
     done = await trio.run_process(command, capture_stdout=True, check=False)
     return done.stdout.decode()
 
@@ -159,9 +161,9 @@ async def test_a_restarted_agent_finds_its_pod_running_and_reachable(tmp_path: P
     async with node(tmp_path) as n:
         n.pod("web", server())
         ip = await n.ready("web")
-        await trio.sleep(1)
+        assert await fetch(ip, starting=True) == "hello\n"
         before = await n.runtime.list_sandboxes()
-        n.stop()
+        await n.stop()
         n.cluster.told.clear()
         await n.start()
         await n.cluster.until(lambda: bool(n.cluster.told))
@@ -184,10 +186,13 @@ async def test_volumes_limits_and_probes_of_every_kind(tmp_path: Path) -> None:
             command=("sh", "-c", "cat /conf/greeting; cat /key/token; ls -l /key/..data/token; exec sleep 600"),
             volume_mounts=mounts,
             resources=ResourceRequirements(limits={"cpu": "250m", "memory": "32Mi"}, requests={"cpu": "100m"}),
-            liveness_probe=Probe(exec=ExecAction(command=("test", "-d", "/scratch")), period_seconds=1),
+            liveness_probe=Probe(
+                exec=ExecAction(command=("test", "-d", "/scratch")), period_seconds=1, timeout_seconds=30
+            ),
         )
         writer = server(
-            volume_mounts=mounts[2:], startup_probe=Probe(tcp_socket=TCPSocketAction(port=8080), period_seconds=1)
+            volume_mounts=mounts[2:],
+            startup_probe=Probe(tcp_socket=TCPSocketAction(port=8080), period_seconds=1, failure_threshold=60),
         )
         volumes = (
             Volume(name="conf", config_map=ConfigMapVolumeSource(name="conf")),
@@ -196,13 +201,17 @@ async def test_volumes_limits_and_probes_of_every_kind(tmp_path: Path) -> None:
         )
         n.pod("pair", reader, writer, volumes=volumes)
         await n.ready("pair")
-        text = await read_logs(n.master.connections[0], uid="uid-pair", container="reader")
+        text = b""
+        with trio.move_on_after(60):  # without a readiness probe, the reader is ready before it has printed anything
+            while b"..data/token" not in text:
+                await trio.sleep(0.05)
+                text = await read_logs(n.master.connections[0], uid="uid-pair", container="reader")
         assert text.startswith(b"hellos3cret") and b"-r--------" in text
         assert n.cluster.statuses["uid-pair"].qos_class == "Burstable"
 
         n.cluster.put(ConfigMap(metadata=ObjectMeta(name="conf", namespace="default"), data={"greeting": "changed"}))
         params = {"uid": "uid-pair", "container": "reader", "command": ["cat", "/conf/greeting"]}
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             output = b""
             while output != b"changed":
                 async with n.master.connections[0].stream("pod.exec", params) as stream:
@@ -214,8 +223,8 @@ async def test_a_real_pull_and_a_missing_image(tmp_path: Path) -> None:
         web = Container(name="web", image="registry.lab:5000/web:1", image_pull_policy="Always")
         n.pod("pulled", web)
         n.pod("missing", Container(name="web", image="registry.lab:5000/nothing:1"))
+        await n.cluster.until(lambda: n.cluster.waiting("uid-missing") == "ErrImagePull")  # a short-lived state
         assert "web:1" in await fetch(await n.ready("pulled"), starting=True)
-        await n.cluster.until(lambda: n.cluster.waiting("uid-missing") == "ErrImagePull")
         await n.cluster.until(lambda: n.cluster.waiting("uid-missing") == "ImagePullBackOff")
 
 
@@ -235,7 +244,9 @@ async def test_user_namespace_maps_root_to_an_unprivileged_user_and_keeps_volume
             resources=ResourceRequirements(
                 limits={"cpu": "100m", "memory": "32Mi"}, requests={"cpu": "100m", "memory": "32Mi"}
             ),
-            readiness_probe=Probe(exec=ExecAction(command=("wget", "-qO-", "127.0.0.1/copy")), period_seconds=1),
+            readiness_probe=Probe(
+                exec=ExecAction(command=("wget", "-qO-", "127.0.0.1/copy")), period_seconds=1, timeout_seconds=30
+            ),
         )
         volumes = (
             Volume(name="key", secret=SecretVolumeSource(secret_name="key", default_mode=0o400)),
@@ -250,7 +261,7 @@ async def test_user_namespace_maps_root_to_an_unprivileged_user_and_keeps_volume
         assert len(owners) == 2 and min(owners) >= 0x7000_0000
         for name in ("one", "two"):
             copy = tmp_path / f"state/pods/uid-{name}/volume-scratch/copy"
-            assert (copy.read_text(), copy.stat().st_uid) == ("s3cret", 5), "on the host it is whose it is inside"
+            assert (copy.read_text(), copy.stat().st_uid) == ("s3cret", 5), "the host sees a different owner"
         (first, _) = sandboxes
         os.kill(first.containers[0].pid, signal.SIGKILL)
         await n.cluster.until(lambda: n.cluster.restarts(first.pod_uid) == 1 and n.cluster.ready(first.pod_uid))

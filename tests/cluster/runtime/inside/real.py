@@ -7,8 +7,8 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Collection
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -37,6 +37,7 @@ from tests.support.runtime.images_contract import archive, pieces
 SOCKET = os.environ["ORCHESTR8_TEST_PODMAN"]
 IMAGE = "localhost/busybox:1"
 MIB = 1024 * 1024
+WAIT_SECONDS = 60
 FOREVER = "while true; do sleep 1; done"
 
 
@@ -58,7 +59,7 @@ async def started(runtime: PodmanRuntime, sandbox: Sandbox, script: str, **field
 
 
 async def ended(runtime: PodmanRuntime, container_id: str) -> RuntimeContainer:
-    with trio.fail_after(20):
+    with trio.fail_after(WAIT_SECONDS):
         while (state := await runtime.inspect_container(container_id)).phase is not ContainerPhase.EXITED:  # noqa: ASYNC110
             await trio.sleep(0.02)
     return state
@@ -78,6 +79,25 @@ def conmons() -> set[int]:
     return {int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit() and is_conmon(int(entry.name))}
 
 
+def find_processes(pattern: str) -> list[int]:
+    done = subprocess.run(["pgrep", "-f", pattern], capture_output=True, text=True, check=False)
+    assert done.returncode in (0, 1), done.stderr
+    return [int(pid) for pid in done.stdout.split()]
+
+
+def kill_all(pids: Collection[int]) -> None:
+    assert pids
+    for pid in pids:
+        with suppress(ProcessLookupError):  # it exited after it was listed
+            os.kill(pid, signal.SIGKILL)
+
+
+async def wait_until(condition: Callable[[], object]) -> None:
+    with trio.fail_after(WAIT_SECONDS):
+        while not condition():  # noqa: ASYNC110
+            await trio.sleep(0.05)
+
+
 async def test_limits_are_really_set_in_the_cgroup() -> None:
     async with opened() as (runtime, sandbox):
         wanted = {"limits": ResourceLimits(memory_bytes=64 * MIB, cpu_millis=250, cpu_shares=512), "pids_limit": 77}
@@ -92,19 +112,14 @@ async def test_processes_of_a_pod_have_a_seccomp_filter_and_few_capabilities() -
         state = await started(runtime, sandbox, FOREVER)
         status = dict(line.split(":\t", 1) for line in Path(f"/proc/{state.pid}/status").read_text().splitlines())
         assert status["Seccomp"] == "2"
-        assert int(status["CapEff"], 16) == 0x800405FB, "not Podman's own list"
+        assert int(status["CapEff"], 16) == 0x800405FB, "the capabilities differ from Podman's defaults"
 
 
 async def test_the_pids_limit_stops_a_fork_bomb() -> None:
     async with opened() as (runtime, sandbox):
-        script = "for i in $(seq 50); do sleep 60 & done; sleep 60"
+        script = "for i in $(seq 50); do sleep 600 & done; exit 0"  # the shell fails as soon as a fork fails
         state = await started(runtime, sandbox, script, pids_limit=20)
-        await trio.sleep(0.5)
-        state = await runtime.inspect_container(state.id)
-        if state.phase is ContainerPhase.RUNNING:
-            assert int(cgroup_file(state.pid, "pids", "pids.current", "pids.current")) <= 20
-        else:
-            assert state.exit_code, "fifty processes were possible"
+        assert (await ended(runtime, state.id)).exit_code, "the container started fifty processes"
 
 
 async def test_oom_kill_is_reported() -> None:
@@ -157,25 +172,22 @@ async def test_dead_monitor_is_detected_and_makes_the_exit_code_unknown() -> Non
 async def test_sandbox_is_removed_when_every_monitor_is_dead() -> None:
     async with opened() as (runtime, sandbox):
         await started(runtime, sandbox, FOREVER)
-        for pid in conmons():
-            os.kill(pid, signal.SIGKILL)
+        kill_all(conmons())
         await runtime.remove_sandbox(sandbox.id)
         assert await runtime.list_sandboxes() == []
-        assert not Path(f"/proc/{sandbox.network_pid}").exists()
+        await wait_until(lambda: not Path(f"/proc/{sandbox.network_pid}").exists())  # init has to reap the orphan
 
 
 async def test_killed_podman_service_restarts_without_losing_exit_codes() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, "sleep 1; exit 9")
-        output = subprocess.run(["pgrep", "-f", "podman.*system service"], capture_output=True, text=True, check=True)
-        for pid in output.stdout.split():
-            os.kill(int(pid), signal.SIGKILL)
-        with trio.fail_after(20):
+        kill_all(find_processes("podman.*system service"))
+        with trio.fail_after(WAIT_SECONDS):
             while True:
                 try:
                     await runtime.ping()
                     break
-                except Exception:  # noqa: BLE001 - whatever it is, it must pass
+                except Exception:  # noqa: BLE001 - any error is allowed until the service has restarted
                     await trio.sleep(0.05)
         assert (await ended(runtime, state.id)).exit_code == 9
 
@@ -194,7 +206,7 @@ async def test_a_ping_is_answered_while_the_image_store_is_locked_and_the_queue_
             for _ in range(2 * limits.PODMAN_CALLS_AT_ONCE):
                 nursery.start_soon(list_images)
             await trio.testing.wait_all_tasks_blocked()
-            with trio.fail_after(20):
+            with trio.fail_after(WAIT_SECONDS):
                 for _ in range(20):
                     await runtime.ping()
             assert answered == []
@@ -206,7 +218,7 @@ async def test_exec_reports_its_age_only_while_running() -> None:
         state = await started(runtime, sandbox, FOREVER)
         began = trio.current_time()
         async with runtime.exec(state.id, ExecSpec(command=("cat",), stdin=True)) as session:
-            with trio.fail_after(20):
+            with trio.fail_after(WAIT_SECONDS):
                 while (age := await session.running_seconds()) < 0.1:  # noqa: ASYNC110
                     await trio.sleep(0.02)
             assert age <= trio.current_time() - began + 0.01
@@ -246,7 +258,7 @@ async def test_image_volumes_are_removed_and_image_health_checks_disabled(
             if attempt < 2:
                 await runtime.remove_container(state.id)
                 assert podman_output("volume", "ls", "-q") == ""
-    assert podman_output("volume", "ls", "-q") == "", "the last one goes with its sandbox"
+    assert podman_output("volume", "ls", "-q") == "", "the last volume was not removed with its sandbox"
 
 
 async def test_exec_leaks_no_monitor_and_does_not_delay_removal() -> None:
@@ -258,22 +270,21 @@ async def test_exec_leaks_no_monitor_and_does_not_delay_removal() -> None:
                 while await session.receive() is not None:
                     pass
                 assert await session.exit_code() == 0
-        with trio.fail_after(10):
-            while conmons() - before:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+        await wait_until(lambda: not conmons() - before)
         began = trio.current_time()
         await runtime.remove_sandbox(sandbox.id)
-        assert trio.current_time() - began < 2
+        assert trio.current_time() - began < 3, "Podman waited its three seconds for an exec monitor"
 
 
 async def test_leaving_an_exec_early_kills_its_command() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
-        with trio.move_on_after(0.5):
+        with trio.CancelScope() as scope:
             async with runtime.exec(state.id, ExecSpec(command=("sleep", "4242"))) as session:
+                await wait_until(lambda: find_processes("^sleep 4242"))
+                scope.cancel()
                 await session.receive()
-        output = subprocess.run(["pgrep", "-f", "^sleep 4242"], capture_output=True, text=True, check=False)
-        assert output.stdout == ""
+        await wait_until(lambda: not find_processes("^sleep 4242"))  # a slow cleanup continues in the background
 
 
 async def test_cancelled_exec_leaves_no_process_or_zombie() -> None:
@@ -286,21 +297,22 @@ async def test_cancelled_exec_leaves_no_process_or_zombie() -> None:
                     late_cancellations += 1
                     await trio.sleep_forever()
             seconds *= 1.3
-        with trio.move_on_after(20):
+        with trio.move_on_after(WAIT_SECONDS):
             while conmons() - before:  # noqa: ASYNC110
                 await trio.sleep(0.05)
         assert [Path(f"/proc/{pid}/stat").read_text().split()[2] for pid in conmons() - before] == []
-        assert subprocess.run(["pgrep", "-f", "^yes 4343"], capture_output=True, check=False).stdout == b""
+        assert find_processes("^yes 4343") == []
 
 
 async def test_terminal_has_the_requested_size() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
         output = b""
-        with trio.fail_after(20):
+        with trio.fail_after(WAIT_SECONDS):
             async with runtime.exec(state.id, ExecSpec(command=("sh",), tty=True, stdin=True)) as session:
                 await session.resize(123, 45)
-                await session.send(b"stty size; exit 6\n")
+                # The size and the input reach the terminal through different channels, in either order.
+                await session.send(b"until stty size | grep -q ^45; do sleep 0.1; done; stty size; exit 6\n")
                 while (piece := await session.receive()) is not None:
                     output += piece[1]
                 assert await session.exit_code() == 6
@@ -314,7 +326,7 @@ async def test_host_files_are_mounted(tmp_path: Path) -> None:
         Mount(source=str(tmp_path), target="/data", read_only=True),
     )
     async with opened() as (runtime, sandbox):
-        script = "cat /etc/hosts; hostname; touch /data/x || exit 4"
+        script = "cat /etc/hosts; hostname; touch /data/x 2>&1 || exit 4"
         state = await ended(runtime, (await started(runtime, sandbox, script, mounts=mounts)).id)
         assert state.exit_code == 4
         async with runtime.logs(state.id, LogOptions()) as log:

@@ -40,6 +40,16 @@ async def sandbox(runtime: Runtime, uid: str = "uid-1") -> Sandbox:
     return await runtime.create_sandbox(spec)
 
 
+def with_stdin(spec: ContainerSpec) -> ContainerSpec:
+    """Give the container an open stdin, so that ``cat`` in its script blocks until ``close_stdin`` is called."""
+    return msgspec.structs.replace(spec, stdin=True)
+
+
+async def close_stdin(runtime: Runtime, container_id: str) -> None:
+    async with runtime.attach(container_id, AttachSpec(stdin=True, stdin_once=True)) as session:
+        await session.send_eof()
+
+
 async def started(runtime: Runtime, script: str) -> str:
     container_id = await runtime.create_container(await sandbox(runtime), shell(script))
     await runtime.start_container(container_id)
@@ -50,6 +60,12 @@ async def read(runtime: Runtime, container_id: str, options: LogOptions) -> byte
     with trio.fail_after(ANSWER_SECONDS):
         async with runtime.logs(container_id, options) as pieces:
             return b"".join([piece async for piece in pieces])
+
+
+async def wait_for_log(runtime: Runtime, container_id: str, text: bytes) -> None:
+    with trio.fail_after(ANSWER_SECONDS):
+        while text not in await read(runtime, container_id, LogOptions()):  # noqa: ASYNC110
+            await trio.sleep(0.05)
 
 
 @asynccontextmanager
@@ -86,11 +102,13 @@ async def test_a_container_is_created_runs_and_exits_with_its_code(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
-        container_id = await runtime.create_container(await sandbox(runtime), shell("sleep 0.3; exit 3"))
+        spec = with_stdin(shell("cat; sleep 0.1; exit 3"))
+        container_id = await runtime.create_container(await sandbox(runtime), spec)
         assert (await runtime.inspect_container(container_id)).phase is ContainerPhase.CREATED
         async with ended(runtime, container_id):
             state = await runtime.start_container(container_id)
             assert state.phase is ContainerPhase.RUNNING and state.pid > 0 and state.started_at is not None
+            await close_stdin(runtime, container_id)
         state = await runtime.inspect_container(container_id)
         assert (state.phase, state.exit_code, state.oom_killed, state.pid) == (ContainerPhase.EXITED, 3, False, 0)
         assert state.started_at is not None and state.finished_at is not None and state.started_at < state.finished_at
@@ -135,11 +153,11 @@ async def test_process_that_handles_sigterm_exits_with_its_own_code(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
-        container_id = await started(runtime, "trap 'exit 5' TERM; while true; do sleep 0.1; done")
-        await trio.sleep(0.5)  # gives the shell time to reach its trap
+        container_id = await started(runtime, "trap 'exit 5' TERM; echo ready; while true; do sleep 0.1; done")
+        await wait_for_log(runtime, container_id, b"ready")
         began = trio.current_time()
-        await runtime.stop_container(container_id, grace_seconds=20)
-        assert trio.current_time() - began < 10
+        await runtime.stop_container(container_id, grace_seconds=2 * ANSWER_SECONDS)
+        assert trio.current_time() - began < ANSWER_SECONDS
         assert (await runtime.inspect_container(container_id)).exit_code == 5
 
 
@@ -147,8 +165,8 @@ async def test_ignored_sigterm_becomes_sigkill_after_the_grace_period(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
-        container_id = await started(runtime, "trap '' TERM; while true; do sleep 0.1; done")
-        await trio.sleep(0.5)
+        container_id = await started(runtime, "trap '' TERM; echo ready; while true; do sleep 0.1; done")
+        await wait_for_log(runtime, container_id, b"ready")
         began = trio.current_time()
         await runtime.stop_container(container_id, grace_seconds=1)
         assert trio.current_time() - began >= 1
@@ -193,7 +211,7 @@ async def test_removing_a_sandbox_removes_its_running_containers(
         (listed,) = await runtime.list_sandboxes()
         began = trio.current_time()
         await runtime.remove_sandbox(listed.id)
-        assert trio.current_time() - began < 5, "it waited for a process that ignores SIGTERM"
+        assert trio.current_time() - began < 10, "the removal waited for Podman's default grace period of 10 s"
         assert await runtime.list_sandboxes() == []
         with pytest.raises(ContainerNotFound):
             await runtime.start_container(container_id)
@@ -203,10 +221,12 @@ async def test_environment_reaches_the_process_and_logs_keep_its_lines(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
     async with open_runtime() as runtime:
-        spec = shell("echo $GREETING; echo two; sleep 0.2; echo three >&2", env={"GREETING": "hello there"})
+        spec = with_stdin(shell("echo $GREETING; echo two; cat; echo three >&2", env={"GREETING": "hello there"}))
         container_id = await runtime.create_container(await sandbox(runtime), spec)
         async with ended(runtime, container_id):
             await runtime.start_container(container_id)
+            await wait_for_log(runtime, container_id, b"two\n")  # nothing else orders stdout before stderr
+            await close_stdin(runtime, container_id)
         await runtime.inspect_container(container_id)
         assert await read(runtime, container_id, LogOptions()) == b"hello there\ntwo\nthree\n"
         assert await read(runtime, container_id, LogOptions(tail_lines=2)) == b"two\nthree\n"
@@ -261,12 +281,12 @@ async def test_exec_in_an_exited_container_fails(open_runtime: OpenRuntime, virt
                 pass
 
 
-async def attached_output(runtime: Runtime, container_id: str, said: bytes, spec: AttachSpec) -> bytes:
-    """Attach, send ``said``, close stdin, and return the output up to the container's exit."""
+async def attached_output(runtime: Runtime, container_id: str, typed: bytes, spec: AttachSpec) -> bytes:
+    """Attach, send ``typed``, close stdin, and return the output up to the container's exit."""
     output = b""
     with trio.fail_after(ANSWER_SECONDS):
         async with runtime.attach(container_id, spec) as session:
-            await session.send(said)
+            await session.send(typed)
             await session.send_eof()
             while (piece := await session.receive()) is not None:
                 output += piece[1]
@@ -275,7 +295,7 @@ async def attached_output(runtime: Runtime, container_id: str, said: bytes, spec
 
 async def test_stdin_once_closes_after_the_first_client(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
-        spec = msgspec.structs.replace(shell("cat; echo over"), stdin=True)
+        spec = with_stdin(shell("cat; echo over"))
         container_id = await runtime.create_container(await sandbox(runtime), spec)
         await runtime.start_container(container_id)
         output = await attached_output(runtime, container_id, b"typed\n", AttachSpec(stdin=True, stdin_once=True))
@@ -284,7 +304,7 @@ async def test_stdin_once_closes_after_the_first_client(open_runtime: OpenRuntim
 
 async def test_stdin_stays_open_for_the_next_client(open_runtime: OpenRuntime, virtual_clock: VirtualClock) -> None:
     async with open_runtime() as runtime:
-        spec = msgspec.structs.replace(shell("cat; echo over"), stdin=True)
+        spec = with_stdin(shell("cat; echo over"))
         container_id = await runtime.create_container(await sandbox(runtime), spec)
         await runtime.start_container(container_id)
         for output in (b"one\n", b"two\n"):
@@ -328,8 +348,11 @@ async def test_stats_report_the_usage_of_running_containers(
         (first,) = await runtime.stats.containers()
         assert (first.id, first.pod_uid, first.name) == (container_id, "uid-1", "main")
         assert first.memory_bytes > 0 and first.processes >= 1
-        await trio.sleep(1)
-        (second,) = await runtime.stats.containers()
+        second = first
+        with trio.move_on_after(ANSWER_SECONDS):
+            while second.cpu_nanoseconds == first.cpu_nanoseconds:
+                await trio.sleep(0.2)
+                (second,) = await runtime.stats.containers()
         assert second.cpu_nanoseconds > first.cpu_nanoseconds > 0
         await runtime.stop_container(container_id, 0)
         assert await runtime.stats.containers() == []

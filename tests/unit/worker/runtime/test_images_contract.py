@@ -22,7 +22,7 @@ async def test_removing_a_second_tag_keeps_the_image(open_runtime: OpenRuntime, 
         assert first.digest.startswith("sha256:") and first.size_bytes > 0
         assert await runtime.images.remove(OTHER)
         assert await runtime.images.find(OTHER) is None and await runtime.images.find(IMAGE) is not None
-        assert await runtime.images.remove(OTHER), "what is not there is no failure"
+        assert await runtime.images.remove(OTHER), "removing a missing image must succeed"
 
 
 async def test_loaded_image_cannot_be_removed_while_in_use(
