@@ -47,7 +47,7 @@ def up(keep: bool) -> int:
     except (AssertionError, CommandFailed, LabFailed) as error:
         print(f"\nThe demo failed: {error}", file=sys.stderr)
         return 1
-    return 0 if keep else say_what_is_left([lab.id], began)
+    return 0 if keep else report_cleanup([lab.id], began)
 
 
 def down() -> int:
@@ -57,10 +57,10 @@ def down() -> int:
     if not lab_ids:
         print("No demo cluster is running.")
         return 0
-    return say_what_is_left(lab_ids, began)
+    return report_cleanup(lab_ids, began)
 
 
-def say_what_is_left(lab_ids: list[str], began: float) -> int:
+def report_cleanup(lab_ids: list[str], began: float) -> int:
     left = [trace for lab_id in lab_ids for trace in traces(lab_id)]
     if left:
         print("\nCleanup is incomplete. These resources remain:\n  " + "\n  ".join(left), file=sys.stderr)

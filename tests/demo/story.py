@@ -52,71 +52,71 @@ def tell(cluster: Cluster) -> None:
     run_workload(cluster, narrator)
 
 
-def build(cluster: Cluster, tell: Narrator) -> None:
+def build(cluster: Cluster, narrator: Narrator) -> None:
     """Start the registry, the masters and the workers."""
     hosts = [*cluster.masters, *cluster.workers]
     print("Hosts (each in its own Linux namespaces): " + ", ".join(f"{host.name} {host.ip}" for host in hosts))
-    with tell.step(f"Build an image offline and push it to the demo's registry at {REGISTRY}"):
+    with narrator.step(f"Build an image offline and push it to the demo's registry at {REGISTRY}"):
         registry.start(cluster.lab)
-    with tell.step("Start three masters: `orchestr8 master init` on the first, `orchestr8 join` on the others"):
+    with narrator.step("Start three masters: `orchestr8 master init` on the first, `orchestr8 join` on the others"):
         cluster.start_masters()
-    tell.show(f"{cluster.leader()} is the leader")
-    with tell.step("Add two workers, each with its own Podman: `orchestr8 join` with a one-line token"):
+    narrator.show(f"{cluster.leader()} is the leader")
+    with narrator.step("Add two workers, each with its own Podman: `orchestr8 join` with a one-line token"):
         cluster.start_workers()
-    tell.show(cluster.cli("get", "nodes"))
+    narrator.show(cluster.cli("get", "nodes"))
 
 
-def run_workload(cluster: Cluster, tell: Narrator) -> None:
+def run_workload(cluster: Cluster, narrator: Narrator) -> None:
     """Deploy a Deployment and a Service on the running cluster, then inject failures."""
     api = cluster.api
     example = EXAMPLE.relative_to(ROOT)
-    with tell.step(f"Deploy three HTTP pods and a Service, and wait until ready: `orchestr8 apply -f {example}`"):
+    with narrator.step(f"Deploy three HTTP pods and a Service, and wait until ready: `orchestr8 apply -f {example}`"):
         applied = cluster.cli("apply", "-f", str(EXAMPLE))
         pods = until(
             "three pods are running and ready",
             lambda: api.items(PODS),
             holds=lambda p: sum(map(is_live, p)) == _REPLICAS,
         )
-    tell.show(applied + "\n".join(pulls(api)))
-    tell.show(cluster.cli("get", "pods", "-o", "wide"))
+    narrator.show(applied + "\n".join(pulls(api)))
+    narrator.show(cluster.cli("get", "pods", "-o", "wide"))
 
     client, address = cluster.workers[0], service_address(api)
-    with tell.step(f"Send 20 requests from {client.name} to the Service at {address}"):
+    with narrator.step(f"Send 20 requests from {client.name} to the Service at {address}"):
         answers = until(
             "20 requests are spread over all three pods",
             lambda: Counter(ask(client, address) for _ in range(20)),
             holds=lambda seen: set(seen) == {pod["metadata"]["name"] for pod in pods},
         )
-    tell.show("\n".join(f"{count:2} served by {name}" for name, count in sorted(answers.items())))
+    narrator.show("\n".join(f"{count:2} served by {name}" for name, count in sorted(answers.items())))
 
-    kill_a_process(cluster, tell)
-    replace_a_pod(cluster, tell, client, address)
-    kill_the_leader(cluster, tell)
-    kill_a_worker(cluster, tell, address)
+    kill_a_process(cluster, narrator)
+    replace_a_pod(cluster, narrator, client, address)
+    kill_the_leader(cluster, narrator)
+    kill_a_worker(cluster, narrator, address)
 
 
-def kill_a_process(cluster: Cluster, tell: Narrator) -> None:
+def kill_a_process(cluster: Cluster, narrator: Narrator) -> None:
     api = cluster.api
     pod = next(pod for pod in api.items(PODS) if is_live(pod))
     name, host = pod["metadata"]["name"], cluster.lab[pod["spec"]["nodeName"]]
     victim = str(container_pid(host, pod["metadata"]["uid"]))
-    with tell.step(f"Kill the HTTP server in pod {name} on {host.name} (kill -9) and wait for it to restart"):
+    with narrator.step(f"Kill the HTTP server in pod {name} on {host.name} (kill -9) and wait for it to restart"):
         host.run(["kill", "-9", victim])
         again = until(
             "the container has restarted",
             lambda: api.get(f"{PODS}/{name}"),
             holds=lambda p: p["status"]["containerStatuses"][0]["restartCount"] == 1 and "running" in state_of(p),
         )
-    tell.show(f"The container restarted once, and the pod kept its IP address {again['status']['podIP']}")
+    narrator.show(f"The container restarted once, and the pod kept its IP address {again['status']['podIP']}")
     until("the pod is ready again", lambda: api.get(f"{PODS}/{name}"), holds=is_ready)
 
 
-def replace_a_pod(cluster: Cluster, tell: Narrator, client: Host, address: str) -> None:
+def replace_a_pod(cluster: Cluster, narrator: Narrator, client: Host, address: str) -> None:
     api = cluster.api
     old = next(pod for pod in api.items(PODS) if is_live(pod))
     name, old_ip = old["metadata"]["name"], old["status"]["podIP"]
     with traffic(client, address, patience_seconds=_PATIENCE_SECONDS) as sent:
-        with tell.step(f"Delete a pod under load and wait for its replacement: `orchestr8 delete pod {name}`"):
+        with narrator.step(f"Delete a pod under load and wait for its replacement: `orchestr8 delete pod {name}`"):
             cluster.cli("delete", "pod", name)
             now = until(
                 "three pods are ready and the deleted pod is gone",
@@ -124,17 +124,17 @@ def replace_a_pod(cluster: Cluster, tell: Narrator, client: Host, address: str) 
                 holds=lambda pods: sum(map(is_live, pods)) == _REPLICAS == len(pods) and name not in names(pods),
             )
     new = max(now, key=lambda pod: str(pod["metadata"]["creationTimestamp"]))
-    tell.show(f"{name} ({old_ip}) was replaced by {new['metadata']['name']} ({new['status']['podIP']})")
+    narrator.show(f"{name} ({old_ip}) was replaced by {new['metadata']['name']} ({new['status']['podIP']})")
     require(new["status"]["podIP"] != old_ip, "the new pod reuses the deleted pod's IP address")
-    tell.show(f"A client sent {sent.sent} requests during the replacement; {len(sent.failed)} failed")
+    narrator.show(f"A client sent {sent.sent} requests during the replacement; {len(sent.failed)} failed")
     require(sent.sent and not sent.failed, f"{len(sent.failed)} of {sent.sent} requests failed: {sent.failed[:5]}")
 
 
-def kill_the_leader(cluster: Cluster, tell: Narrator) -> None:
+def kill_the_leader(cluster: Cluster, narrator: Narrator) -> None:
     api, leader = cluster.api, cluster.leader()
     api.request("POST", CONFIG_MAPS, {"metadata": {"name": "note"}, "data": {"written": "before"}})
     change = {"data": {"written": "after"}}
-    with tell.step(f"Kill the leader, {leader} (kill -9), and wait until a write succeeds"):
+    with narrator.step(f"Kill the leader, {leader} (kill -9), and wait until a write succeeds"):
         cluster.kill(leader, "master")
         until(
             "a write is acknowledged",
@@ -142,17 +142,19 @@ def kill_the_leader(cluster: Cluster, tell: Narrator) -> None:
             holds=bool,
             step=0.01,
         )
-    tell.show(f"{cluster.leader()} is the new leader. Restarting {leader} as a follower")
+    narrator.show(f"{cluster.leader()} is the new leader. Restarting {leader} as a follower")
     cluster.start_master(leader)
     cluster.wait_masters()
     require(api.get(f"{CONFIG_MAPS}/note")["data"] == change["data"], "an acknowledged write was lost")
 
 
-def kill_a_worker(cluster: Cluster, tell: Narrator, address: str) -> None:
+def kill_a_worker(cluster: Cluster, narrator: Narrator, address: str) -> None:
     api = cluster.api
     on = Counter(pod["spec"]["nodeName"] for pod in api.items(PODS))
     lost, survivor = sorted(cluster.workers, key=lambda host: on[host.name], reverse=True)
-    with tell.step(f"Power off worker {lost.name}, which runs {on[lost.name]} of the pods, and wait for replacements"):
+    with narrator.step(
+        f"Power off worker {lost.name}, which runs {on[lost.name]} of the pods, and wait for replacements"
+    ):
         lost.power_off()
         until(
             f"three pods are ready on {survivor.name}",
@@ -162,14 +164,14 @@ def kill_a_worker(cluster: Cluster, tell: Narrator, address: str) -> None:
             ),
             seconds=60,
         )
-    tell.show(cluster.cli("get", "nodes"))
-    tell.show(cluster.cli("get", "pods", "-o", "wide"))
+    narrator.show(cluster.cli("get", "nodes"))
+    narrator.show(cluster.cli("get", "pods", "-o", "wide"))
     until(
         "20 requests are spread over the three ready pods",
         lambda: Counter(ask(survivor, address) for _ in range(20)),
         holds=lambda seen: "" not in seen and len(seen) == _REPLICAS,
     )
-    tell.show(f"These three pods served all 20 requests from {survivor.name} to {address}")
+    narrator.show(f"These three pods served all 20 requests from {survivor.name} to {address}")
 
 
 # -- queries ------------------------------------------------------------------------------------------------
@@ -208,6 +210,6 @@ def state_of(pod: dict[str, Any]) -> dict[str, Any]:
     return state
 
 
-def require(condition: object, complaint: str) -> None:
+def require(condition: object, message: str) -> None:
     if not condition:
-        raise AssertionError(complaint)
+        raise AssertionError(message)

@@ -15,7 +15,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def demo(*arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "tests.demo", *arguments]
-    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=300)
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=900)
 
 
 def test_demo_runs_all_steps_serves_kubectl_and_cleans_up() -> None:

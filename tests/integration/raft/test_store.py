@@ -85,7 +85,7 @@ async def test_writes_survive_a_leader_failure_transparently(
             await trio.sleep(0.002)
             await cluster.kill(leader)
         assert all(has(cluster, survivor, f"n{number}") for number in range(20))
-        assert cluster.stores[survivor].revision == 21, "each was applied once"
+        assert cluster.stores[survivor].revision == 21, "each write must be applied once"
 
 
 async def test_write_without_a_majority_fails_by_the_deadline_with_its_outcome(
@@ -118,7 +118,7 @@ async def test_leader_and_followers_report_time_since_last_contact(autojump_cloc
             assert store_status.last_contact_seconds == pytest.approx(trio.current_time() - cut_off, abs=0.5)
         await cluster.kill(leader)
         await cluster.start(leader)
-        assert cluster.stores[leader].status().last_contact_seconds is None, "it has heard nobody since it started"
+        assert cluster.stores[leader].status().last_contact_seconds is None, "no contact since the restart"
 
 
 async def test_retried_request_is_applied_once(autojump_clock: MockClock) -> None:
@@ -367,7 +367,7 @@ async def test_row_22_full_disk_acknowledges_nothing_and_recovers(autojump_clock
         await cluster.propose(writer, put("during"), seconds=10.0)
         assert cluster.leader() != leader, "leadership moved to a master that can write"
         assert "space" in cluster.stores[leader].status().disk_error
-        assert has(cluster, leader, "before"), "it still answers reads"
+        assert has(cluster, leader, "before"), "the master with the full disk must still serve reads"
         cluster.disks[leader].full = False
         await trio.sleep(2.0)
         await cluster.converge()
@@ -409,7 +409,9 @@ async def test_master_that_fell_far_behind_gets_a_snapshot(
         await cluster.start(away)
         await cluster.converge()
         assert cluster.stores[away].status().snapshot_index > 40
-        assert (cluster.leader(), cluster.stores[leader].status().term) == (leader, term), "nobody was deposed by it"
+        assert (cluster.leader(), cluster.stores[leader].status().term) == (leader, term), (
+            "the restart caused an election"
+        )
         await cluster.kill(*cluster.members)
         await cluster.start()
         await cluster.converge()
@@ -484,7 +486,7 @@ async def test_large_backlog_is_applied_in_bounded_steps(
             for store in cluster.stores.values():
                 before = store.status().applied_index
                 store._driver.replica.tick(trio.current_time())
-                assert store.status().applied_index <= before + 1, "one round applied more than its share"
+                assert store.status().applied_index <= before + 1, "one tick applied more than one entry"
             await trio.sleep(0.01)
         await cluster.converge()
         assert all(has(cluster, leader, f"n{number}") for number in range(60))
