@@ -58,6 +58,12 @@ def test_leader_with_full_disk_steps_down_serves_reads_and_recovers(masters: Fau
 def test_cluster_with_all_disks_full_accepts_deletes_and_recovers(masters: FaultyMasters) -> None:
     with under_load(masters, "6b all disks full") as load:
         load.here.create(config_map("spare"))
+        until(
+            "every master has its reserve",  # an earlier test may have used one up
+            lambda: [masters.lab[name].run(["test", "-e", _RESERVE], check=False).returncode for name in NAMES],
+            holds=lambda codes: not any(codes),
+            step=0.5,
+        )
         load.fault_begins()
         for image in masters.images.values():
             image.fill(sparing=_RESERVE)
