@@ -79,12 +79,16 @@ def podman_events(host: Host) -> list[dict[str, Any]]:
 
 
 def podman_service_pid(host: Host) -> int:
-    """Return the pid as seen from outside the host."""
+    """Return the pid as seen from outside the host. A child has the service's command line until it calls exec."""
+    parents = {}
     for pid in host.processes():
         try:
             words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+            if words[0].endswith(b"podman") and b"service" in words:
+                parents[pid] = int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1])
         except (FileNotFoundError, ProcessLookupError):
             continue  # the process has just exited
-        if words[0].endswith(b"podman") and b"service" in words:
+    for pid, parent in parents.items():
+        if parent not in parents:
             return pid
     raise AssertionError(f"{host.name}: podman's service does not run")

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from orchestr8.api.kinds import by_name
-from tests.cluster.api import Api, Refused, is_live, until
+from tests.cluster.api import NODES, Api, Refused, is_live, until
 
 Object = dict[str, Any]
 _NAMESPACES = "/api/v1/namespaces"
@@ -117,10 +117,19 @@ class Space:
 @contextmanager
 def space(api: Api, name: str) -> Iterator[Space]:
     api.request("POST", _NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
-    made = Space(api, name)
-    yield made
+    yield Space(api, name)
     api.request("DELETE", f"{_NAMESPACES}/{name}")
-    until(f"namespace {name} is gone", lambda: _exists(api, name), holds=lambda there: not there, seconds=90)
+    until(f"namespace {name} is gone", lambda: _exists(api, name), holds=lambda exists: not exists, seconds=90)
+
+
+def wait_schedulable(api: Api) -> None:
+    """Wait until no node is tainted for its conditions. Such a taint is removed only after the node is Ready."""
+    until(
+        "no node is tainted for its conditions",
+        lambda: [taint["key"] for node in api.items(NODES) for taint in node.get("spec", {}).get("taints", ())],
+        holds=lambda keys: not any(key.startswith("node.kubernetes.io/") for key in keys),
+        seconds=60,
+    )
 
 
 def _exists(api: Api, name: str) -> bool:

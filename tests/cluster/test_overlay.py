@@ -140,7 +140,7 @@ def test_encryption_is_automatic_never_downgraded_and_keys_rotate(
     def assert_pods_talk() -> None:
         url = f"http://{b['status']['podIP']}:8080/healthz"
         inside = ["nsenter", "--target", str(containers.only(cluster.lab["w1"], a).pid), "--net"]
-        cluster.lab["w1"].run([*inside, "curl", "-sf", "-m", "10", url])
+        cluster.lab["w1"].run([*inside, "curl", "-sf", "-m", "40", url])
 
     for host in cluster.workers if not kernel_has_wireguard(cluster) else []:
         cluster.programs[host.name] = PROGRAM

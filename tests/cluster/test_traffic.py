@@ -15,7 +15,7 @@ from tests.cluster.lab.registry import WEB2
 from tests.cluster.manifests import container, deployment, pod, service
 from tests.cluster.network.conftest import answering as backend
 from tests.cluster.network.conftest import asking, wait_listening
-from tests.cluster.space import Space, space
+from tests.cluster.space import Object, Space, space
 from tests.cluster.traffic import Seen, answering, traffic
 
 
@@ -40,6 +40,18 @@ def web(cluster: Cluster, here: Space) -> Space:
     return here
 
 
+def wait_answered_by(requests: Seen, pods: list[Object]) -> None:
+    """Keep the traffic running until it has reached all these pods, because its rate depends on the machine's load."""
+    names = {each["metadata"]["name"] for each in pods}
+    until(
+        f"more than 20 requests are sent, and {sorted(names)} have responded",
+        requests.refresh,
+        holds=lambda seen: seen.sent > 20 and names <= seen.answered.keys(),
+        seconds=60,
+        step=0.1,
+    )
+
+
 def assert_none_failed(requests: Seen) -> None:
     assert requests.sent > 20
     assert not requests.failed, f"{len(requests.failed)} of {requests.sent}: {requests.failed[:5]}"
@@ -50,14 +62,16 @@ def test_a_rolling_update_fails_no_request(cluster: Cluster, web: Space) -> None
     with traffic(cluster.workers[0], web.address("web")) as requests:
         cluster.kubectl("set", "image", "-n", web.name, "deployment/web", f"web={WEB2}")
         cluster.kubectl("rollout", "status", "-n", web.name, "deployment/web", "--timeout=90s")
-        new = {each["metadata"]["name"] for each in web.live_pods("web", 3)}
+        now = web.live_pods("web", 3)
+        wait_answered_by(requests, now)
+    new = {each["metadata"]["name"] for each in now}
     assert_none_failed(requests)
     assert not old & new and set(requests.answered) >= new, "old and new pods answered, and now only new ones"
 
 
 def test_rolling_update_fails_no_request_from_a_pod(cluster: Cluster, web: Space) -> None:
     url = f"http://{web.address('web')}/cgi-bin/who"
-    script = f"trap exit TERM; while true; do timeout 1 wget -q -O - {url} || echo FAILED; sleep 0.05; done"
+    script = f"trap exit TERM; while true; do timeout 10 wget -q -O - {url} || echo FAILED; sleep 0.05; done"
     web.create(pod("client", container(script)))
     web.pod_when("client", "runs", is_live)
     cluster.kubectl("rollout", "restart", "-n", web.name, "deployment/web")
@@ -68,9 +82,13 @@ def test_rolling_update_fails_no_request_from_a_pod(cluster: Cluster, web: Space
         lambda: cluster.kubectl("logs", "-n", web.name, "client"),
         holds=lambda text: all(name in text for name in new),
     )
+    # A slow response is no failure on a busy machine, but a lost SYN is.
+    counters = cluster.kubectl("exec", "-n", web.name, "client", "--", "grep", "TcpExt:", "/proc/net/netstat")
+    names, values = (line.split() for line in counters.splitlines())
     web.delete("Pod", "client")
     until("the client is gone, which would stop a drain", lambda: web.pods("client"), holds=lambda pods: not pods)
     assert "FAILED" not in log, f"{log.count('FAILED')} of {len(log.splitlines())} requests"
+    assert values[names.index("TCPSynRetrans")] == "0"
 
 
 def test_deleted_pod_is_replaced_without_failed_requests(cluster: Cluster, web: Space) -> None:
@@ -80,6 +98,7 @@ def test_deleted_pod_is_replaced_without_failed_requests(cluster: Cluster, web: 
         cluster.kubectl("delete", "pod", "-n", web.name, gone)
         now = web.live_pods("web", 3)
         web.backends_when("web", {each["status"]["podIP"] for each in now})
+        wait_answered_by(requests, now)
     assert_none_failed(requests)
     assert gone not in {each["metadata"]["name"] for each in now}
     (new,) = {each["status"]["podIP"] for each in now} - {each["status"]["podIP"] for each in pods}
@@ -92,6 +111,7 @@ def test_a_node_is_drained_and_no_request_fails(cluster: Cluster, web: Space) ->
         with traffic(other, web.address("web")) as requests:
             cluster.kubectl("drain", drained.name, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=60s")
             now = web.live_pods("web", 3)
+            wait_answered_by(requests, now)
     finally:
         cluster.kubectl("uncordon", drained.name)
     assert {each["spec"]["nodeName"] for each in now} == {other.name}

@@ -14,7 +14,7 @@ from tests.cluster import containers
 from tests.cluster.api import NODES, is_live, is_ready, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import deployment, pod, service, stateful_set
-from tests.cluster.space import Space, space
+from tests.cluster.space import Space, space, wait_schedulable
 from tests.cluster.traffic import traffic
 from tests.support.cluster.worker_faults import broken_podman
 
@@ -24,6 +24,7 @@ _SHORT_CUT_SECONDS = 3.0  # less than the lease of 5 s
 @pytest.fixture
 def here(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Space]:
     name = request.node.name.removeprefix("test_").replace("_", "-")[:40].strip("-")
+    wait_schedulable(cluster.api)
     with space(cluster.api, name) as made:
         yield made
 
@@ -48,10 +49,10 @@ def test_three_second_partition_changes_nothing(cluster: Cluster, here: Space) -
     here.pod_when("stays", "runs", is_live)
     running, before = containers.running(w1), node(cluster, "w1")
     cluster.lab.isolate("w1")
-    time.sleep(_SHORT_CUT_SECONDS)  # the duration of the partition
-    dropped = cluster.lab.fault_packets("w1")
+    heal_at = time.monotonic() + _SHORT_CUT_SECONDS
+    until("the partition drops packets", lambda: cluster.lab.fault_packets("w1"), holds=bool, step=0.2)
+    time.sleep(max(0, heal_at - time.monotonic()))  # the rest of the partition
     cluster.lab.heal()
-    assert dropped > 0
     here.patch("Pod", "stays", {"metadata": {"annotations": {"seen": "yes"}}})
     here.create(pod("new", nodeName="w1"))
     here.pod_when("new", "runs", is_live)  # the node has reconnected
@@ -78,6 +79,7 @@ def test_stateful_pod_is_replaced_only_after_its_node_is_fenced(cluster: Cluster
         "the Deployment is whole again on the other node",
         lambda: [each for each in here.pods("web") if each["spec"].get("nodeName") == other.name and is_live(each)],
         holds=lambda live: len(live) == 2,
+        seconds=60,
     )
     asked = here.pod_when(name, "is asked to end", lambda p: "deletionTimestamp" in p["metadata"])
     assert asked["metadata"]["uid"] == pods[name]["metadata"]["uid"]
@@ -129,7 +131,8 @@ def test_a_stalled_podman_keeps_new_pods_off_and_leaves_running_pods_alone(clust
     hung, other = cluster.workers
     not_ready = {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"}
     stays = pod("stays", nodeName=hung.name, tolerations=[{**not_ready, "tolerationSeconds": 0}])
-    probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1}
+    # The timeout is much shorter than the stall, which lasts at least 15 s.
+    probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "timeoutSeconds": 6, "failureThreshold": 1}
     stays["spec"]["containers"][0]["livenessProbe"] = probe
     here.create(deployment("web", replicas=2), service("web"), stays)
     pods = here.live_pods("web", 2)

@@ -15,7 +15,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Host
 from tests.cluster.lab.registry import BUSYBOX
 from tests.cluster.manifests import deployment, pod, service
-from tests.cluster.space import Space, space
+from tests.cluster.space import Space, space, wait_schedulable
 from tests.cluster.traffic import answering, traffic
 
 # Keep the pod bound to an unreachable node for longer than any test runs.
@@ -28,6 +28,7 @@ STAYS = [
 @pytest.fixture
 def here(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Space]:
     name = request.node.name.removeprefix("test_").replace("_", "-")[:40].strip("-")
+    wait_schedulable(cluster.api)
     with space(cluster.api, name) as made:
         yield made
 
@@ -46,6 +47,17 @@ def node_when(cluster: Cluster, host: Host, *, ready: bool) -> None:
     until(f"node {host.name} is ready: {ready}", lambda: cluster.api.get(path), holds=lambda n: is_ready(n) == ready)
 
 
+def wait_answering(host: Host, address: str, pods: list[dict[str, Any]]) -> None:
+    """Wait until the host's rules for a Service lead to exactly these pods."""
+    names = {each["metadata"]["name"] for each in pods}
+    until(
+        f"all pods respond on {host.name}",
+        lambda: answering(host, address),
+        holds=lambda responding: responding == names,
+        seconds=60,
+    )
+
+
 def restarts(pod: dict[str, Any]) -> list[int]:
     return [status["restartCount"] for status in pod["status"]["containerStatuses"]]
 
@@ -59,6 +71,7 @@ def test_restarted_worker_adopts_its_pods_untouched(cluster: Cluster, here: Spac
     before = containers.running(w1)
     assert {each.pod_uid for each in before} >= {each["metadata"]["uid"] for each in pods if on(w1, [each])}
     victim = next(each for each in pods if on(w1, [each]))
+    wait_answering(w2, here.address("web"), pods)
     with traffic(w2, here.address("web")) as requests:
         cluster.kill("w1", "worker")
         assert containers.running(w1) == before
@@ -119,6 +132,7 @@ def test_pods_are_rescheduled_after_a_worker_loses_power(cluster: Cluster, here:
     now = here.live_pods("web", 3)
     assert len(on(survivor, now)) == 3 and on(survivor, pods) < on(survivor, now), "the others stay where they were"
     here.backends_when("web", on(survivor, now))
+    wait_answering(survivor, here.address("web"), now)
     with traffic(survivor, here.address("web")) as requests:
         lost.boot()
         cluster.start_worker(lost.name)
@@ -128,6 +142,7 @@ def test_pods_are_rescheduled_after_a_worker_loses_power(cluster: Cluster, here:
             lambda: lost.run(["podman", "ps", "-a", "--format={{.Labels}}"]).stdout,
             holds=lambda labels: not any(uid in labels for uid in gone),
         )
+        wait_schedulable(cluster.api)
         cluster.kubectl("scale", "-n", here.name, "deployment/web", "--replicas=5")
         assert on(lost, here.live_pods("web", 5)), "it gets new pods"
     assert requests.sent and not requests.failed
@@ -142,6 +157,12 @@ def test_reconnected_worker_stops_stale_pods_before_starting_new_ones(cluster: C
     assert lost
     cluster.lab.isolate(away.name)
     node_when(cluster, away, ready=False)
+    until(
+        "the pods of the isolated worker are evicted",
+        lambda: {each["metadata"]["uid"] for each in here.pods("web")},
+        holds=lambda uids: not uids & lost,
+        seconds=60,
+    )
     now = here.live_pods("web", 2)
     assert len(on(other, now)) == 2
     assert containers.running(away) == old, "what runs there runs on while it is alone"
@@ -182,6 +203,8 @@ def test_workers_serve_and_start_their_pods_without_any_master(cluster: Cluster,
     pods = here.live_pods("web", 4)
     here.backends_when("web", {each["status"]["podIP"] for each in pods})
     address = here.address("web")
+    for worker in cluster.workers:
+        wait_answering(worker, address, pods)
     stays, reboots = cluster.workers
     untouched = containers.running(stays)
     for master in cluster.masters:
@@ -208,11 +231,7 @@ def test_workers_serve_and_start_their_pods_without_any_master(cluster: Cluster,
         seconds=60,
     )
     for worker in cluster.workers:
-        until(
-            f"all pods answer on {worker.name}",
-            lambda worker=worker: answering(worker, address),  # type: ignore[misc]
-            holds=lambda answered: answered == everybody,
-        )
+        wait_answering(worker, address, pods)
     cluster.mend()
     now = here.live_pods("web", 4)
     assert {each["metadata"]["uid"] for each in now} == {each["metadata"]["uid"] for each in pods}

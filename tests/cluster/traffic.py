@@ -1,8 +1,9 @@
 """Send requests continuously during a test: ``python traffic.py ADDRESS PERIOD_SECONDS PATIENCE_SECONDS``.
 
 Each request uses a new connection, with PATIENCE_SECONDS as the connect timeout. When standard input closes, the
-program prints ``{"sent": n, "failed": ["12.345 s: why", ...], "answered": {"first word of the response": n}}``. It uses
-only the standard library, so it runs on any host and starts quickly.
+program prints ``{"sent": n, "failed": ["12.345 s: why", ...], "answered": {"first word of the response": n}}``. It also
+prints these results for each byte of input. It uses only the standard library, so it runs on any host and starts
+quickly.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from tests.cluster.lab import Host
+    from tests.cluster.lab import Host, HostProcess
 
 _PERIOD_SECONDS = 0.05
 _ANSWER_SECONDS = 10  # the kernel accepts connections immediately, but on a busy machine the pod waits for CPU
@@ -35,11 +36,20 @@ class Seen:
     sent: int = 0
     failed: list[str] = field(default_factory=list)
     answered: dict[str, int] = field(default_factory=dict)
+    process: HostProcess | None = field(default=None, repr=False, compare=False)
+
+    def refresh(self) -> Seen:
+        """Fill in the results so far, during the block."""
+        assert self.process is not None and self.process.stdin is not None and self.process.stdout is not None
+        self.process.stdin.write(b"\n")
+        self.process.stdin.flush()
+        self.__dict__.update(json.loads(self.process.stdout.readline()))
+        return self
 
 
 def answering(host: Host, address: str, requests: int = 20) -> set[str]:
     """Send requests from the host to ``address``, and return the responding pods, with "" for no response."""
-    ask = f"curl -s --max-time 2 http://{address}/cgi-bin/who || echo"
+    ask = f"curl -s --connect-timeout 2 --max-time {_ANSWER_SECONDS} http://{address}/cgi-bin/who || echo"
     output = host.run(["sh", "-c", f"for n in $(seq {requests}); do {ask}; done"], timeout_seconds=120).stdout
     return {line.partition(" ")[0] for line in output.splitlines()}
 
@@ -50,9 +60,9 @@ def traffic(host: Host, address: str, *, patience_seconds: float = 1) -> Iterato
 
     ``address`` is a host or host:port. With the default timeout of one second, a retransmitted SYN counts as a failure.
     """
-    seen = Seen()
     program = [sys.executable, __file__, address, str(_PERIOD_SECONDS), str(patience_seconds)]
     process = host.popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    seen = Seen(process=process)
     try:
         assert process.stdout is not None
         process.stdout.readline()
@@ -82,13 +92,16 @@ def main(address: str, period_seconds: float, patience_seconds: float) -> None:
     sent = 0
     start = time.monotonic()
     print("asking", flush=True)
-    while not select.select([sys.stdin], [], [], period_seconds)[0]:
+    while True:
+        if select.select([sys.stdin], [], [], period_seconds)[0] and sent:
+            print(json.dumps({"sent": sent, "failed": failed, "answered": dict(answered)}), flush=True)
+            if not os.read(sys.stdin.fileno(), 1):
+                return
         sent += 1
         try:
             answered[_who_answers(address, patience_seconds)] += 1
         except (OSError, ValueError, IndexError, http.client.HTTPException) as error:
             failed.append(f"{time.monotonic() - start:.3f} s: {error}")
-    print(json.dumps({"sent": sent, "failed": failed, "answered": dict(answered)}))
 
 
 if __name__ == "__main__":
