@@ -54,8 +54,12 @@ def test_scale_up_and_drain_match_the_prediction(cluster, space):
     assert [each["name"] for each in outcome["services"] if each["namespace"] == space.name] == ["pinned"]
     try:
         cluster.cli("drain", "w1", "--pod-selector", "app in (web, pinned)")
-        until("the pods are as foreseen", lambda: placement(space), holds=expected.__eq__, seconds=60)
+        until("the pods are as foreseen", lambda: placement(space), holds=lambda counts: counts == expected, seconds=60)
         space.backends_when("pinned", set())
-        assert waiting["reason"] in json.dumps(space.pods("pinned")[0]["status"], ensure_ascii=False)
+        until(
+            "the pending pod reports the predicted reason",
+            lambda: json.dumps([pod["status"] for pod in space.pods("pinned")], ensure_ascii=False),
+            holds=lambda status: waiting["reason"] in status,
+        )
     finally:
         cluster.cli("uncordon", "w1")
