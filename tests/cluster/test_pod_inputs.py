@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
@@ -160,7 +161,8 @@ def test_containers_share_the_network_and_see_config_map_updates(cluster: Cluste
     until("the page is served", lambda: cluster.kubectl(*fetch, check=False), holds=lambda text: text == "old")
     here.patch("ConfigMap", "page", {"data": {"index.html": "new"}})
     until("the change arrives", lambda: cluster.kubectl(*fetch, check=False), holds=lambda text: text == "new")
-    assert cluster.kubectl("logs", "-n", here.name, "pair", "-c", "main").strip() == "pair"
+    log = until("main has logged", lambda: cluster.kubectl("logs", "-n", here.name, "pair", "-c", "main"), holds=bool)
+    assert log.strip() == "pair"
 
 
 # -- limits -------------------------------------------------------------------------------------------------------
@@ -215,6 +217,7 @@ def test_logs_and_commands_reach_any_worker_through_any_master(cluster: Cluster,
         name = f"talks-{worker.name}"
         here.create(pod(name, container(script, volumeMounts=at), volumes=[scratch], nodeName=worker.name))
         here.pod_when(name, "runs again", lambda p: is_live(p) and last_end(p).get("exitCode") == 1)
+        until("the second attempt has logged", partial(cluster.kubectl, "logs", "-n", here.name, name), holds=bool)
         for master in cluster.masters:
             through = (f"--server=https://{master.ip}:6443", "-n", here.name)
             assert cluster.kubectl(*through, "logs", name) == "attempt 1\n"

@@ -93,9 +93,14 @@ def test_crashing_container_enters_crash_loop_backoff(cluster: Cluster, here: Sp
 
 def test_oom_kill_affects_only_its_own_container(cluster: Cluster, here: Space) -> None:
     greedy = container(
-        "sleep 0.5; tail /dev/zero", name="greedy", resources={"limits": {"memory": "16Mi"}, "requests": {"cpu": "1m"}}
+        "until [ -e /tmp/go ]; do sleep 0.1; done; tail /dev/zero",
+        name="greedy",
+        resources={"limits": {"memory": "16Mi"}, "requests": {"cpu": "1m"}},
     )
     here.create(pod("greedy", greedy, container(name="neighbour")))
+    here.pod_when("greedy", "is live", is_live)
+    # The OOM kill can also terminate this command.
+    cluster.kubectl("exec", "-n", here.name, "greedy", "-c", "greedy", "--", "touch", "/tmp/go", check=False)
     killed = here.pod_when(
         "greedy",
         "has been killed for its memory",
@@ -142,7 +147,11 @@ def test_init_containers_run_in_order_before_app_containers(cluster: Cluster, he
     main = container(f"cat /scratch/order; {FOR_EVER}", volumeMounts=AT_SCRATCH)
     here.create(pod("prepared", main, initContainers=steps, volumes=[SCRATCH]))
     done = here.pod_when("prepared", "is live", is_live)
-    assert cluster.kubectl("logs", "-n", here.name, "prepared", "-c", "main").split() == ["first", "second"]
+    until(
+        "the app container logs the order of the init containers",
+        lambda: cluster.kubectl("logs", "-n", here.name, "prepared", "-c", "main").split(),
+        holds=lambda order: order == ["first", "second"],
+    )
     inits = done["status"]["initContainerStatuses"]
     assert [(each["name"], each["state"]["terminated"]["reason"]) for each in inits] == [
         ("first", "Completed"),
@@ -168,9 +177,9 @@ def test_failed_init_container_fails_a_pod_with_restart_policy_never(cluster: Cl
     "Pod liveness probe, using local file, no restart", "Pod liveness probe, using local file, restart"
 )
 def test_startup_readiness_and_liveness_probes_run(cluster: Cluster, here: Space) -> None:
-    every_second = {"periodSeconds": 1, "failureThreshold": 2}
+    every_second = {"periodSeconds": 1, "timeoutSeconds": 10, "failureThreshold": 2}
     web = web_container(
-        startupProbe={"tcpSocket": {"port": 8080}, **every_second},
+        startupProbe={"tcpSocket": {"port": 8080}, **every_second, "failureThreshold": 30},
         readinessProbe={"httpGet": {"path": "/healthz", "port": 8080}, **every_second},
         livenessProbe={"exec": {"command": ["test", "-e", "/www/index.html"]}, **every_second},
     )
@@ -185,7 +194,11 @@ def test_startup_readiness_and_liveness_probes_run(cluster: Cluster, here: Space
     cluster.kubectl(*in_it, "rm", "/www/index.html")
     again = here.pod_when("probed", "is live again", lambda p: is_live(p) and status_of(p, "web")["restartCount"] == 1)
     assert again["status"]["podIP"] == unready["status"]["podIP"]
-    assert {"Unhealthy", "Killing"} <= here.events("probed")
+    until(
+        "the probe failure and the restart are recorded",
+        lambda: here.events("probed"),
+        holds=lambda reasons: {"Unhealthy", "Killing"} <= reasons,
+    )
 
 
 def test_a_container_whose_startup_probe_fails_is_restarted_and_never_ready(cluster: Cluster, here: Space) -> None:
@@ -204,8 +217,9 @@ def test_a_container_whose_startup_probe_fails_is_restarted_and_never_ready(clus
 )
 def test_hooks_and_signals_come_in_order(cluster: Cluster, here: Space) -> None:
     main = container(
-        "trap 'echo signal >>/out/story; exit 0' TERM; while true; do sleep 0.1; done",
+        "trap 'echo signal >>/out/story; exit 0' TERM; touch /tmp/trapped; while true; do sleep 0.1; done",
         volumeMounts=[{"name": "out", "mountPath": "/out"}],
+        readinessProbe={"exec": {"command": ["test", "-e", "/tmp/trapped"]}, "periodSeconds": 1},
         lifecycle={
             "postStart": {"exec": {"command": ["sh", "-c", "echo started >>/out/story"]}},
             "preStop": {"exec": {"command": ["sh", "-c", "echo stopping >>/out/story"]}},

@@ -46,7 +46,10 @@ def test_a_static_pod_follows_its_file_and_nothing_else(cluster: Cluster) -> Non
             assert again[1:] == first[1:], "neither the worker's restart nor the mirror's deletion touches the pod"
             write("second")
             assert mirror_when("the changed file is another pod", other_than=again[0])[1] != first[1]
-            assert cluster.kubectl("logs", "-n", here.name, "still-w1").strip() == "second"
+            log = until(
+                "the new pod has logged", lambda: cluster.kubectl("logs", "-n", here.name, "still-w1"), holds=bool
+            )
+            assert log.strip() == "second"
             until("its events are recorded", lambda: here.events("still-w1"), holds=lambda found: "Started" in found)
         finally:
             host.run(["rm", "-f", FILE])

@@ -294,7 +294,9 @@ def test_hostname_hosts_file_and_dns_config(said: dict[str, str]) -> None:
 def test_custom_stop_signal_is_used(cluster: Cluster, here: Space) -> None:
     script = "trap 'exit 42' USR1; trap '' TERM; echo listens; while :; do sleep 0.1; done"
     lifecycle = {"stopSignal": "SIGUSR1"}
-    here.create(pod("signalled", container(script, lifecycle=lifecycle), os={"name": "linux"}))
+    here.create(
+        pod("signalled", container(script, lifecycle=lifecycle), os={"name": "linux"}, terminationGracePeriodSeconds=20)
+    )
     done = ended_by_deadline(cluster, here, "signalled")
     assert state_of(done)["terminated"]["exitCode"] == 42
 

@@ -17,12 +17,13 @@ from tests.cluster.pods.helpers import ended_by_deadline, has_ended, output, sta
 from tests.cluster.space import Space
 
 AT_BOOK = [{"name": "book", "mountPath": "/book"}]
-UNTIL_TERM = "trap 'echo {0} >>/book/stops; exit 0' TERM; while :; do sleep 0.1; done"
+IDLE = "while :; do sleep 0.1; done"
+PATIENT = {"periodSeconds": 1, "timeoutSeconds": 10, "failureThreshold": 30}  # for startup probes
 
 
 def writes(name: str, **fields: Any) -> dict[str, Any]:
-    """Return a container that logs its start and its SIGTERM."""
-    script = f"echo {name} >>/book/starts; {UNTIL_TERM.format(name)}"
+    """Return a container that logs its SIGTERM, and logs its start once it handles that signal."""
+    script = f"trap 'echo {name} >>/book/stops; exit 0' TERM; echo {name} >>/book/starts; {IDLE}"
     return container(script, name=name, volumeMounts=AT_BOOK, **fields)
 
 
@@ -36,13 +37,16 @@ def book(cluster: Cluster, name: str) -> tuple[Path, dict[str, Any]]:
 @pytest.mark.conformance("init-container-starts-app-restartnever-pod")
 def test_sidecars_start_before_the_job_and_stop_in_reverse_order(cluster: Cluster, here: Space) -> None:
     folder, volume = book(cluster, "ordered")
-    started = {"exec": {"command": ["test", "-e", "/book/ready"]}, "periodSeconds": 1}
-    hook = {"postStart": {"exec": {"command": ["sh", "-c", "sleep 1; touch /book/ready"]}}}
+    started = {"exec": {"command": ["test", "-e", "/book/ready"]}, **PATIENT}
+    prepare = "until [ -s /book/starts ]; do sleep 0.1; done; sleep 1; touch /book/ready"
+    hook = {"postStart": {"exec": {"command": ["sh", "-c", prepare]}}}
     first = writes("first", restartPolicy="Always", startupProbe=started, lifecycle=hook)
     init = container("echo init >>/book/starts; ls /book/ready", name="init", volumeMounts=AT_BOOK)
     job = container("echo job >>/book/starts; sleep 1; echo job >>/book/stops", volumeMounts=AT_BOOK)
-    sidecars = [first, init, writes("second", restartPolicy="Always")]
-    here.create(pod("ordered", job, initContainers=sidecars, volumes=[volume], restartPolicy="Never"))
+    has_logged = {"exec": {"command": ["grep", "-q", "second", "/book/starts"]}, **PATIENT}
+    sidecars = [first, init, writes("second", restartPolicy="Always", startupProbe=has_logged)]
+    spec = {"volumes": [volume], "restartPolicy": "Never", "terminationGracePeriodSeconds": 20}
+    here.create(pod("ordered", job, initContainers=sidecars, **spec))
     output(cluster, here, "ordered")
     assert (folder / "starts").read_text().split() == ["first", "init", "second", "job"]
     assert (folder / "stops").read_text().split() == ["job", "second", "first"]
@@ -53,13 +57,15 @@ def test_sidecars_start_before_the_job_and_stop_in_reverse_order(cluster: Cluste
 def test_deletion_runs_sidecar_hooks_first_and_stops_sidecars_last(cluster: Cluster, here: Space) -> None:
     folder, volume = book(cluster, "deleted")
     hook = {"preStop": {"exec": {"command": ["sh", "-c", "echo hook >>/book/stops"]}}}
-    main = container(
-        "trap 'sleep 1; echo main >>/book/stops; exit 0' TERM; while :; do sleep 0.1; done", volumeMounts=AT_BOOK
-    )
+    # If the hook did not run while main is stopping, main would be killed without logging its stop.
+    stop = "until [ -s /book/stops ]; do sleep 0.1; done; sleep 1; echo main >>/book/stops; exit 0"
+    main = container(f"trap '{stop}' TERM; echo main >>/book/starts; {IDLE}", volumeMounts=AT_BOOK)
+    (folder / "starts").touch()
     proxy = writes("proxy", restartPolicy="Always", lifecycle=hook)
-    here.create(pod("deleted", main, initContainers=[proxy], volumes=[volume], terminationGracePeriodSeconds=10))
+    here.create(pod("deleted", main, initContainers=[proxy], volumes=[volume], terminationGracePeriodSeconds=20))
     here.pod_when("deleted", "is ready", is_ready)
-    cluster.kubectl("delete", "pod", "-n", here.name, "deleted", "--timeout=30s")
+    until("both containers handle SIGTERM", (folder / "starts").read_text, holds=lambda text: len(text.split()) == 2)
+    cluster.kubectl("delete", "pod", "-n", here.name, "deleted", "--timeout=50s")
     assert (folder / "stops").read_text().split() == ["hook", "main", "proxy"]
 
 
@@ -78,11 +84,11 @@ def test_crashed_sidecar_restarts_and_gates_pod_readiness(cluster: Cluster, here
 
 @pytest.mark.conformance("Pods, ActiveDeadlineSeconds")
 def test_a_pod_past_its_deadline_is_stopped_and_failed(cluster: Cluster, here: Space) -> None:
-    here.create(pod("late", container("trap 'exit 0' TERM; echo listens; while :; do sleep 0.1; done")))
+    here.create(pod("late", container(f"trap 'exit 0' TERM; echo listens; {IDLE}"), terminationGracePeriodSeconds=20))
     done = ended_by_deadline(cluster, here, "late")
     assert (done["status"]["phase"], done["status"]["reason"]) == ("Failed", "DeadlineExceeded")
     assert state_of(done)["terminated"]["exitCode"] == 0, "it heard SIGTERM"
-    assert "DeadlineExceeded" in here.events("late")
+    until("the event is recorded", lambda: here.events("late"), holds=lambda reasons: "DeadlineExceeded" in reasons)
 
 
 @pytest.mark.conformance(
@@ -121,7 +127,10 @@ def test_grpc_probe_determines_readiness(cluster: Cluster, here: Space) -> None:
 
     def serves(status: int) -> dict[str, Any]:
         script = f"while :; do printf '{settings}{headers}{message}{status}{trailers}' | nc -l -p 5000; done"
-        return container(script, readinessProbe={"grpc": {"port": 5000}, "periodSeconds": 1})
+        # Only the first and the third failure in a row are recorded, so they must not be connection errors.
+        listens = {"exec": {"command": ["sh", "-c", "netstat -ltn | grep -q :5000"]}, **PATIENT}
+        probe = {"grpc": {"port": 5000}, "periodSeconds": 1, "timeoutSeconds": 10}
+        return container(script, startupProbe=listens, readinessProbe=probe)
 
     here.create(pod("grpc-serving", serves(1)), pod("grpc-other", serves(2)))
     here.pod_when("grpc-serving", "is ready", is_ready)

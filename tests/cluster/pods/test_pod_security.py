@@ -35,7 +35,8 @@ def test_restricted_namespace_admits_only_compliant_pods(cluster: Cluster, guard
             guarded.create(pod("unsafe", **spec))
     guarded.create(pod("safe", container("id -u; sleep 60", securityContext=SAFE)))
     guarded.pod_when("safe", "runs", lambda pod: pod["status"].get("phase") == "Running")
-    assert cluster.kubectl("logs", "-n", guarded.name, "safe") == "1000\n"
+    log = until("the pod has logged", lambda: cluster.kubectl("logs", "-n", guarded.name, "safe"), holds=bool)
+    assert log == "1000\n"
 
 
 def test_deployment_reports_violations_until_the_label_is_relaxed(cluster: Cluster, guarded: Space) -> None:

@@ -48,4 +48,5 @@ def test_a_pod_that_writes_more_than_its_limit_is_evicted(
 
 
 def test_pod_within_its_limit_keeps_running(cluster: Cluster, here: Space, written: None) -> None:
-    assert here.get("Pod", "modest")["status"]["phase"] == "Running"
+    modest = here.pod_when("modest", "has started", lambda pod: pod["status"]["phase"] != "Pending")
+    assert modest["status"]["phase"] == "Running"
