@@ -31,7 +31,8 @@ def test_run_exits_with_the_container_exit_code(cli: Program) -> None:
     done = cli(*once, "--attach", "--command", "sum", "--", "sh", "-c", script, code=3)
     assert done.stdout == f'first\nlast\npod "sum" deleted from {cli.namespace} namespace\n'
     with cli.at_terminal(*once, "-it", "shell", "--", "sh") as terminal:
-        terminal.types_until("echo $((40 + 2)); stty size; exit 4\r", "42\r\n24 80")
+        terminal.types_until("echo $((40 + 2)); stty size\r", "42\r\n24 80")  # the size may arrive after the keys
+        terminal.type("exit 4\r")
         assert terminal.ends() == 4
 
 

@@ -19,7 +19,13 @@ def test_ephemeral_container_sees_its_target_and_runs_once(name: str, kubectl: P
     start(kubectl, "p", f"{RUNS} # the target")
     program = kubectl if name == "kubectl" else cli
     words = ("debug", "-i", "p", f"--image={IMAGE}", "--target=main", "-c", "look", "--", "sh")
-    output = program(*words, stdin=_LOOK + "\nexit 5\n").stdout
+    with program.running(*words) as process:
+        assert process.stdin is not None and process.stdout is not None and process.stderr is not None
+        # Keep stdin open, because the client is detached three seconds after the end of its input.
+        process.stdin.write(_LOOK + "\nexit 5\n")
+        process.stdin.flush()
+        assert process.wait(60) == 0, process.stderr.read()
+        output = process.stdout.read()
     assert "# the target" in output and "looked" in output
     kubectl("wait", "--for=jsonpath={.status.ephemeralContainerStatuses[0].state.terminated.exitCode}=5", "pod/p")
     status = json.loads(kubectl.out("get", "pod", "p", "-o", "json"))["status"]
@@ -30,8 +36,7 @@ def test_ephemeral_container_sees_its_target_and_runs_once(name: str, kubectl: P
 def test_debug_shell_shares_the_pod_network(kubectl: Program) -> None:
     start(kubectl, "p", "mkdir /tmp/w; echo inside >/tmp/w/index.html; httpd -f -p 127.0.0.1:9090 -h /tmp/w")
     with kubectl.at_terminal("debug", "-it", "p", f"--image={IMAGE}", "-c", "shell", "--", "sh") as terminal:
-        terminal.type("wget -q -O - http://127.0.0.1:9090/\r")
-        terminal.shows("inside\r\n")
+        terminal.types_until("wget -q -O - http://127.0.0.1:9090/\r", "inside\r\n")
         terminal.type("exit 0\r")
         assert terminal.ends() == 0
 
@@ -45,7 +50,7 @@ def test_debug_copies_the_pod(kubectl: Program, cli: Program) -> None:
         kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=40s")
         names = kubectl.out("get", "pod", name, "-o", "jsonpath={.spec.containers[*].name}")
         assert names == "main look"
-        assert kubectl.out("logs", name, "-c", "look") == "here"
+        assert kubectl.until(("logs", name, "-c", "look"), bool) == "here"
 
 
 def test_debug_node_mounts_the_host_files(kubectl: Program, cli: Program) -> None:
