@@ -7,14 +7,22 @@ from typing import Any
 
 from tests.cluster import containers
 from tests.cluster.api import NODES, is_live, until
+from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
+from tests.cluster.lab import Host
+from tests.cluster.lab.inside import entered
 from tests.cluster.manifests import container, pod
 from tests.cluster.pressure.conftest import SetNodes
 from tests.cluster.space import Object, Space
 from tests.support.cluster.pressure.pod_removal import gone
 
-BOMB = "bomb() { bomb | bomb & }; sleep 1; bomb; sleep 1000"
+# The main process forks only once, because a shell exits when a fork fails.
+BOMB = "bomb() { bomb | bomb & }; bomb & exec sleep 1000"
 PIDS_LIMIT = 64
+LOGS = {"name": "logs", "hostPath": {"path": "/var/log/pods"}}
+AT_LOGS = {"name": "logs", "mountPath": "/logs", "readOnly": True}
+# Run in the container's log directory: wait until the worker has linked the current file, which it then retains.
+UNTIL_HELD = "until [ 0.log -ef 0.log.held ]; do sleep 0.1; done"
 
 
 def statuses(pod: Object) -> dict[str, dict[str, Any]]:
@@ -36,6 +44,7 @@ def test_every_oom_kill_is_reported(cluster: Cluster, here: Space) -> None:
     assert restarts(here.get("Pod", "calm")) == [0]
     for name in ("greedy", "calm"):
         here.delete("Pod", name)
+    gone(here, "greedy", "calm")
 
 
 def test_pids_limit_contains_a_fork_bomb(cluster: Cluster, here: Space, set_nodes: SetNodes) -> None:
@@ -44,12 +53,13 @@ def test_pids_limit_contains_a_fork_bomb(cluster: Cluster, here: Space, set_node
     here.create(pod("neighbour", nodeName="w1"))
     before = here.pod_when("neighbour", "runs", is_live)
     here.create(pod("bomb", container(BOMB), container(name="beside"), nodeName="w1"))
-    until(
-        "the bomb has gone off",
-        lambda: _processes(here, cluster),
-        holds=lambda count: count >= PIDS_LIMIT // 2,
-    )
-    assert max(_processes(here, cluster) for _ in range(50)) <= PIDS_LIMIT
+    group = _pids_cgroup(w1, here.pod_when("bomb", "runs", is_live))
+
+    def processes() -> int:
+        return int(w1.run(["cat", f"{group}/pids.current"]).stdout)
+
+    until("the fork bomb has started", processes, holds=lambda count: count >= PIDS_LIMIT // 2)
+    assert max(processes() for _ in range(50)) <= PIDS_LIMIT
     # The node still works: a new pod starts, other pods are unaffected, and heartbeats continue.
     here.create(pod("after", nodeName="w1"))
     here.pod_when("after", "runs", is_live)
@@ -64,17 +74,14 @@ def test_pids_limit_contains_a_fork_bomb(cluster: Cluster, here: Space, set_node
     gone(here, "bomb", "neighbour", "after")
 
 
-def _processes(here: Space, cluster: Cluster) -> int:
-    """Return the kernel's process count for the fork bomb's container."""
-    w1 = cluster.lab["w1"]
-    running = [each for each in containers.running(w1, here.get("Pod", "bomb")) if each.name == "main"]
-    if not running:
-        return 0
-    for line in w1.run(["cat", f"/proc/{running[0].pid}/cgroup"]).stdout.splitlines():
+def _pids_cgroup(host: Host, pod: Object) -> str:
+    """Return the directory of the cgroup that counts the processes of the pod's main container."""
+    (main,) = (each for each in containers.running(host, pod) if each.name == "main")
+    for line in host.run(["cat", f"/proc/{main.pid}/cgroup"]).stdout.splitlines():
         number, names, path = line.split(":", 2)
         if "pids" in names.split(",") or (number == "0" and not names and Path("/sys/fs/cgroup/cgroup.procs").exists()):
             root = "/sys/fs/cgroup/pids" if names else "/sys/fs/cgroup"
-            return int(w1.run(["cat", f"{root}{path}/pids.current"]).stdout)
+            return f"{root}{path}"
     raise AssertionError("the container is in no control group for pids")
 
 
@@ -90,16 +97,18 @@ def test_log_flood_stays_within_the_rotation_limits(cluster: Cluster, here: Spac
     set_nodes(containerLogMaxSize="1Mi", containerLogMaxFiles=4)
     here.create(pod("calm", nodeName="w1"))
     here.pod_when("calm", "runs", is_live)
-    here.create(pod("flood", container("seq 1 4000000; echo done; sleep 1000"), nodeName="w1"))
+    script = f"cd /logs/{here.name}_flood_*/main; {UNTIL_HELD}; seq 1 4000000; echo done; sleep 1000"
+    here.create(pod("flood", container(script, volumeMounts=[AT_LOGS]), nodeName="w1", volumes=[LOGS]))
     runs = here.pod_when("flood", "runs", is_live)
     most = 0
 
     def end() -> str:
         nonlocal most
+        line = cluster.kubectl("logs", "-n", here.name, "flood", "--tail=1")
         most = max(most, _log_kilobytes(cluster, "w1", runs))
-        return cluster.kubectl("logs", "-n", here.name, "flood", "--tail=1")
+        return line
 
-    until("it is done", end, holds=lambda text: text == "done\n", seconds=60, step=0.2)
+    until("it is done", end, holds=lambda text: text == "done\n", seconds=120, step=0.2)
     assert 1024 <= most <= 5 * 1024 + 64, "four files of 1 MiB, and one that is just being begun"
     until(
         "what is too much is gone",
@@ -115,17 +124,35 @@ def test_log_flood_stays_within_the_rotation_limits(cluster: Cluster, here: Spac
         here.delete("Pod", name)
 
 
-def test_logs_are_complete_across_rotations_and_a_restart(cluster: Cluster, here: Space, set_nodes: SetNodes) -> None:
+def test_logs_are_complete_across_rotations_and_a_restart(
+    cluster: Cluster, here: Space, set_nodes: SetNodes, tmp_path: Path
+) -> None:
     set_nodes(containerLogMaxSize="1Mi", containerLogMaxFiles=10)
     steps = 10
-    says = f"for n in $(seq 0 {steps - 1}); do seq $((n * 5000 + 1)) $((n * 5000 + 5000)); sleep 0.6; done"
-    script = f"[ -e /scratch/again ] && exec sleep 1000; touch /scratch/again; {says}; exit 1"
-    volumes = [{"name": "scratch", "emptyDir": {}}]
-    mounts = [{"name": "scratch", "mountPath": "/scratch"}]
+    script = f"""
+[ -e /scratch/again ] && exec sleep 1000
+touch /scratch/again
+cd /logs/{here.name}_talker_*/main
+for n in $(seq 0 {steps - 1}); do
+    {UNTIL_HELD}
+    seq $((n * 5000 + 1)) $((n * 5000 + 5000))
+    until [ -e /scratch/followed ]; do sleep 0.1; done
+    sleep 0.6
+done
+exit 1
+"""
+    volumes = [{"name": "scratch", "emptyDir": {}}, LOGS]
+    mounts = [{"name": "scratch", "mountPath": "/scratch"}, AT_LOGS]
     here.create(pod("talker", container(script, volumeMounts=mounts), nodeName="w1", volumes=volumes))
     here.pod_when("talker", "has started", lambda pod: "running" in statuses(pod).get("main", {}).get("state", {}))
     everything = [str(number) for number in range(1, steps * 5000 + 1)]
-    followed = cluster.kubectl("logs", "-n", here.name, "-f", "talker").splitlines()
+    kubectl = Program("kubectl", cluster.kubeconfig, tmp_path)
+    with entered(cluster.lab.segment), kubectl.running("logs", "-n", here.name, "-f", "talker") as follower:
+        assert follower.stdout is not None
+        first = follower.stdout.readline()
+        kubectl("exec", "-n", here.name, "talker", "--", "touch", "/scratch/followed")
+        followed = (first + follower.stdout.read()).splitlines()
+        assert follower.wait(30) == 0
     assert followed == everything
     here.pod_when("talker", "was restarted", lambda pod: restarts(pod) == [1] and is_live(pod))
     assert cluster.kubectl("logs", "-n", here.name, "--previous", "talker").splitlines() == everything

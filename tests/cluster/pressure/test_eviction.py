@@ -50,7 +50,7 @@ def test_memory_pressure_evicts_pod_over_its_request_and_rejects_new_pods(
     with groups.memory_limit(cluster.lab, w1, 2 * GIB):
         spare = 2 * GIB - groups.used(cluster.lab, w1)
         hard = {"memory.available": str(spare - 250 * MIB)}
-        set_nodes(evictionHard=hard, evictionPressureTransitionPeriod="4s")
+        set_nodes(evictionHard=hard, evictionPressureTransitionPeriod="1h")  # until the test has seen its effects
         here.create(pod("greedy", container(HOLDS.format(bytes=400_000_000)), nodeName="w1"))
         ended = here.pod_when("greedy", "is evicted", failed)
         assert ended["status"]["reason"] == "Evicted"
@@ -62,6 +62,7 @@ def test_memory_pressure_evicts_pod_over_its_request_and_rejects_new_pods(
         here.create(pod("effortless", nodeName="w1"))
         turned_away = here.pod_when("effortless", "is turned away", failed)
         assert turned_away["status"]["message"] == "Pod was rejected: The node had condition: [MemoryPressure]."
+        set_nodes(evictionHard=hard, evictionPressureTransitionPeriod="1s")
         until("it passes", lambda: condition(cluster, "w1", "MemoryPressure"), holds=lambda status: status == "False")
         until("the taint goes", lambda: taints(cluster, "w1"), holds=lambda keys: key not in keys)
         left = w1.run(["podman", "ps", "-a", "--format={{.Labels}}"]).stdout
@@ -113,6 +114,7 @@ def test_soft_pid_threshold_taints_without_evicting_during_grace_period(
     assert is_live(here.get("Pod", "was-there"))
     for name in ("was-there", "nowhere"):
         here.delete("Pod", name)
+    gone(here, "was-there", "nowhere")  # before small_disk copies a worker's state
 
 
 @pytest.fixture

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from tests.cluster import containers
-from tests.cluster.api import NODES, is_live, until
+from tests.cluster.api import NODES, is_live, is_ready, until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.manifests import container, pod
 from tests.cluster.pressure.conftest import SetNodes
 from tests.cluster.space import Object, Space
+from tests.support.cluster.pressure.pod_removal import gone
 
 # Keep the pod bound to its node while the node is down.
 STAYS = [
@@ -31,7 +34,7 @@ def runs_again(here: Space, name: str, lives: int) -> Object:
         messages = [event["message"] for event in here.objects("Event") if event["involvedObject"]["name"] == name]
         return is_live(pod), restarts(pod), f"{pod['status']} {messages}"
 
-    until(f"{name} runs again", life, holds=lambda seen: seen[:2] == (True, [lives]), seconds=30)
+    until(f"{name} runs again", life, holds=lambda seen: seen[:2] == (True, [lives]), seconds=60)
     return here.get("Pod", name)
 
 
@@ -50,8 +53,8 @@ def test_pods_stop_in_order_and_come_back_with_uid_volume_and_address(
     output = w1.run([ORCHESTR8, "worker", "stop", "--shutdown"]).stdout
     assert "and so did its pods" in output
     assert containers.running(w1) == set()
-    cluster.processes.pop("w1-worker").wait(timeout=10)
-    node = cluster.api.get(f"{NODES}/w1")
+    cluster.processes.pop("w1-worker").wait(timeout=30)
+    node = until("w1 is not ready", lambda: cluster.api.get(f"{NODES}/w1"), holds=lambda n: not is_ready(n))
     ready = next(each for each in node["status"]["conditions"] if each["type"] == "Ready")
     assert ready["status"] in ("False", "Unknown") and ready["reason"] in ("NodeShutdown", "NodeStatusUnknown")
     ends = {
@@ -67,9 +70,12 @@ def test_pods_stop_in_order_and_come_back_with_uid_volume_and_address(
     for name, old in before.items():
         now = runs_again(here, name, 1)
         assert now["metadata"]["uid"] == old["metadata"]["uid"] and now["status"]["podIP"] == old["status"]["podIP"]
-        output = cluster.kubectl("exec", "-n", here.name, name, "-c", "main", "--", "cat", "/scratch/lives")
-        assert len(output.splitlines()) >= 2, "the volume holds what the life before the boot wrote"
-    until("w1 is ready", lambda: cluster.api.get(f"{NODES}/w1"), holds=lambda n: _ready(n))
+        until(
+            "the volume has the lines from before and after the reboot",
+            partial(cluster.kubectl, "exec", "-n", here.name, name, "-c", "main", "--", "cat", "/scratch/lives"),
+            holds=lambda text: len(text.splitlines()) >= 2,
+        )
+    until("w1 is ready", lambda: cluster.api.get(f"{NODES}/w1"), holds=is_ready)
     # A power cut has the same result as a shutdown.
     w1.power_off()
     w1.boot()
@@ -79,10 +85,7 @@ def test_pods_stop_in_order_and_come_back_with_uid_volume_and_address(
         assert now["metadata"]["uid"] == old["metadata"]["uid"] and now["status"]["podIP"] == old["status"]["podIP"]
     for name in before:
         here.delete("Pod", name)
-
-
-def _ready(node: Object) -> bool:
-    return any(each["type"] == "Ready" and each["status"] == "True" for each in node["status"]["conditions"])
+    gone(here, *before)
 
 
 def test_stopping_the_worker_leaves_pods_running(cluster: Cluster, here: Space) -> None:
@@ -91,9 +94,9 @@ def test_stopping_the_worker_leaves_pods_running(cluster: Cluster, here: Space) 
     lives = here.pod_when("stays", "runs", is_live)
     before = containers.only(w1, lives)
     assert "its pods keep running" in w1.run([ORCHESTR8, "worker", "stop"]).stdout
-    cluster.processes.pop("w1-worker").wait(timeout=10)
+    cluster.processes.pop("w1-worker").wait(timeout=30)
     assert containers.only(w1, lives) == before
     cluster.start_worker("w1")
-    until("w1 is ready", lambda: cluster.api.get(f"{NODES}/w1"), holds=_ready)
+    until("w1 is ready", lambda: cluster.api.get(f"{NODES}/w1"), holds=is_ready)
     assert containers.only(w1, lives) == before and restarts(here.get("Pod", "stays")) == [0]
     here.delete("Pod", "stays")

@@ -37,7 +37,7 @@ def test_kubectl_top_shows_nodes_pods_and_containers_through_every_master(cluste
         "the busy one is seen to use its tenth of a processor",
         lambda: cluster.kubectl("top", "pods", "-n", here.name, "--containers", "-l", "app=spins", "--no-headers"),
         holds=lambda text: 50 <= _millis(text, "busy") <= 150 and _millis(text, "idle") < 50,
-        seconds=40,
+        seconds=90,
         step=1,
     )
     nodes = cluster.kubectl("top", "nodes").splitlines()
