@@ -22,8 +22,8 @@ PROGRAM = ["env", "ORCHESTR8_WORKER_WIREGUARD_PROGRAM=wireguard-go", ORCHESTR8]
 
 @pytest.fixture
 def here(cluster: Cluster) -> Iterator[Space]:
-    with space(cluster.api, "overlay") as made:
-        yield made
+    with space(cluster.api, "overlay") as namespace:
+        yield namespace
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def settings(cluster: Cluster) -> Iterator[None]:
             restart(cluster, host.name)
     cluster.wait_nodes()
     until(
-        "all nodes say what they have without the program",
+        "all nodes report only their kernel's WireGuard support",
         lambda: [node["status"]["overlay"]["wireguard"] for node in cluster.api.items(NODES)],
         holds=lambda has_wireguard: set(has_wireguard) == {kernel_has_wireguard(cluster)},
     )
@@ -58,7 +58,7 @@ def put(cluster: Cluster, network: dict[str, Any]) -> None:
 def condition_when(cluster: Cluster, kind: str, status: str, *nodes: str, seconds: float = 40) -> list[dict[str, Any]]:
     """Wait until the condition has this status on the named nodes, or on all nodes, and return it for each."""
 
-    def look() -> list[dict[str, Any]]:
+    def read_conditions() -> list[dict[str, Any]]:
         return [
             condition
             for node in cluster.api.items(NODES)
@@ -69,7 +69,7 @@ def condition_when(cluster: Cluster, kind: str, status: str, *nodes: str, second
 
     count = len(nodes or cluster.workers)
     return until(
-        f"{kind} is {status} on {nodes or 'all nodes'}", look, seconds=seconds,
+        f"{kind} is {status} on {nodes or 'all nodes'}", read_conditions, seconds=seconds,
         holds=lambda conditions: len(conditions) == count and all(each["status"] == status for each in conditions),
     )  # fmt: skip
 
@@ -81,9 +81,9 @@ def restart(cluster: Cluster, name: str) -> None:
 
 def kernel_has_wireguard(cluster: Cluster) -> bool:
     host = cluster.workers[0]
-    made = host.run(["ip", "link", "add", "o8wgtest", "type", "wireguard"], check=False).returncode == 0
+    created = host.run(["ip", "link", "add", "o8wgtest", "type", "wireguard"], check=False).returncode == 0
     host.run(["ip", "link", "delete", "o8wgtest"], check=False)
-    return made
+    return created
 
 
 def test_status_and_node_conditions_report_encryption_and_mtu(cluster: Cluster) -> None:
@@ -114,7 +114,7 @@ def test_required_but_unavailable_encryption_blocks_pods_and_routes(
         assert condition["reason"] == "EncryptionImpossible"
         assert "spec.network.encrypt: none" in condition["message"]
     until(
-        "the nodes keep new pods off",
+        "all nodes are tainted",
         lambda: [node["spec"].get("taints", []) for node in cluster.api.items(NODES)],
         holds=lambda node_taints: all(
             "node.kubernetes.io/network-unavailable" in str(taints) for taints in node_taints
@@ -128,7 +128,7 @@ def test_required_but_unavailable_encryption_blocks_pods_and_routes(
     assert is_live(here.get("Pod", "before"))
     assert here.get("Pod", "before")["status"]["podIP"] == before["status"]["podIP"]
     put(cluster, {"encrypt": "none"})
-    here.pod_when("after", "runs after all", is_live)
+    here.pod_when("after", "runs once encryption is optional", is_live)
 
 
 def test_encryption_is_automatic_never_downgraded_and_keys_rotate(

@@ -22,10 +22,10 @@ MIB = 1024 * 1024
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    with space(shared_cluster.api, "inputs") as made:
-        made.create(config_map("settings", colour="green", size="big"))
-        made.create(secret("password", word="hunter2"))
-        yield made
+    with space(shared_cluster.api, "inputs") as namespace:
+        namespace.create(config_map("settings", colour="green", size="big"))
+        namespace.create(secret("password", word="hunter2"))
+        yield namespace
 
 
 def secret(name: str, **data: str) -> Object:
@@ -33,15 +33,15 @@ def secret(name: str, **data: str) -> Object:
     return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": coded}
 
 
-def printed(cluster: Cluster, here: Space, name: str) -> list[str]:
+def output_lines(cluster: Cluster, here: Space, name: str) -> list[str]:
     """Wait for a pod to succeed, and return its output lines."""
-    done = here.pod_when(name, "has ended", lambda p: p["status"]["phase"] in ("Succeeded", "Failed"))
+    done = here.pod_when(name, "has finished", lambda p: p["status"]["phase"] in ("Succeeded", "Failed"))
     text = cluster.kubectl("logs", "-n", here.name, name)
     assert done["status"]["phase"] == "Succeeded", f"{done['status']}\n{text}"
     return text.splitlines()
 
 
-def last_end(pod: Object) -> Object:
+def last_termination(pod: Object) -> Object:
     """Return the terminated state of the previous container, or {} if there was none."""
     terminated: Object = pod["status"]["containerStatuses"][0].get("lastState", {}).get("terminated", {})
     return terminated
@@ -79,7 +79,7 @@ def test_the_environment_comes_from_values_maps_secrets_and_fields(cluster: Clus
         resources={"limits": {"memory": "32Mi"}},
     )
     here.create(pod("env", main, restartPolicy="Never"))
-    (line,) = printed(cluster, here, "env")
+    (line,) = output_lines(cluster, here, "env")
     status = here.get("Pod", "env")
     node, ip = status["spec"]["nodeName"], status["status"]["podIP"]
     assert line == f"plain green hunter2 env env {node} {ip} 32 big plain-green-$(PLAIN) 10.96.0.1 unset"
@@ -110,7 +110,7 @@ def test_pod_waits_for_a_missing_config_map(cluster: Cluster, here: Space) -> No
     here.create(pod("waits", container("echo $LATE", env=source), restartPolicy="Never"))
     here.pod_when("waits", "waits", lambda p: waiting_for(p) == "CreateContainerConfigError")
     here.create(config_map("late", word="at last"))
-    assert printed(cluster, here, "waits") == ["at last"]
+    assert output_lines(cluster, here, "waits") == ["at last"]
 
 
 # -- volumes ------------------------------------------------------------------------------------------------------
@@ -143,7 +143,7 @@ echo no 2>/dev/null >/host || echo read-only
 echo no 2>/dev/null >/map/colour || echo read-only
 """
     here.create(pod("volumes", container(script, volumeMounts=mounts), volumes=volumes, restartPolicy="Never"))
-    lines = printed(cluster, here, "volumes")
+    lines = output_lines(cluster, here, "volumes")
     node = here.get("Pod", "volumes")["spec"]["nodeName"]
     assert lines == ["green", "big", "hunter2", "400", "kept", "1", "1", node, "read-only", "read-only"]
 
@@ -186,7 +186,7 @@ def test_an_image_is_pulled_once(cluster: Cluster, here: Space) -> None:
     for name in ("brings-it", "has-it"):
         here.create(pod(name, container(), nodeName="w1"))
         here.pod_when(name, "is live", is_live)
-        until("its events tell", lambda name=name: here.events(name), holds=lambda events: "Started" in events)  # type: ignore[misc]
+        until("its events are recorded", lambda name=name: here.events(name), holds=lambda events: "Started" in events)  # type: ignore[misc]
     assert "Pulling" not in here.events("has-it")
 
 
@@ -196,7 +196,7 @@ def test_missing_image_is_reported(cluster: Cluster, here: Space) -> None:
     here.pod_when("absent", "cannot be pulled", lambda p: waiting_for(p) in ("ErrImagePull", "ImagePullBackOff"))
     here.pod_when("never", "is not pulled", lambda p: waiting_for(p) == "ErrImageNeverPull")
     until(
-        "its events tell",
+        "its events are recorded",
         lambda: here.events("absent"),
         holds=lambda events: {"Pulling", "Failed", "BackOff"} <= events,
     )
@@ -216,7 +216,7 @@ def test_logs_and_commands_reach_any_worker_through_any_master(cluster: Cluster,
     for worker in cluster.workers:
         name = f"talks-{worker.name}"
         here.create(pod(name, container(script, volumeMounts=at), volumes=[scratch], nodeName=worker.name))
-        here.pod_when(name, "runs again", lambda p: is_live(p) and last_end(p).get("exitCode") == 1)
+        here.pod_when(name, "runs again", lambda p: is_live(p) and last_termination(p).get("exitCode") == 1)
         until("the second attempt has logged", partial(cluster.kubectl, "logs", "-n", here.name, name), holds=bool)
         for master in cluster.masters:
             through = (f"--server=https://{master.ip}:6443", "-n", here.name)

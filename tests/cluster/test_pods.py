@@ -22,11 +22,11 @@ AT_SCRATCH = [{"name": "scratch", "mountPath": "/scratch"}]
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    with space(shared_cluster.api, "pods") as made:
-        yield made
+    with space(shared_cluster.api, "pods") as namespace:
+        yield namespace
 
 
-def ended(pod: Object) -> bool:
+def has_finished(pod: Object) -> bool:
     return pod["status"]["phase"] in ("Succeeded", "Failed")
 
 
@@ -36,7 +36,7 @@ def status_of(pod: Object, name: str = "main") -> dict[str, Any]:
     return next((each for each in statuses if each["name"] == name), {"restartCount": 0, "state": {}})
 
 
-def last_end(pod: Object) -> dict[str, Any]:
+def last_termination(pod: Object) -> dict[str, Any]:
     """Return the terminated state of the previous container, or {} if there was none."""
     terminated: dict[str, Any] = status_of(pod).get("lastState", {}).get("terminated", {})
     return terminated
@@ -60,7 +60,7 @@ def test_pod_phase_follows_the_container_exit_code(
 ) -> None:
     name = f"ends-{policy.lower()}-{code}"
     here.create(pod(name, container(script), restartPolicy=policy))
-    done = here.pod_when(name, "has ended", ended)
+    done = here.pod_when(name, "has finished", has_finished)
     assert done["status"]["phase"] == phase
     end = status_of(done)["state"]["terminated"]
     assert (end["exitCode"], end["reason"]) == (code, reason)
@@ -72,9 +72,9 @@ def test_pod_phase_follows_the_container_exit_code(
 def test_failing_container_is_restarted_until_it_succeeds(cluster: Cluster, here: Space) -> None:
     script = "if [ -e /scratch/again ]; then exit 0; fi; touch /scratch/again; exit 4"
     here.create(pod("tries", container(script, volumeMounts=AT_SCRATCH), volumes=[SCRATCH], restartPolicy="OnFailure"))
-    done = here.pod_when("tries", "has ended", ended)
+    done = here.pod_when("tries", "has finished", has_finished)
     assert done["status"]["phase"] == "Succeeded"
-    assert status_of(done)["restartCount"] == 1 and last_end(done)["exitCode"] == 4
+    assert status_of(done)["restartCount"] == 1 and last_termination(done)["exitCode"] == 4
 
 
 @pytest.mark.conformance("Container Runtime, Restart Policy, Pod Phases", "Kubelet, failed pod, delete")
@@ -82,12 +82,12 @@ def test_crashing_container_enters_crash_loop_backoff(cluster: Cluster, here: Sp
     here.create(pod("crashes", container("exit 5")))
     held = here.pod_when(
         "crashes",
-        "is held back",
+        "is in CrashLoopBackOff",
         lambda p: status_of(p)["state"].get("waiting", {}).get("reason") == "CrashLoopBackOff",
     )
-    assert status_of(held)["restartCount"] >= 1, "the first restart is at once"
-    assert last_end(held)["exitCode"] == 5 and held["status"]["phase"] == "Running"
-    until("the event tells", lambda: here.events("crashes"), holds=lambda reasons: "BackOff" in reasons)
+    assert status_of(held)["restartCount"] >= 1, "the first restart is immediate"
+    assert last_termination(held)["exitCode"] == 5 and held["status"]["phase"] == "Running"
+    until("the event is recorded", lambda: here.events("crashes"), holds=lambda reasons: "BackOff" in reasons)
     here.delete("Pod", "crashes")
 
 
@@ -103,7 +103,7 @@ def test_oom_kill_affects_only_its_own_container(cluster: Cluster, here: Space) 
     cluster.kubectl("exec", "-n", here.name, "greedy", "-c", "greedy", "--", "touch", "/tmp/go", check=False)
     killed = here.pod_when(
         "greedy",
-        "has been killed for its memory",
+        "has been OOM-killed",
         lambda p: (
             status_of(p, "greedy").get("lastState", {}).get("terminated", {}).get("reason") == "OOMKilled"
             or status_of(p, "greedy")["state"].get("terminated", {}).get("reason") == "OOMKilled"
@@ -120,7 +120,9 @@ def test_image_update_restarts_the_container_in_place(cluster: Cluster, here: Sp
     here.create(pod("renewed", web_container()))
     before = here.pod_when("renewed", "is ready", is_ready)
     cluster.kubectl("set", "image", "-n", here.name, "pod/renewed", f"web={WEB2}")
-    now = here.pod_when("renewed", "runs it", lambda pod: is_ready(pod) and status_of(pod, "web")["restartCount"] == 1)
+    now = here.pod_when(
+        "renewed", "runs the new image", lambda pod: is_ready(pod) and status_of(pod, "web")["restartCount"] == 1
+    )
     assert now["metadata"]["uid"] == before["metadata"]["uid"]
     page = ("exec", "-n", here.name, "renewed", "--", "wget", "-q", "-O", "-", "http://127.0.0.1:8080/")
     assert cluster.kubectl(*page) == "web:2\n"
@@ -130,7 +132,7 @@ def test_image_update_restarts_the_container_in_place(cluster: Cluster, here: Sp
 def test_missing_executable_is_reported(cluster: Cluster, here: Space) -> None:
     missing = {**container(), "command": ["/no/such/program"]}
     here.create(pod("missing", missing, restartPolicy="Never"))
-    done = here.pod_when("missing", "has ended", ended)
+    done = here.pod_when("missing", "has finished", has_finished)
     end = status_of(done)["state"]["terminated"]
     assert done["status"]["phase"] == "Failed" and end["exitCode"] == 128
     assert "/no/such/program" in end["message"]
@@ -163,7 +165,7 @@ def test_init_containers_run_in_order_before_app_containers(cluster: Cluster, he
 def test_failed_init_container_fails_a_pod_with_restart_policy_never(cluster: Cluster, here: Space) -> None:
     inits = [container("exit 6", name="fails"), container("exit 0", name="waits")]
     here.create(pod("unprepared", container(), initContainers=inits, restartPolicy="Never"))
-    done = here.pod_when("unprepared", "has ended", ended)
+    done = here.pod_when("unprepared", "has finished", has_finished)
     assert done["status"]["phase"] == "Failed"
     fails, waits = done["status"]["initContainerStatuses"]
     assert fails["state"]["terminated"]["exitCode"] == 6 and "waiting" in waits["state"]
@@ -232,7 +234,7 @@ def test_hooks_and_signals_come_in_order(cluster: Cluster, here: Space) -> None:
     here.delete("Pod", "polite")
     until_gone(here, "polite")
     assert w1.run(["cat", "/var/lib/story/story"]).stdout.split() == ["started", "stopping", "signal"]
-    assert end_of(w1, polite) == "0"
+    assert exit_code_of(w1, polite) == "0"
 
 
 def test_container_ignoring_sigterm_is_killed_after_the_grace_period(cluster: Cluster, here: Space) -> None:
@@ -240,7 +242,7 @@ def test_container_ignoring_sigterm_is_killed_after_the_grace_period(cluster: Cl
     stubborn = here.pod_when("stubborn", "is live", is_live)
     here.delete("Pod", "stubborn")
     until_gone(here, "stubborn")
-    assert end_of(cluster.lab["w1"], stubborn) == "137"
+    assert exit_code_of(cluster.lab["w1"], stubborn) == "137"
     assert not containers.running(cluster.lab["w1"], stubborn)
 
 
@@ -248,7 +250,9 @@ def test_failed_post_start_hook_restarts_the_container(cluster: Cluster, here: S
     hook = {"postStart": {"exec": {"command": ["sh", "-c", "exit 9"]}}}
     here.create(pod("hookless", container(lifecycle=hook)))
     here.pod_when("hookless", "is restarted", lambda p: status_of(p)["restartCount"] >= 1)
-    until("the event tells", lambda: here.events("hookless"), holds=lambda events: "FailedPostStartHook" in events)
+    until(
+        "the event is recorded", lambda: here.events("hookless"), holds=lambda events: "FailedPostStartHook" in events
+    )
     here.delete("Pod", "hookless")
 
 
@@ -261,13 +265,13 @@ def until_gone(here: Space, name: str) -> None:
     )
 
 
-def end_of(host: Host, pod: Object) -> str:
+def exit_code_of(host: Host, pod: Object) -> str:
     """Return the exit code of the pod's container, as Podman recorded it."""
-    ends = [
+    exits = [
         event
         for event in containers.podman_events(host)
         if event["Status"] == "died"
         and event["Attributes"].get("io.orchestr8.pod.uid") == pod["metadata"]["uid"]
         and event["Attributes"].get("io.orchestr8.container.name")
     ]
-    return str(ends[-1].get("ContainerExitCode", 0))
+    return str(exits[-1].get("ContainerExitCode", 0))

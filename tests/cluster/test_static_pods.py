@@ -38,14 +38,14 @@ def test_a_static_pod_follows_its_file_and_nothing_else(cluster: Cluster) -> Non
             first = mirror_when("the static pod is mirrored")
             assert cluster.kubectl("exec", "-n", here.name, "still-w1", "--", "hostname").strip() == "still-w1"
             metrics = f"/apis/metrics.k8s.io/v1beta1/namespaces/{here.name}/pods"
-            until("its use is known", lambda: cluster.api.items(metrics), holds=bool)
+            until("its resource usage is reported", lambda: cluster.api.items(metrics), holds=bool)
             cluster.stop("w1", "worker")
             cluster.start_worker("w1")
             here.delete("Pod", "still-w1")
-            again = mirror_when("the mirror is back", other_than=first[0])
+            again = mirror_when("the mirror pod is re-created", other_than=first[0])
             assert again[1:] == first[1:], "neither the worker's restart nor the mirror's deletion touches the pod"
             write("second")
-            assert mirror_when("the changed file is another pod", other_than=again[0])[1] != first[1]
+            assert mirror_when("the changed file replaces the pod", other_than=again[0])[1] != first[1]
             log = until(
                 "the new pod has logged", lambda: cluster.kubectl("logs", "-n", here.name, "still-w1"), holds=bool
             )
@@ -53,7 +53,7 @@ def test_a_static_pod_follows_its_file_and_nothing_else(cluster: Cluster) -> Non
             until("its events are recorded", lambda: here.events("still-w1"), holds=lambda found: "Started" in found)
         finally:
             host.run(["rm", "-f", FILE])
-        until("the mirror goes with the file", lambda: here.pods("still"), holds=lambda pods: not pods)
+        until("the mirror pod is deleted with its file", lambda: here.pods("still"), holds=lambda pods: not pods)
         until(
             "the pod has left the node",
             lambda: cluster.api.items("/api/v1/nodes/w1/proxy/pods"),

@@ -22,9 +22,9 @@ from tests.cluster.traffic import Seen, answering, traffic
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
     """Yield a namespace with the Deployment and Service ``web``."""
-    with space(shared_cluster.api, "traffic") as made:
-        made.create(deployment("web", replicas=3), service("web"))
-        yield made
+    with space(shared_cluster.api, "traffic") as namespace:
+        namespace.create(deployment("web", replicas=3), service("web"))
+        yield namespace
 
 
 @pytest.fixture
@@ -86,7 +86,7 @@ def test_rolling_update_fails_no_request_from_a_pod(cluster: Cluster, web: Space
     counters = cluster.kubectl("exec", "-n", web.name, "client", "--", "grep", "TcpExt:", "/proc/net/netstat")
     names, values = (line.split() for line in counters.splitlines())
     web.delete("Pod", "client")
-    until("the client is gone, which would stop a drain", lambda: web.pods("client"), holds=lambda pods: not pods)
+    until("the client pod, which would block a drain, is gone", lambda: web.pods("client"), holds=lambda pods: not pods)
     assert "FAILED" not in log, f"{log.count('FAILED')} of {len(log.splitlines())} requests"
     assert values[names.index("TCPSynRetrans")] == "0"
 
@@ -128,7 +128,7 @@ def test_unready_pod_is_removed_from_the_service_but_keeps_running(cluster: Clus
     with traffic(cluster.workers[1], web.address("web")) as requests:
         sick = web.get("Pod", name)
         assert not is_live(sick) and sick["status"]["containerStatuses"][0]["restartCount"] == 0
-        until("the event tells why", lambda: web.events(name), holds=lambda reasons: "Unhealthy" in reasons)
+        until("the probe failure is recorded", lambda: web.events(name), holds=lambda reasons: "Unhealthy" in reasons)
         for worker in cluster.workers:
             until(
                 f"no rule on {worker.name} leads to it",
@@ -188,7 +188,11 @@ def test_a_pod_reaches_itself_through_its_service(cluster: Cluster, here: Space)
     name = only["metadata"]["name"]
     command = ("exec", "-n", here.name, name, "--", "timeout", "2", "wget", "-q", "-O", "-")
     url = f"http://{here.address('self')}/cgi-bin/who"
-    until("it answers itself", lambda: cluster.kubectl(*command, url, check=False), holds=lambda answer: name in answer)
+    until(
+        "the pod reaches itself",
+        lambda: cluster.kubectl(*command, url, check=False),
+        holds=lambda answer: name in answer,
+    )
 
 
 def test_a_killed_process_runs_again_and_only_that_pod_restarts(cluster: Cluster, web: Space) -> None:

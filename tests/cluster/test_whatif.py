@@ -20,9 +20,9 @@ def placement(space):
     return Counter((pod["metadata"]["labels"]["app"], pod["spec"].get("nodeName", "")) for pod in pods)
 
 
-def foreseen(cluster, space, *question):
+def predict(cluster, space, *question):
     outcome = json.loads(cluster.cli("whatif", *question, "-n", space.name, "-o", "json", check=False))
-    counts = until("the pods are at rest", lambda: placement(space), holds=bool, seconds=60)
+    counts = until("no pod is starting or terminating", lambda: placement(space), holds=bool, seconds=60)
     for pod in (each for each in outcome["pods"] if each["namespace"] == space.name):
         app = pod["owner"].rpartition("/")[2]
         counts[app, pod["fromNode"]] -= bool(pod["fromNode"])
@@ -32,8 +32,8 @@ def foreseen(cluster, space, *question):
 
 @pytest.fixture
 def space(cluster):
-    with new_space(cluster.api, "whatif") as made:
-        yield made
+    with new_space(cluster.api, "whatif") as namespace:
+        yield namespace
 
 
 def test_scale_up_and_drain_match_the_prediction(cluster, space):
@@ -42,19 +42,24 @@ def test_scale_up_and_drain_match_the_prediction(cluster, space):
     space.live_pods("pinned", 1)
     space.live_pods("web", 1)
 
-    _, expected = foreseen(cluster, space, "add", "2", "web")
+    _, expected = predict(cluster, space, "add", "2", "web")
     cluster.cli("scale", "deploy/web", "--replicas=3", "-n", space.name)
     space.live_pods("web", 3)
     assert placement(space) == expected
 
     until("the Service has its endpoint", lambda: space.backends("pinned"), holds=bool, seconds=60)
-    outcome, expected = foreseen(cluster, space, "drain", "w1")
+    outcome, expected = predict(cluster, space, "drain", "w1")
     assert expected == {("web", "w2"): 3, ("pinned", ""): 1}
     (waiting,) = (pod for pod in outcome["pods"] if pod["fate"] == "waits" and pod["namespace"] == space.name)
     assert [each["name"] for each in outcome["services"] if each["namespace"] == space.name] == ["pinned"]
     try:
         cluster.cli("drain", "w1", "--pod-selector", "app in (web, pinned)")
-        until("the pods are as foreseen", lambda: placement(space), holds=lambda counts: counts == expected, seconds=60)
+        until(
+            "the placement matches the prediction",
+            lambda: placement(space),
+            holds=lambda counts: counts == expected,
+            seconds=60,
+        )
         space.backends_when("pinned", set())
         until(
             "the pending pod reports the predicted reason",

@@ -25,8 +25,8 @@ _SHORT_CUT_SECONDS = 3.0  # less than the lease of 5 s
 def here(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Space]:
     name = request.node.name.removeprefix("test_").replace("_", "-")[:40].strip("-")
     wait_schedulable(cluster.api)
-    with space(cluster.api, name) as made:
-        yield made
+    with space(cluster.api, name) as namespace:
+        yield namespace
 
 
 def node(cluster: Cluster, name: str) -> dict[str, Any]:
@@ -76,23 +76,29 @@ def test_stateful_pod_is_replaced_only_after_its_node_is_fenced(cluster: Cluster
     cluster.lab.isolate(away.name)
     # The Deployment's pod is replaced, so the node counts as lost, but the StatefulSet's pod is still not re-created.
     until(
-        "the Deployment is whole again on the other node",
+        "both pods of the Deployment run on the other node",
         lambda: [each for each in here.pods("web") if each["spec"].get("nodeName") == other.name and is_live(each)],
         holds=lambda live: len(live) == 2,
         seconds=60,
     )
-    asked = here.pod_when(name, "is asked to end", lambda p: "deletionTimestamp" in p["metadata"])
-    assert asked["metadata"]["uid"] == pods[name]["metadata"]["uid"]
-    assert containers.only(away, pods[name]) == kept, "it runs on where nobody can reach it"
+    terminating = here.pod_when(name, "is terminating", lambda p: "deletionTimestamp" in p["metadata"])
+    assert terminating["metadata"]["uid"] == pods[name]["metadata"]["uid"]
+    assert containers.only(away, pods[name]) == kept, "the pod keeps running on the isolated node"
     cluster.cli("node", "fence", other.name, check=False)
-    assert "spec" not in node(cluster, other.name) or not node(cluster, other.name)["spec"].get("taints"), "it is Ready"
+    assert "spec" not in node(cluster, other.name) or not node(cluster, other.name)["spec"].get("taints"), (
+        "a Ready node cannot be fenced"
+    )
     cluster.cli("node", "fence", away.name)
     again = here.pod_when(name, "runs elsewhere", lambda p: is_live(p) and p["spec"]["nodeName"] == other.name)
     assert again["metadata"]["uid"] != pods[name]["metadata"]["uid"]
     assert cluster.lab.fault_packets(away.name) > 0
     cluster.lab.heal()
     cluster.cli("node", "unfence", away.name)
-    until(f"{away.name} has ended its own", lambda: containers.running(away, pods[name]), holds=lambda left: not left)
+    until(
+        f"{away.name} has stopped the old pod",
+        lambda: containers.running(away, pods[name]),
+        holds=lambda left: not left,
+    )
     cluster.wait_nodes()
     here.live_pods("db", 2)
 
@@ -109,12 +115,16 @@ def test_frozen_worker_keeps_its_pods(cluster: Cluster, here: Space) -> None:
     worker = cluster.processes[f"{starved.name}-worker"]
     worker.send_signal(signal.SIGSTOP)
     try:
-        until("it is not ready", lambda: node(cluster, starved.name), holds=lambda n: not is_ready(n))
-        until("the early one is gone", lambda: here.objects("Pod"), holds=lambda remaining: len(remaining) == len(pods))
+        until("the node is not ready", lambda: node(cluster, starved.name), holds=lambda n: not is_ready(n))
+        until(
+            "the pod with the short toleration is evicted",
+            lambda: here.objects("Pod"),
+            holds=lambda remaining: len(remaining) == len(pods),
+        )
         assert {each["metadata"]["uid"] for each in here.pods("web")} == pods
     finally:
         worker.send_signal(signal.SIGCONT)
-    until("it is ready again", lambda: node(cluster, starved.name), holds=is_ready)
+    until("the node is ready again", lambda: node(cluster, starved.name), holds=is_ready)
     assert {each["metadata"]["uid"] for each in here.live_pods("web", 2)} == pods
     assert {each for each in running if each.pod_uid in pods} <= containers.running(starved)
 
@@ -142,10 +152,14 @@ def test_a_stalled_podman_keeps_new_pods_off_and_leaves_running_pods_alone(clust
     os.kill(service_pid, signal.SIGSTOP)
     try:
         with traffic(other, here.address("web")) as requests:
-            slow = until("it is tainted", lambda: node(cluster, hung.name), holds=taints, seconds=60)
+            slow = until("the node is tainted", lambda: node(cluster, hung.name), holds=taints, seconds=60)
             assert taints(slow) == ["NoSchedule"] and is_ready(slow)
             assert condition(slow, "RuntimeReady")["reason"] == "PodmanSlow"
-            until("status says so", lambda: [each["reason"] for each in cluster.status()["problems"]], holds=is_slow)
+            until(
+                "the status reports RuntimeSlow",
+                lambda: [each["reason"] for each in cluster.status()["problems"]],
+                holds=is_slow,
+            )
             cluster.cli("logs", "stays", "-n", here.name)  # needs no call to Podman
             here.create(pod("new"))
             placed = here.pod_when("new", "runs", is_live)
@@ -155,7 +169,7 @@ def test_a_stalled_podman_keeps_new_pods_off_and_leaves_running_pods_alone(clust
         os.kill(service_pid, signal.SIGCONT)
     assert requests.sent
     assert {each["metadata"]["uid"] for each in here.pods("web")} == {each["metadata"]["uid"] for each in pods}
-    until("it takes pods again", lambda: node(cluster, hung.name), holds=lambda n: not taints(n))
+    until("the taint is removed", lambda: node(cluster, hung.name), holds=lambda n: not taints(n))
     here.create(pod("last", nodeName=hung.name))
     here.pod_when("last", "runs", is_live)
     assert running <= containers.running(hung)
@@ -171,7 +185,7 @@ def test_broken_podman_is_reported_and_restarted_once_fixed(cluster: Cluster, he
     with broken_podman(w1), broken_podman(cluster.lab["w2"]):
         for pid in service_pids:
             os.kill(pid, signal.SIGKILL)
-        unfit = until("it is not ready", lambda: node(cluster, "w1"), holds=lambda n: not is_ready(n), seconds=60)
+        unfit = until("the node is not ready", lambda: node(cluster, "w1"), holds=lambda n: not is_ready(n), seconds=60)
         assert condition(unfit, "RuntimeReady")["reason"] == "PodmanSilent"
         until(
             "both nodes are down, so neither has a taint that evicts",
@@ -194,13 +208,15 @@ def test_worker_starting_without_podman_reports_it_and_adopts_pods_later(cluster
         cluster.kill("w1", "worker")
         cluster.start_worker("w1")
         unfit = until(
-            "it says that podman is silent",
+            "the node reports that Podman is not responding",
             lambda: node(cluster, "w1"),
             holds=lambda n: condition(n, "RuntimeReady")["status"] == "False",
             seconds=60,
         )
-        assert condition(unfit, "Ready")["status"] == "False", "its own word: of a silent node it would be Unknown"
-    until("it is ready again", lambda: node(cluster, "w1"), holds=is_ready, seconds=60)
+        assert condition(unfit, "Ready")["status"] == "False", (
+            "the worker reported this; a silent node would be Unknown"
+        )
+    until("the node is ready again", lambda: node(cluster, "w1"), holds=is_ready, seconds=60)
     assert containers.running(w1) == running
     assert restarts(here.get("Pod", "stays")) == 0
     here.create(pod("last", nodeName="w1"))

@@ -29,8 +29,8 @@ STAYS = [
 def here(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Space]:
     name = request.node.name.removeprefix("test_").replace("_", "-")[:40].strip("-")
     wait_schedulable(cluster.api)
-    with space(cluster.api, name) as made:
-        yield made
+    with space(cluster.api, name) as namespace:
+        yield namespace
 
 
 def node_of(cluster: Cluster, pod: dict[str, Any]) -> Host:
@@ -130,7 +130,7 @@ def test_pods_are_rescheduled_after_a_worker_loses_power(cluster: Cluster, here:
     node_when(cluster, lost, ready=False)
     until("its pods get no traffic", lambda: here.backends("web"), holds=lambda ips: ips and not ips & on(lost, pods))
     now = here.live_pods("web", 3)
-    assert len(on(survivor, now)) == 3 and on(survivor, pods) < on(survivor, now), "the others stay where they were"
+    assert len(on(survivor, now)) == 3 and on(survivor, pods) < on(survivor, now), "the surviving pods are not moved"
     here.backends_when("web", on(survivor, now))
     wait_answering(survivor, here.address("web"), now)
     with traffic(survivor, here.address("web")) as requests:
@@ -138,13 +138,13 @@ def test_pods_are_rescheduled_after_a_worker_loses_power(cluster: Cluster, here:
         cluster.start_worker(lost.name)
         node_when(cluster, lost, ready=True)
         until(
-            "nothing of the old pods is left there",
+            "the containers of the evicted pods are removed",
             lambda: lost.run(["podman", "ps", "-a", "--format={{.Labels}}"]).stdout,
             holds=lambda labels: not any(uid in labels for uid in gone),
         )
         wait_schedulable(cluster.api)
         cluster.kubectl("scale", "-n", here.name, "deployment/web", "--replicas=5")
-        assert on(lost, here.live_pods("web", 5)), "it gets new pods"
+        assert on(lost, here.live_pods("web", 5)), "the rebooted worker gets new pods"
     assert requests.sent and not requests.failed
 
 
@@ -165,18 +165,18 @@ def test_reconnected_worker_stops_stale_pods_before_starting_new_ones(cluster: C
     )
     now = here.live_pods("web", 2)
     assert len(on(other, now)) == 2
-    assert containers.running(away) == old, "what runs there runs on while it is alone"
+    assert containers.running(away) == old, "the isolated worker keeps its containers running"
     assert cluster.lab.fault_packets(away.name) > 0
     here.create(pod("new", nodeName=away.name, tolerations=STAYS))
     cluster.lab.heal()
     new = here.pod_when("new", "runs", is_live)
-    story = [
+    events = [
         (event["Status"], event["Attributes"].get("io.orchestr8.pod.uid"))
         for event in containers.podman_events(away)
         if event["Attributes"].get("io.orchestr8.container.name")
     ]
-    ends = [story.index(("died", uid)) for uid in lost]
-    assert max(ends) < story.index(("start", new["metadata"]["uid"]))
+    exits = [events.index(("died", uid)) for uid in lost]
+    assert max(exits) < events.index(("start", new["metadata"]["uid"]))
     assert containers.only(away, stays) == kept
     assert restarts(here.get("Pod", "stays")) == [0]
 
@@ -218,14 +218,16 @@ def test_workers_serve_and_start_their_pods_without_any_master(cluster: Cluster,
     old = containers.only(stays, victim)
     containers.kill(stays, old)
     until(
-        "it runs again", lambda: containers.running(stays, victim), holds=lambda running: running and old not in running
+        "the killed container is restarted",
+        lambda: containers.running(stays, victim),
+        holds=lambda running: running and old not in running,
     )
     reboots.power_off()
     reboots.boot()
     cluster.start_worker(reboots.name)
     wanted = {each["metadata"]["uid"] for each in pods if on(reboots, [each])}
     until(
-        "the pods of the worker that was off run again",
+        "the rebooted worker restarts its pods",
         lambda: {each.pod_uid for each in containers.running(reboots)},
         holds=lambda uids: wanted <= uids,
         seconds=60,

@@ -12,5 +12,5 @@ from tests.cluster.space import Space, space
 
 @pytest.fixture(scope="package")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    with space(shared_cluster.api, "node-pods") as made:
-        yield made
+    with space(shared_cluster.api, "node-pods") as namespace:
+        yield namespace

@@ -22,7 +22,7 @@ def state_of(pod: Object, name: str = "main") -> dict[str, Any]:
 
 def output(cluster: Cluster, here: Space, name: str, container: str = "main", *, ends_well: bool = True) -> str:
     """Wait until the pod has finished, and return the output of a container."""
-    done = here.pod_when(name, "has ended", has_ended)
+    done = here.pod_when(name, "has finished", has_ended)
     text = cluster.kubectl("logs", "-n", here.name, name, "-c", container)
     assert done["status"]["phase"] == "Succeeded" or not ends_well, f"{done['status']}\n{text}"
     return text
@@ -31,6 +31,6 @@ def output(cluster: Cluster, here: Space, name: str, container: str = "main", *,
 def ended_by_deadline(cluster: Cluster, here: Space, name: str) -> Object:
     """Set a two-second deadline once the pod logs that it handles signals, and return the finished pod."""
     here.pod_when(name, "runs", lambda pod: "running" in state_of(pod))
-    until(f"{name} listens", lambda: cluster.kubectl("logs", "-n", here.name, name), holds=bool)
+    until(f"{name} handles signals", lambda: cluster.kubectl("logs", "-n", here.name, name), holds=bool)
     here.patch("Pod", name, {"spec": {"activeDeadlineSeconds": 2}})
-    return here.pod_when(name, "has ended", has_ended)
+    return here.pod_when(name, "has finished", has_ended)

@@ -58,7 +58,11 @@ def test_event_sources_are_default_scheduler_and_kubelet(here: Space) -> None:
         events = here.objects("Event")
         return {each["reason"]: each["source"] for each in events if each["involvedObject"]["name"] == "told"}
 
-    told = until("its start is told", sources, holds=lambda reasons: {"Scheduled", "Started"} <= reasons.keys())
-    assert told["Scheduled"] == {"component": "default-scheduler"}
-    assert told["Started"] == {"component": "kubelet", "host": node}
+    by_reason = until(
+        "its scheduling and start are recorded",
+        sources,
+        holds=lambda reasons: {"Scheduled", "Started"} <= reasons.keys(),
+    )
+    assert by_reason["Scheduled"] == {"component": "default-scheduler"}
+    assert by_reason["Started"] == {"component": "kubelet", "host": node}
     here.delete("Pod", "told")

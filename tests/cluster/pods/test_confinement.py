@@ -110,7 +110,7 @@ PODS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
 
 
 @pytest.fixture(scope="module")
-def said(shared_cluster: Cluster, here: Space) -> dict[str, str]:
+def outputs(shared_cluster: Cluster, here: Space) -> dict[str, str]:
     """Run all pods concurrently on one node, and return the output of each."""
     host = shared_cluster.workers[0]
     host.write("/var/lib/orchestr8/worker/seccomp/no-mkdir.json", PROFILE)
@@ -134,8 +134,8 @@ NET_RAW, MKNOD, AUDIT_WRITE = 1 << 13, 1 << 27, 1 << 29
 
 
 @pytest.mark.conformance("Security Context, privileged=false.")
-def test_default_pod_has_the_same_privileges_as_under_containerd(said: dict[str, str]) -> None:
-    text = said["plain"]
+def test_default_pod_has_the_same_privileges_as_under_containerd(outputs: dict[str, str]) -> None:
+    text = outputs["plain"]
     assert int(status(text, "CapEff"), 16) == int(status(text, "CapBnd"), 16) == DEFAULT_CAPABILITIES
     assert (status(text, "NoNewPrivs"), status(text, "Seccomp")) == ("0", "0")
     for masked in ("/proc/sys", "/proc/keys", "/proc/timer_list"):
@@ -178,48 +178,50 @@ def test_setuid_and_ping_work_unless_privilege_escalation_is_disabled(cluster: C
     assert output(cluster, here, "setuid", "forbidden").endswith("Operation not permitted\nrefused\n")
 
 
-def test_cpu_limit_is_raised_to_the_kernel_minimum(said: dict[str, str]) -> None:
-    assert said["least-cpu"].split()[0] == "1000"
+def test_cpu_limit_is_raised_to_the_kernel_minimum(outputs: dict[str, str]) -> None:
+    assert outputs["least-cpu"].split()[0] == "1000"
 
 
-def test_open_file_limit_is_the_node_maximum(said: dict[str, str]) -> None:
-    assert said["open-files"].split() == [str(process_limits().rlimits["nofile"])] * 2
+def test_open_file_limit_is_the_node_maximum(outputs: dict[str, str]) -> None:
+    assert outputs["open-files"].split() == [str(process_limits().rlimits["nofile"])] * 2
 
 
 def test_oom_score_follows_qos_class_and_pids_are_unlimited(
-    cluster: Cluster, here: Space, said: dict[str, str]
+    cluster: Cluster, here: Space, outputs: dict[str, str]
 ) -> None:
     qos = {name: here.get("Pod", name)["status"]["qosClass"] for name in ("best-effort", "burstable", "guaranteed")}
     assert qos == {"best-effort": "BestEffort", "burstable": "Burstable", "guaranteed": "Guaranteed"}
-    scores = {name: int(said[name].split()[0]) for name in qos}
+    scores = {name: int(outputs[name].split()[0]) for name in qos}
     memory_bytes = memory_bytes_of(
         cluster.api.get(f"{NODES}/{cluster.workers[0].name}")["status"]["capacity"]["memory"]
     )
     assert scores["best-effort"] == 1000
     assert scores["burstable"] == 1000 - 1000 * (1 << 30) // memory_bytes
-    assert scores["guaranteed"] == max(-997, process_limits().oom_score_min), "no lower than this machine's root may"
-    assert {said[name].split()[1] for name in qos} == {"max"}
+    assert scores["guaranteed"] == max(-997, process_limits().oom_score_min), (
+        "limited to the lowest score that root may set here"
+    )
+    assert {outputs[name].split()[1] for name in qos} == {"max"}
 
 
-def test_host_network_pid_and_ipc(cluster: Cluster, here: Space, said: dict[str, str]) -> None:
-    text, host = said["on-host"], cluster.workers[0]
+def test_host_network_pid_and_ipc(cluster: Cluster, here: Space, outputs: dict[str, str]) -> None:
+    text, host = outputs["on-host"], cluster.workers[0]
     assert text.splitlines()[0] == host.run(["hostname"]).stdout.strip()
     assert "10.1.1.1\tdb" in text and "podman" in text, "it sees the node's processes"
     assert host.run(["readlink", "/proc/self/ns/net"]).stdout.strip() in text
     pod_status = here.get("Pod", "on-host")["status"]
     assert pod_status["podIP"] == pod_status["hostIP"] == host.ip
     namespaces = [line.split(" -> ")[1] for line in text.splitlines() if "ipc ->" in line or "pid ->" in line]
-    assert len(namespaces) == 4 and len(set(namespaces)) == 2, "its own are those of the node's first process"
+    assert len(namespaces) == 4 and len(set(namespaces)) == 2, "the pod shares the namespaces of the node's init"
 
 
-def test_process_namespace_is_shared_only_on_request(said: dict[str, str]) -> None:
-    assert "sleep 30" in said["sees-others"] and "/pause" in said["sees-others"]
-    assert "COMMAND" in said["plain"] and "/pause" not in said["plain"]
+def test_process_namespace_is_shared_only_on_request(outputs: dict[str, str]) -> None:
+    assert "sleep 30" in outputs["sees-others"] and "/pause" in outputs["sees-others"]
+    assert "COMMAND" in outputs["plain"] and "/pause" not in outputs["plain"]
 
 
 @pytest.mark.conformance("Security Context, runAsUser=65534", "Security Context, test RunAsGroup at container level")
-def test_processes_run_with_the_requested_user_and_groups(said: dict[str, str]) -> None:
-    output = said["user"]
+def test_processes_run_with_the_requested_user_and_groups(outputs: dict[str, str]) -> None:
+    output = outputs["user"]
     assert "uid=1000" in output and "gid=1001" in output
     assert {"2000", "3000"} <= set(output.partition("groups=")[2].split()[0].replace("(", ",").split(","))
 
@@ -228,54 +230,54 @@ def test_run_as_non_root_blocks_a_root_container(cluster: Cluster, here: Space) 
     here.create(pod("rooted", securityContext={"runAsNonRoot": True}))
     held = here.pod_when(
         "rooted",
-        "is held",
+        "is blocked",
         lambda pod: state_of(pod).get("waiting", {}).get("reason") == "CreateContainerConfigError",
     )
     assert "would run as root" in state_of(held)["waiting"]["message"]
     here.delete("Pod", "rooted")
 
 
-def test_capabilities_are_added_and_dropped(said: dict[str, str]) -> None:
-    assert int(status(said["powers"], "CapEff"), 16) == NET_RAW
-    assert status(said["powers"], "NoNewPrivs") == "0"
+def test_capabilities_are_added_and_dropped(outputs: dict[str, str]) -> None:
+    assert int(status(outputs["powers"], "CapEff"), 16) == NET_RAW
+    assert status(outputs["powers"], "NoNewPrivs") == "0"
 
 
-def test_privileged_container_has_all_capabilities_and_devices(said: dict[str, str]) -> None:
-    text = said["privileged"]
+def test_privileged_container_has_all_capabilities_and_devices(outputs: dict[str, str]) -> None:
+    text = outputs["privileged"]
     assert int(status(text, "CapEff"), 16) & ~(1 << 24) > DEFAULT_CAPABILITIES
     assert status(text, "Seccomp") == "0" and "\nfuse\n" in text
 
 
 @pytest.mark.conformance("Kubelet, pod with read only root file system")
-def test_a_read_only_root_file_system_cannot_be_written_to(said: dict[str, str]) -> None:
-    assert said["read-only"].endswith("refused\n")
-    assert said["read-only-shm"].split() == ["shared", "written", "refused"]
+def test_a_read_only_root_file_system_cannot_be_written_to(outputs: dict[str, str]) -> None:
+    assert outputs["read-only"].endswith("refused\n")
+    assert outputs["read-only-shm"].split() == ["shared", "written", "refused"]
 
 
-def test_a_container_gets_no_variables_from_podman(said: dict[str, str]) -> None:
-    assert said["variables"].split() == ["unset", "unset"]
-    assert said["own-variables"].split() == ["mine", "xterm"]
+def test_a_container_gets_no_variables_from_podman(outputs: dict[str, str]) -> None:
+    assert outputs["variables"].split() == ["unset", "unset"]
+    assert outputs["own-variables"].split() == ["mine", "xterm"]
 
 
-def test_proc_mount_can_be_unmasked(said: dict[str, str]) -> None:
-    assert len(said["unmasked"].splitlines()) == 1
+def test_proc_mount_can_be_unmasked(outputs: dict[str, str]) -> None:
+    assert len(outputs["unmasked"].splitlines()) == 1
 
 
-def test_seccomp_runtime_default_unconfined_and_localhost(said: dict[str, str]) -> None:
-    assert status(said["unconfined"], "Seccomp") == "0"
-    assert status(said["filtered"], "Seccomp") == "2"
-    assert said["own-profile"].endswith("refused\n")
+def test_seccomp_runtime_default_unconfined_and_localhost(outputs: dict[str, str]) -> None:
+    assert status(outputs["unconfined"], "Seccomp") == "0"
+    assert status(outputs["filtered"], "Seccomp") == "2"
+    assert outputs["own-profile"].endswith("refused\n")
 
 
 @pytest.mark.conformance("Sysctl, test sysctls")
-def test_safe_sysctls_apply_only_to_the_pod(cluster: Cluster, said: dict[str, str]) -> None:
-    assert said["parameters"].split() == ["81", "1"]
+def test_safe_sysctls_apply_only_to_the_pod(cluster: Cluster, outputs: dict[str, str]) -> None:
+    assert outputs["parameters"].split() == ["81", "1"]
     assert cluster.workers[0].run(["cat", "/proc/sys/net/ipv4/ip_unprivileged_port_start"]).stdout.strip() != "81"
 
 
-def test_non_root_users_can_bind_low_ports_and_ping(cluster: Cluster, here: Space, said: dict[str, str]) -> None:
+def test_non_root_users_can_bind_low_ports_and_ping(cluster: Cluster, here: Space, outputs: dict[str, str]) -> None:
     """The lab's busybox can ping only as root, so the host's Python opens the socket that other pings use."""
-    assert "bind ok" in said["low-port"].splitlines()
+    assert "bind ok" in outputs["low-port"].splitlines()
     host, uid = cluster.workers[0], here.get("Pod", "low-port")["metadata"]["uid"]
     pid = host.run(["podman", "inspect", "-f", "{{.State.Pid}}", f"o8-{uid}-infra"]).stdout.strip()
     user = ["setpriv", "--reuid=1000", "--regid=1000", "--clear-groups"]
@@ -283,12 +285,12 @@ def test_non_root_users_can_bind_low_ports_and_ping(cluster: Cluster, here: Spac
 
 
 @pytest.mark.conformance("DNS, custom dnsConfig")
-def test_hostname_hosts_file_and_dns_config(said: dict[str, str]) -> None:
+def test_hostname_hosts_file_and_dns_config(outputs: dict[str, str]) -> None:
     full = "first.db.node-pods.svc.cluster.local"
-    lines = said["full-name"].splitlines()
+    lines = outputs["full-name"].splitlines()
     assert lines[0] == full and any(line.endswith(f"\t{full}\tfirst") for line in lines)
     assert lines[-3:] == ["nameserver 192.0.2.7", "search example", "options ndots:3"]
-    assert said["other-name"] == "db.example.com\n"
+    assert outputs["other-name"] == "db.example.com\n"
 
 
 def test_custom_stop_signal_is_used(cluster: Cluster, here: Space) -> None:
@@ -304,6 +306,6 @@ def test_custom_stop_signal_is_used(cluster: Cluster, here: Space) -> None:
 def test_missing_apparmor_profile_blocks_the_container_with_an_error(cluster: Cluster, here: Space) -> None:
     profile = {"appArmorProfile": {"type": "Localhost", "localhostProfile": "no-such-profile"}}
     here.create(pod("armored", container(securityContext=profile)))
-    held = here.pod_when("armored", "is held", lambda pod: "apparmor" in str(state_of(pod)).lower())
+    held = here.pod_when("armored", "is blocked", lambda pod: "apparmor" in str(state_of(pod)).lower())
     assert state_of(held)["waiting"]["reason"] in ("CreateContainerConfigError", "CreateContainerError")
     here.delete("Pod", "armored")

@@ -88,13 +88,13 @@ def test_the_scheduler_counts_devices_and_a_pod_waits_for_one(cluster: Cluster, 
     here.pod_when("has-both", "runs", lambda pod: pod["status"].get("phase") == "Running")
     here.create(pod("waits", asks("echo gadget $GADGET", gadget=1), restartPolicy="Never"))
 
-    def told_why(pod: Object) -> bool:
+    def lacks_gadgets(pod: Object) -> bool:
         conditions = pod["status"].get("conditions", [])
         return any("Insufficient example.com/gadget" in (each.get("message") or "") for each in conditions)
 
-    here.pod_when("waits", "is told why", told_why)
+    here.pod_when("waits", "reports why it is unschedulable", lacks_gadgets)
     here.delete("Pod", "has-both", gracePeriodSeconds=0)
-    here.pod_when("waits", "has ended", has_ended)
+    here.pod_when("waits", "has finished", has_ended)
 
 
 def test_resource_claim_adds_the_selected_device_to_its_container(cluster: Cluster, here: Space) -> None:
@@ -106,14 +106,16 @@ def test_resource_claim_adds_the_selected_device_to_its_container(cluster: Clust
         uses = [{"name": "gadget", "resourceClaimTemplateName": "first"}]
         return pod(name, *containers, resourceClaims=uses, restartPolicy="Never")
 
-    names_it = {"claims": [{"name": "gadget"}]}
-    holds = container("test -c /dev/gadget && sleep 600", resources=names_it)
+    uses_claim = {"claims": [{"name": "gadget"}]}
+    holds = container("test -c /dev/gadget && sleep 600", resources=uses_claim)
     here.create(claiming("holds", holds, {**container("test ! -e /dev/gadget && sleep 600"), "name": "without"}))
-    (made,) = here.pod_when("holds", "runs", is_live)["status"]["resourceClaimStatuses"]
-    (result,) = here.get("ResourceClaim", made["resourceClaimName"])["status"]["allocation"]["devices"]["results"]
+    (claim,) = here.pod_when("holds", "runs", is_live)["status"]["resourceClaimStatuses"]
+    (result,) = here.get("ResourceClaim", claim["resourceClaimName"])["status"]["allocation"]["devices"]["results"]
     assert (result["driver"], result["pool"]) == ("devices.orchestr8.io", cluster.workers[1].name)
-    here.create(claiming("next", container("ls -l /dev/gadget; echo gadget $GADGET", resources=names_it)))
-    here.pod_when("next", "is told why", lambda pod: "cannot allocate all claims" in str(pod["status"]))
+    here.create(claiming("next", container("ls -l /dev/gadget; echo gadget $GADGET", resources=uses_claim)))
+    here.pod_when(
+        "next", "reports why it is unschedulable", lambda pod: "cannot allocate all claims" in str(pod["status"])
+    )
     here.create(pod("counts", asks("echo gadget $GADGET", gadget=1), restartPolicy="Never"))
     assert output(cluster, here, "counts").splitlines() == ["gadget two"]
     assert is_live(here.get("Pod", "holds"))

@@ -33,7 +33,7 @@ def test_extended_resource_is_scheduled_and_triggers_preemption(cluster: Cluster
     here.create(using("holder", 2))
     assert here.pod_when("holder", "runs", is_live)["spec"]["nodeName"] == node
     here.create(using("latecomer", 2))
-    here.pod_when("latecomer", "finds no room", lambda each: f"Insufficient {DONGLE}" in str(each["status"]))
+    here.pod_when("latecomer", "is unschedulable", lambda each: f"Insufficient {DONGLE}" in str(each["status"]))
     here.delete("Pod", "latecomer")
 
     here.create(using("critical", 2, "system-cluster-critical"))

@@ -87,7 +87,7 @@ def test_a_pod_past_its_deadline_is_stopped_and_failed(cluster: Cluster, here: S
     here.create(pod("late", container(f"trap 'exit 0' TERM; echo listens; {IDLE}"), terminationGracePeriodSeconds=20))
     done = ended_by_deadline(cluster, here, "late")
     assert (done["status"]["phase"], done["status"]["reason"]) == ("Failed", "DeadlineExceeded")
-    assert state_of(done)["terminated"]["exitCode"] == 0, "it heard SIGTERM"
+    assert state_of(done)["terminated"]["exitCode"] == 0, "the container handled SIGTERM"
     until("the event is recorded", lambda: here.events("late"), holds=lambda reasons: "DeadlineExceeded" in reasons)
 
 
@@ -109,7 +109,7 @@ def test_termination_message_comes_from_the_file_or_the_log(cluster: Cluster, he
         for name, script in (("fourth", "echo fine >/dev/termination-log"), ("fifth", "echo nobody needs this"))
     )
     here.create(pod("says-why", by_file, own_path, by_log, well, silent, restartPolicy="Never"))
-    done = here.pod_when("says-why", "has ended", has_ended)
+    done = here.pod_when("says-why", "has finished", has_ended)
     assert [state_of(done, name)["terminated"]["message"] for name in ("main", "second", "third")] == [
         "1000\n",
         "elsewhere\n",
@@ -135,9 +135,9 @@ def test_grpc_probe_determines_readiness(cluster: Cluster, here: Space) -> None:
     here.create(pod("grpc-serving", serves(1)), pod("grpc-other", serves(2)))
     here.pod_when("grpc-serving", "is ready", is_ready)
     until(
-        "the probe of the other one fails",
+        "the probe of grpc-other fails",
         lambda: [each["message"] for each in here.objects("Event") if each["reason"] == "Unhealthy"],
-        holds=lambda said: any("NOT_SERVING" in text for text in said),
+        holds=lambda messages: any("NOT_SERVING" in text for text in messages),
     )
     assert not is_ready(here.get("Pod", "grpc-other"))
     here.delete("Pod", "grpc-serving")

@@ -24,9 +24,9 @@ SAFE = {
 
 @pytest.fixture(scope="module")
 def guarded(shared_cluster: Cluster) -> Iterator[Space]:
-    with space(shared_cluster.api, "guarded") as made:
+    with space(shared_cluster.api, "guarded") as namespace:
         shared_cluster.kubectl("label", "namespace", "guarded", f"{LABEL}=restricted")
-        yield made
+        yield namespace
 
 
 def test_restricted_namespace_admits_only_compliant_pods(cluster: Cluster, guarded: Space) -> None:
@@ -42,9 +42,9 @@ def test_restricted_namespace_admits_only_compliant_pods(cluster: Cluster, guard
 def test_deployment_reports_violations_until_the_label_is_relaxed(cluster: Cluster, guarded: Space) -> None:
     guarded.create(deployment("web", replicas=1))
     until(
-        "the event says why",
+        "an event reports the violation",
         lambda: [each["message"] for each in guarded.objects("Event") if each["reason"] == "FailedCreate"],
-        holds=lambda said: any("violates PodSecurity" in text for text in said),
+        holds=lambda messages: any("violates PodSecurity" in text for text in messages),
     )
     assert guarded.pods("web") == []
     change = {"metadata": {"labels": {LABEL: "baseline"}}}

@@ -54,13 +54,13 @@ def in_kernel(cluster: Cluster, pod: Object) -> tuple[int, int]:
 @pytest.mark.conformance("In-place Pod Resize, read and replace endpoints")
 def test_running_pod_is_resized_up_and_down_without_a_restart(cluster: Cluster, here: Space) -> None:
     here.create(pod("grows", container(FOR_EVER, resources=size("50m", "32Mi"))))
-    small = here.pod_when("grows", "has what it asks for", has("50m", "32Mi"))
+    small = here.pod_when("grows", "has its requested resources", has("50m", "32Mi"))
     assert in_kernel(cluster, small) == (32 * MIB, 50)
     resize(cluster, here, "grows", "100m", "64Mi")
-    large = here.pod_when("grows", "has more", has("100m", "64Mi"))
+    large = here.pod_when("grows", "is resized up", has("100m", "64Mi"))
     assert in_kernel(cluster, large) == (64 * MIB, 100)
     resize(cluster, here, "grows", "20m", "48Mi")
-    less = here.pod_when("grows", "has less", has("20m", "48Mi"))
+    less = here.pod_when("grows", "is resized down", has("20m", "48Mi"))
     assert in_kernel(cluster, less) == (48 * MIB, 20)
     assert status_of(less)["restartCount"] == 0
     assert status_of(less)["allocatedResources"] == {"cpu": "20m", "memory": "48Mi"}
@@ -72,7 +72,7 @@ def test_resize_policy_restarts_and_infeasible_resize_is_reported(cluster: Clust
     here.create(pod("restarts", container(FOR_EVER, resources=size("20m", "32Mi"), resizePolicy=policy)))
     here.pod_when("restarts", "is ready", has("20m", "32Mi"))
     resize(cluster, here, "restarts", "20m", "64Mi")
-    again = here.pod_when("restarts", "has more", has("20m", "64Mi"))
+    again = here.pod_when("restarts", "is resized up", has("20m", "64Mi"))
     assert status_of(again)["restartCount"] == 1 and in_kernel(cluster, again)[0] == 64 * MIB
     resize(cluster, here, "restarts", "500", "64Mi")
 
@@ -80,7 +80,7 @@ def test_resize_policy_restarts_and_infeasible_resize_is_reported(cluster: Clust
         waits = [each for each in pod["status"]["conditions"] if each["type"] == "PodResizePending"]
         return bool(waits) and waits[0]["reason"] == "Infeasible"
 
-    held = here.pod_when("restarts", "is told that it cannot be", is_infeasible)
+    held = here.pod_when("restarts", "reports an infeasible resize", is_infeasible)
     assert status_of(held)["resources"] == size("20m", "64Mi")
     here.delete("Pod", "restarts")
 
@@ -107,7 +107,9 @@ def test_containers_share_the_limits_of_their_pod(cluster: Cluster, here: Space)
     def expect(millis: int, mebibytes: int) -> Object:
         wanted = whole(millis, mebibytes)
         found = here.pod_when(
-            "shares", "has it", lambda pod: is_ready(pod) and pod["status"].get("resources") == wanted
+            "shares",
+            "has the requested resources",
+            lambda pod: is_ready(pod) and pod["status"].get("resources") == wanted,
         )
         shares = millis // 2 * 1024 // 1000
         weight = 1 + (shares - 2) * 9999 // 262142 if cgroups.is_unified() else shares
@@ -128,4 +130,4 @@ def test_containers_share_the_limits_of_their_pod(cluster: Cluster, here: Space)
         each["containerID"].removeprefix("podman://") in inside for each in resized["status"]["containerStatuses"]
     )
     here.delete("Pod", "shares")
-    until("the group is removed", lambda: pod_group(cluster, resized), holds=lambda found: not found)
+    until("the cgroup is removed", lambda: pod_group(cluster, resized), holds=lambda found: not found)

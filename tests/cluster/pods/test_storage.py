@@ -42,7 +42,7 @@ def written(shared_cluster: Cluster, here: Space) -> None:
 def test_a_pod_that_writes_more_than_its_limit_is_evicted(
     cluster: Cluster, here: Space, written: None, name: str
 ) -> None:
-    done = here.pod_when(name, "has ended", has_ended)
+    done = here.pod_when(name, "has finished", has_ended)
     assert (done["status"]["phase"], done["status"]["reason"]) == ("Failed", "Evicted")
     assert PODS[name][2] in done["status"]["message"]
 

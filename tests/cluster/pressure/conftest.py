@@ -17,8 +17,8 @@ SetNodes = Callable[..., None]
 
 @pytest.fixture(scope="package")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    with space(shared_cluster.api, "pressure") as made:
-        yield made
+    with space(shared_cluster.api, "pressure") as namespace:
+        yield namespace
 
 
 @pytest.fixture

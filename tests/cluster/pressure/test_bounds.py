@@ -38,9 +38,9 @@ def test_every_oom_kill_is_reported(cluster: Cluster, here: Space) -> None:
     greedy = [container("exec tail /dev/zero", name=f"g{index}", resources=limits) for index in range(6)]
     here.create(pod("greedy", *greedy, restartPolicy="Never", nodeName="w1"), pod("calm", nodeName="w1"))
     here.pod_when("calm", "runs", is_live)
-    done = here.pod_when("greedy", "has ended", lambda pod: pod["status"]["phase"] == "Failed")
-    ends = {name: each["state"]["terminated"] for name, each in statuses(done).items()}
-    assert {(end["reason"], end["exitCode"]) for end in ends.values()} == {("OOMKilled", 137)} and len(ends) == 6
+    done = here.pod_when("greedy", "has finished", lambda pod: pod["status"]["phase"] == "Failed")
+    exits = {name: each["state"]["terminated"] for name, each in statuses(done).items()}
+    assert {(end["reason"], end["exitCode"]) for end in exits.values()} == {("OOMKilled", 137)} and len(exits) == 6
     assert restarts(here.get("Pod", "calm")) == [0]
     for name in ("greedy", "calm"):
         here.delete("Pod", name)
@@ -108,10 +108,10 @@ def test_log_flood_stays_within_the_rotation_limits(cluster: Cluster, here: Spac
         most = max(most, _log_kilobytes(cluster, "w1", runs))
         return line
 
-    until("it is done", end, holds=lambda text: text == "done\n", seconds=120, step=0.2)
-    assert 1024 <= most <= 5 * 1024 + 64, "four files of 1 MiB, and one that is just being begun"
+    until("the container has written its last line", end, holds=lambda text: text == "done\n", seconds=120, step=0.2)
+    assert 1024 <= most <= 5 * 1024 + 64, "four files of 1 MiB, and one that awaits rotation"
     until(
-        "what is too much is gone",
+        "the excess log files are removed",
         lambda: _log_kilobytes(cluster, "w1", runs),
         holds=lambda kilobytes: kilobytes <= 4 * 1024 + 64,
     )

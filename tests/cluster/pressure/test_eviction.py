@@ -56,18 +56,26 @@ def test_memory_pressure_evicts_pod_over_its_request_and_rejects_new_pods(
         assert ended["status"]["reason"] == "Evicted"
         assert "The node was low on resource: memory." in ended["status"]["message"]
         assert "Container main was using" in ended["status"]["message"]
-        until("w1 says so", lambda: condition(cluster, "w1", "MemoryPressure"), holds=lambda status: status == "True")
+        until(
+            "w1 reports MemoryPressure",
+            lambda: condition(cluster, "w1", "MemoryPressure"),
+            holds=lambda status: status == "True",
+        )
         key = "node.kubernetes.io/memory-pressure"
-        until("it is tainted", lambda: taints(cluster, "w1"), holds=lambda keys: key in keys)
+        until("the node is tainted", lambda: taints(cluster, "w1"), holds=lambda keys: key in keys)
         here.create(pod("effortless", nodeName="w1"))
-        turned_away = here.pod_when("effortless", "is turned away", failed)
-        assert turned_away["status"]["message"] == "Pod was rejected: The node had condition: [MemoryPressure]."
+        rejected = here.pod_when("effortless", "is rejected", failed)
+        assert rejected["status"]["message"] == "Pod was rejected: The node had condition: [MemoryPressure]."
         set_nodes(evictionHard=hard, evictionPressureTransitionPeriod="1s")
-        until("it passes", lambda: condition(cluster, "w1", "MemoryPressure"), holds=lambda status: status == "False")
-        until("the taint goes", lambda: taints(cluster, "w1"), holds=lambda keys: key not in keys)
+        until(
+            "the pressure is over",
+            lambda: condition(cluster, "w1", "MemoryPressure"),
+            holds=lambda status: status == "False",
+        )
+        until("the taint is removed", lambda: taints(cluster, "w1"), holds=lambda keys: key not in keys)
         left = w1.run(["podman", "ps", "-a", "--format={{.Labels}}"]).stdout
-        assert ended["metadata"]["uid"] not in left, "nothing of it stays"
-    until("an event tells", lambda: here.events("greedy"), holds=lambda reasons: "Evicted" in reasons)
+        assert ended["metadata"]["uid"] not in left, "the evicted pod's containers are removed"
+    until("the event is recorded", lambda: here.events("greedy"), holds=lambda reasons: "Evicted" in reasons)
     for name in ("modest", "critical"):
         survivor = here.get("Pod", name)
         assert is_live(survivor) and survivor["status"]["containerStatuses"][0]["restartCount"] == 0
@@ -88,7 +96,7 @@ def test_pods_cgroup_limit_follows_the_system_reserve(cluster: Cluster, here: Sp
     capacity = int(w1.run(["grep", "MemTotal", "/proc/meminfo"]).stdout.split()[1]) * 1024
     for reserved in (300 * MIB, 200 * MIB):
         set_nodes(systemReserved={"memory": str(reserved)})
-        until("the limit follows", limit, holds=(capacity - reserved).__eq__)
+        until("the limit matches the reserve", limit, holds=(capacity - reserved).__eq__)
     here.delete("Pod", "inside")
 
 
@@ -102,15 +110,15 @@ def test_soft_pid_threshold_taints_without_evicting_during_grace_period(
     key = "node.kubernetes.io/pid-pressure"
     for node in ("w1", "w2"):
         until(
-            "the node says so",
+            "the node reports PIDPressure",
             lambda: condition(cluster, node, "PIDPressure"),  # noqa: B023
             holds=lambda status: status == "True",
         )
-        until("it is tainted", lambda: taints(cluster, node), holds=lambda keys: key in keys)  # noqa: B023
+        until("the node is tainted", lambda: taints(cluster, node), holds=lambda keys: key in keys)  # noqa: B023
     here.create(pod("nowhere"))
-    here.pod_when("nowhere", "finds no node", lambda pod: "pid-pressure" in str(pod["status"].get("conditions")))
+    here.pod_when("nowhere", "is unschedulable", lambda pod: "pid-pressure" in str(pod["status"].get("conditions")))
     set_nodes(evictionPressureTransitionPeriod="1s")
-    here.pod_when("nowhere", "runs when it has passed", is_live)
+    here.pod_when("nowhere", "runs once the pressure is over", is_live)
     assert is_live(here.get("Pod", "was-there"))
     for name in ("was-there", "nowhere"):
         here.delete("Pod", name)
@@ -148,7 +156,11 @@ def test_disk_pressure_evicts_the_largest_writer_and_recovers_quickly(
     ended = here.pod_when("untidy", "is evicted", failed)
     assert ended["status"]["reason"] == "Evicted"
     assert "The node was low on resource: ephemeral-storage." in ended["status"]["message"]
-    until("w2 says so", lambda: condition(cluster, "w2", "DiskPressure"), holds=lambda status: status == "True")
+    until(
+        "w2 reports DiskPressure",
+        lambda: condition(cluster, "w2", "DiskPressure"),
+        holds=lambda status: status == "True",
+    )
     until(
         "its files are gone",
         lambda: small_disk.run(["ls", f"{STATE}/pods"]).stdout,

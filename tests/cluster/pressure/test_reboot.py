@@ -57,13 +57,13 @@ def test_pods_stop_in_order_and_come_back_with_uid_volume_and_address(
     node = until("w1 is not ready", lambda: cluster.api.get(f"{NODES}/w1"), holds=lambda n: not is_ready(n))
     ready = next(each for each in node["status"]["conditions"] if each["type"] == "Ready")
     assert ready["status"] in ("False", "Unknown") and ready["reason"] in ("NodeShutdown", "NodeStatusUnknown")
-    ends = {
+    exits = {
         (event["Attributes"]["io.orchestr8.pod.uid"], event["Attributes"]["io.orchestr8.container.name"]): number
         for number, event in enumerate(containers.podman_events(w1))
         if event["Status"] == "died" and event["Attributes"].get("io.orchestr8.container.name")
     }
     web, dns = (before[name]["metadata"]["uid"] for name in ("web", "dns"))
-    assert ends[web, "main"] < ends[web, "proxy"] < ends[dns, "main"]
+    assert exits[web, "main"] < exits[web, "proxy"] < exits[dns, "main"]
     w1.power_off()
     w1.boot()
     cluster.start_worker("w1")

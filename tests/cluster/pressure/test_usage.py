@@ -23,7 +23,7 @@ def test_kubectl_top_shows_nodes_pods_and_containers_through_every_master(cluste
     for master in cluster.masters:
         api = cluster.api.at(master.ip)
         metrics = until(
-            f"{master.name} knows what both pods use",
+            f"{master.name} reports the usage of both pods",
             lambda api=api: api.items(f"{METRICS}/namespaces/{here.name}/pods"),  # type: ignore[misc]
             holds=lambda items: (
                 {each["metadata"]["name"]: {c["name"] for c in each["containers"]} for each in items}.items()
@@ -34,7 +34,7 @@ def test_kubectl_top_shows_nodes_pods_and_containers_through_every_master(cluste
         assert all(c["usage"]["memory"] != "0Ki" for each in metrics for c in each["containers"])
         assert {each["metadata"]["name"] for each in api.items(f"{METRICS}/nodes")} == {"w1", "w2"}
     until(
-        "the busy one is seen to use its tenth of a processor",
+        "the busy container uses about 100m of CPU",
         lambda: cluster.kubectl("top", "pods", "-n", here.name, "--containers", "-l", "app=spins", "--no-headers"),
         holds=lambda text: 50 <= _millis(text, "busy") <= 150 and _millis(text, "idle") < 50,
         seconds=90,

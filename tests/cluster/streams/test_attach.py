@@ -21,7 +21,7 @@ def test_leave_stdin_open_detaches_at_end_of_input(kubectl: Program, cli: Progra
     for program, name in ((kubectl, "first"), (cli, "second")):
         words = ("run", "-i", "--attach", "--leave-stdin-open", "--restart=OnFailure", f"--image={IMAGE}", name)
         program(*words, "--", "sh", "-c", "cat; echo closed", stdin="word\n")
-        until("it has read", partial(kubectl.out, "logs", name), holds=lambda log: log == "word")
+        until("the container has logged its input", partial(kubectl.out, "logs", name), holds=lambda log: log == "word")
         assert kubectl.out("get", "pod", name, "-o", "jsonpath={.status.phase}") == "Running"
 
 

@@ -38,7 +38,7 @@ def test_killing_the_client_kills_its_commands(cluster: Cluster, kubectl: Progra
     host, pod = host_of(cluster, kubectl), json.loads(kubectl.out("get", "pod", "p", "-o", "json"))
     words = (("-i", "p", "--", "cat", "-"), ("p", "--", "sleep", "4321"))
     with kubectl.running("exec", *words[0]), kubectl.running("exec", *words[1]):
-        until("both run", lambda: commands(host, "sleep 4321") and commands(host, "cat -"), holds=bool)
+        until("both commands run", lambda: commands(host, "sleep 4321") and commands(host, "cat -"), holds=bool)
     until(
         "their processes are gone",
         lambda: commands(host, "sleep 4321"),
@@ -58,7 +58,7 @@ def test_deleting_the_pod_terminates_exec(cluster: Cluster, kubectl: Program) ->
     start(kubectl, "p", RUNS)
     with kubectl.running("exec", "p", "--", "sleep", "4322") as process:
         host = host_of(cluster, kubectl)
-        until("it runs", lambda: commands(host, "sleep 4322"), holds=bool)
+        until("the command runs", lambda: commands(host, "sleep 4322"), holds=bool)
         kubectl("delete", "pod", "p", "--wait=false")
         assert process.wait(GONE_SECONDS) != 0
 
@@ -67,7 +67,7 @@ def test_worker_death_fails_streams_with_a_clear_error(cluster: Cluster, kubectl
     start(kubectl, "p", RUNS)
     with kubectl.running("exec", "p", "--", "sleep", "4323") as process, kubectl.running("attach", "p") as attached:
         host = host_of(cluster, kubectl)
-        until("it runs", lambda: commands(host, "sleep 4323"), holds=bool)
+        until("the command runs", lambda: commands(host, "sleep 4323"), holds=bool)
         cluster.kill(host.name, "worker")
         for each in (process, attached):
             assert each.wait(GONE_SECONDS) != 0

@@ -10,7 +10,7 @@ from tests.cluster.clients.objects import IMAGE, RUNS
 from tests.cluster.clients.programs import Program
 from tests.support.cluster.streams.attach import start
 
-_LOOK = "for p in /proc/[0-9]*; do tr '\\0' ' ' <$p/cmdline; echo; done; echo looked"
+_LIST_PROCESSES = "for p in /proc/[0-9]*; do tr '\\0' ' ' <$p/cmdline; echo; done; echo looked"
 
 
 @pytest.mark.conformance("Ephemeral Container Creation")
@@ -22,7 +22,7 @@ def test_ephemeral_container_sees_its_target_and_runs_once(name: str, kubectl: P
     with program.running(*words) as process:
         assert process.stdin is not None and process.stdout is not None and process.stderr is not None
         # Keep stdin open, because the client is detached three seconds after the end of its input.
-        process.stdin.write(_LOOK + "\nexit 5\n")
+        process.stdin.write(_LIST_PROCESSES + "\nexit 5\n")
         process.stdin.flush()
         assert process.wait(60) == 0, process.stderr.read()
         output = process.stdout.read()
