@@ -143,7 +143,9 @@ exit 1
 """
     volumes = [{"name": "scratch", "emptyDir": {}}, LOGS]
     mounts = [{"name": "scratch", "mountPath": "/scratch"}, AT_LOGS]
-    here.create(pod("talker", container(script, volumeMounts=mounts), nodeName="w1", volumes=volumes))
+    main = container(script, volumeMounts=mounts)
+    # The deadline keeps the follower from waiting forever if the log is never rotated.
+    here.create(pod("talker", main, nodeName="w1", volumes=volumes, activeDeadlineSeconds=180))
     here.pod_when("talker", "has started", lambda pod: "running" in statuses(pod).get("main", {}).get("state", {}))
     everything = [str(number) for number in range(1, steps * 5000 + 1)]
     kubectl = Program("kubectl", cluster.kubeconfig, tmp_path)
