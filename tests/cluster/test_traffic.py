@@ -83,7 +83,7 @@ def test_rolling_update_fails_no_request_from_a_pod(cluster: Cluster, web: Space
         holds=lambda text: all(name in text for name in new),
     )
     # A slow response is no failure on a busy machine, but a lost SYN is.
-    counters = cluster.kubectl("exec", "-n", web.name, "client", "--", "grep", "TcpExt:", "/proc/net/netstat")
+    counters = cluster.kubectl("exec", "-n", web.name, "client", "--", "grep", "^TcpExt:", "/proc/net/netstat")
     names, values = (line.split() for line in counters.splitlines())
     web.delete("Pod", "client")
     until("the client pod, which would block a drain, is gone", lambda: web.pods("client"), holds=lambda pods: not pods)
