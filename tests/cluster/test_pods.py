@@ -22,11 +22,11 @@ AT_SCRATCH = [{"name": "scratch", "mountPath": "/scratch"}]
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:
-    with space(shared_cluster.api, "pods") as made:
-        yield made
+    with space(shared_cluster.api, "pods") as namespace:
+        yield namespace
 
 
-def ended(pod: Object) -> bool:
+def has_finished(pod: Object) -> bool:
     return pod["status"]["phase"] in ("Succeeded", "Failed")
 
 
@@ -36,7 +36,7 @@ def status_of(pod: Object, name: str = "main") -> dict[str, Any]:
     return next((each for each in statuses if each["name"] == name), {"restartCount": 0, "state": {}})
 
 
-def last_end(pod: Object) -> dict[str, Any]:
+def last_termination(pod: Object) -> dict[str, Any]:
     """Return the terminated state of the previous container, or {} if there was none."""
     terminated: dict[str, Any] = status_of(pod).get("lastState", {}).get("terminated", {})
     return terminated
@@ -60,7 +60,7 @@ def test_pod_phase_follows_the_container_exit_code(
 ) -> None:
     name = f"ends-{policy.lower()}-{code}"
     here.create(pod(name, container(script), restartPolicy=policy))
-    done = here.pod_when(name, "has ended", ended)
+    done = here.pod_when(name, "has finished", has_finished)
     assert done["status"]["phase"] == phase
     end = status_of(done)["state"]["terminated"]
     assert (end["exitCode"], end["reason"]) == (code, reason)
@@ -72,9 +72,9 @@ def test_pod_phase_follows_the_container_exit_code(
 def test_failing_container_is_restarted_until_it_succeeds(cluster: Cluster, here: Space) -> None:
     script = "if [ -e /scratch/again ]; then exit 0; fi; touch /scratch/again; exit 4"
     here.create(pod("tries", container(script, volumeMounts=AT_SCRATCH), volumes=[SCRATCH], restartPolicy="OnFailure"))
-    done = here.pod_when("tries", "has ended", ended)
+    done = here.pod_when("tries", "has finished", has_finished)
     assert done["status"]["phase"] == "Succeeded"
-    assert status_of(done)["restartCount"] == 1 and last_end(done)["exitCode"] == 4
+    assert status_of(done)["restartCount"] == 1 and last_termination(done)["exitCode"] == 4
 
 
 @pytest.mark.conformance("Container Runtime, Restart Policy, Pod Phases", "Kubelet, failed pod, delete")
@@ -82,23 +82,28 @@ def test_crashing_container_enters_crash_loop_backoff(cluster: Cluster, here: Sp
     here.create(pod("crashes", container("exit 5")))
     held = here.pod_when(
         "crashes",
-        "is held back",
+        "is in CrashLoopBackOff",
         lambda p: status_of(p)["state"].get("waiting", {}).get("reason") == "CrashLoopBackOff",
     )
-    assert status_of(held)["restartCount"] >= 1, "the first restart is at once"
-    assert last_end(held)["exitCode"] == 5 and held["status"]["phase"] == "Running"
-    until("the event tells", lambda: here.events("crashes"), holds=lambda reasons: "BackOff" in reasons)
+    assert status_of(held)["restartCount"] >= 1, "the first restart is immediate"
+    assert last_termination(held)["exitCode"] == 5 and held["status"]["phase"] == "Running"
+    until("the event is recorded", lambda: here.events("crashes"), holds=lambda reasons: "BackOff" in reasons)
     here.delete("Pod", "crashes")
 
 
 def test_oom_kill_affects_only_its_own_container(cluster: Cluster, here: Space) -> None:
     greedy = container(
-        "sleep 0.5; tail /dev/zero", name="greedy", resources={"limits": {"memory": "16Mi"}, "requests": {"cpu": "1m"}}
+        "until [ -e /tmp/go ]; do sleep 0.1; done; tail /dev/zero",
+        name="greedy",
+        resources={"limits": {"memory": "16Mi"}, "requests": {"cpu": "1m"}},
     )
     here.create(pod("greedy", greedy, container(name="neighbour")))
+    here.pod_when("greedy", "is live", is_live)
+    # The OOM kill can also terminate this command.
+    cluster.kubectl("exec", "-n", here.name, "greedy", "-c", "greedy", "--", "touch", "/tmp/go", check=False)
     killed = here.pod_when(
         "greedy",
-        "has been killed for its memory",
+        "has been OOM-killed",
         lambda p: (
             status_of(p, "greedy").get("lastState", {}).get("terminated", {}).get("reason") == "OOMKilled"
             or status_of(p, "greedy")["state"].get("terminated", {}).get("reason") == "OOMKilled"
@@ -115,7 +120,9 @@ def test_image_update_restarts_the_container_in_place(cluster: Cluster, here: Sp
     here.create(pod("renewed", web_container()))
     before = here.pod_when("renewed", "is ready", is_ready)
     cluster.kubectl("set", "image", "-n", here.name, "pod/renewed", f"web={WEB2}")
-    now = here.pod_when("renewed", "runs it", lambda pod: is_ready(pod) and status_of(pod, "web")["restartCount"] == 1)
+    now = here.pod_when(
+        "renewed", "runs the new image", lambda pod: is_ready(pod) and status_of(pod, "web")["restartCount"] == 1
+    )
     assert now["metadata"]["uid"] == before["metadata"]["uid"]
     page = ("exec", "-n", here.name, "renewed", "--", "wget", "-q", "-O", "-", "http://127.0.0.1:8080/")
     assert cluster.kubectl(*page) == "web:2\n"
@@ -125,7 +132,7 @@ def test_image_update_restarts_the_container_in_place(cluster: Cluster, here: Sp
 def test_missing_executable_is_reported(cluster: Cluster, here: Space) -> None:
     missing = {**container(), "command": ["/no/such/program"]}
     here.create(pod("missing", missing, restartPolicy="Never"))
-    done = here.pod_when("missing", "has ended", ended)
+    done = here.pod_when("missing", "has finished", has_finished)
     end = status_of(done)["state"]["terminated"]
     assert done["status"]["phase"] == "Failed" and end["exitCode"] == 128
     assert "/no/such/program" in end["message"]
@@ -142,7 +149,11 @@ def test_init_containers_run_in_order_before_app_containers(cluster: Cluster, he
     main = container(f"cat /scratch/order; {FOR_EVER}", volumeMounts=AT_SCRATCH)
     here.create(pod("prepared", main, initContainers=steps, volumes=[SCRATCH]))
     done = here.pod_when("prepared", "is live", is_live)
-    assert cluster.kubectl("logs", "-n", here.name, "prepared", "-c", "main").split() == ["first", "second"]
+    until(
+        "the app container logs the order of the init containers",
+        lambda: cluster.kubectl("logs", "-n", here.name, "prepared", "-c", "main").split(),
+        holds=lambda order: order == ["first", "second"],
+    )
     inits = done["status"]["initContainerStatuses"]
     assert [(each["name"], each["state"]["terminated"]["reason"]) for each in inits] == [
         ("first", "Completed"),
@@ -154,7 +165,7 @@ def test_init_containers_run_in_order_before_app_containers(cluster: Cluster, he
 def test_failed_init_container_fails_a_pod_with_restart_policy_never(cluster: Cluster, here: Space) -> None:
     inits = [container("exit 6", name="fails"), container("exit 0", name="waits")]
     here.create(pod("unprepared", container(), initContainers=inits, restartPolicy="Never"))
-    done = here.pod_when("unprepared", "has ended", ended)
+    done = here.pod_when("unprepared", "has finished", has_finished)
     assert done["status"]["phase"] == "Failed"
     fails, waits = done["status"]["initContainerStatuses"]
     assert fails["state"]["terminated"]["exitCode"] == 6 and "waiting" in waits["state"]
@@ -168,9 +179,9 @@ def test_failed_init_container_fails_a_pod_with_restart_policy_never(cluster: Cl
     "Pod liveness probe, using local file, no restart", "Pod liveness probe, using local file, restart"
 )
 def test_startup_readiness_and_liveness_probes_run(cluster: Cluster, here: Space) -> None:
-    every_second = {"periodSeconds": 1, "failureThreshold": 2}
+    every_second = {"periodSeconds": 1, "timeoutSeconds": 10, "failureThreshold": 2}
     web = web_container(
-        startupProbe={"tcpSocket": {"port": 8080}, **every_second},
+        startupProbe={"tcpSocket": {"port": 8080}, **every_second, "failureThreshold": 30},
         readinessProbe={"httpGet": {"path": "/healthz", "port": 8080}, **every_second},
         livenessProbe={"exec": {"command": ["test", "-e", "/www/index.html"]}, **every_second},
     )
@@ -185,7 +196,11 @@ def test_startup_readiness_and_liveness_probes_run(cluster: Cluster, here: Space
     cluster.kubectl(*in_it, "rm", "/www/index.html")
     again = here.pod_when("probed", "is live again", lambda p: is_live(p) and status_of(p, "web")["restartCount"] == 1)
     assert again["status"]["podIP"] == unready["status"]["podIP"]
-    assert {"Unhealthy", "Killing"} <= here.events("probed")
+    until(
+        "the probe failure and the restart are recorded",
+        lambda: here.events("probed"),
+        holds=lambda reasons: {"Unhealthy", "Killing"} <= reasons,
+    )
 
 
 def test_a_container_whose_startup_probe_fails_is_restarted_and_never_ready(cluster: Cluster, here: Space) -> None:
@@ -204,8 +219,9 @@ def test_a_container_whose_startup_probe_fails_is_restarted_and_never_ready(clus
 )
 def test_hooks_and_signals_come_in_order(cluster: Cluster, here: Space) -> None:
     main = container(
-        "trap 'echo signal >>/out/story; exit 0' TERM; while true; do sleep 0.1; done",
+        "trap 'echo signal >>/out/story; exit 0' TERM; touch /tmp/trapped; while true; do sleep 0.1; done",
         volumeMounts=[{"name": "out", "mountPath": "/out"}],
+        readinessProbe={"exec": {"command": ["test", "-e", "/tmp/trapped"]}, "periodSeconds": 1},
         lifecycle={
             "postStart": {"exec": {"command": ["sh", "-c", "echo started >>/out/story"]}},
             "preStop": {"exec": {"command": ["sh", "-c", "echo stopping >>/out/story"]}},
@@ -218,7 +234,7 @@ def test_hooks_and_signals_come_in_order(cluster: Cluster, here: Space) -> None:
     here.delete("Pod", "polite")
     until_gone(here, "polite")
     assert w1.run(["cat", "/var/lib/story/story"]).stdout.split() == ["started", "stopping", "signal"]
-    assert end_of(w1, polite) == "0"
+    assert exit_code_of(w1, polite) == "0"
 
 
 def test_container_ignoring_sigterm_is_killed_after_the_grace_period(cluster: Cluster, here: Space) -> None:
@@ -226,7 +242,7 @@ def test_container_ignoring_sigterm_is_killed_after_the_grace_period(cluster: Cl
     stubborn = here.pod_when("stubborn", "is live", is_live)
     here.delete("Pod", "stubborn")
     until_gone(here, "stubborn")
-    assert end_of(cluster.lab["w1"], stubborn) == "137"
+    assert exit_code_of(cluster.lab["w1"], stubborn) == "137"
     assert not containers.running(cluster.lab["w1"], stubborn)
 
 
@@ -234,7 +250,9 @@ def test_failed_post_start_hook_restarts_the_container(cluster: Cluster, here: S
     hook = {"postStart": {"exec": {"command": ["sh", "-c", "exit 9"]}}}
     here.create(pod("hookless", container(lifecycle=hook)))
     here.pod_when("hookless", "is restarted", lambda p: status_of(p)["restartCount"] >= 1)
-    until("the event tells", lambda: here.events("hookless"), holds=lambda events: "FailedPostStartHook" in events)
+    until(
+        "the event is recorded", lambda: here.events("hookless"), holds=lambda events: "FailedPostStartHook" in events
+    )
     here.delete("Pod", "hookless")
 
 
@@ -247,13 +265,13 @@ def until_gone(here: Space, name: str) -> None:
     )
 
 
-def end_of(host: Host, pod: Object) -> str:
+def exit_code_of(host: Host, pod: Object) -> str:
     """Return the exit code of the pod's container, as Podman recorded it."""
-    ends = [
+    exits = [
         event
         for event in containers.podman_events(host)
         if event["Status"] == "died"
         and event["Attributes"].get("io.orchestr8.pod.uid") == pod["metadata"]["uid"]
         and event["Attributes"].get("io.orchestr8.container.name")
     ]
-    return str(ends[-1].get("ContainerExitCode", 0))
+    return str(exits[-1].get("ContainerExitCode", 0))
