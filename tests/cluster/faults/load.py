@@ -37,15 +37,6 @@ from tests.simulation.checkers.history import load as read_ops
 FLOOR_PER_SECOND = 50
 REPORT = "ORCHESTR8_FAULTS_REPORT"  # environment variable: the file to append one line per result to
 _FLOOR_WINDOW_SECONDS = 1.0
-_REQUEST_SECONDS = 30.0
-
-
-class PatientApi(Api):
-    """A client for requests that are sent only once, and must not time out because a master is short of CPU."""
-
-    def request(self, method: str, path: str, body: object = None, **options: Any) -> dict[str, Any]:
-        options.setdefault("timeout_seconds", _REQUEST_SECONDS)
-        return super().request(method, path, body, **options)
 
 
 @dataclass(frozen=True)
@@ -257,7 +248,7 @@ class Load:
 def under_load(cluster: Cluster, row: str, *, anew: bool = False) -> Iterator[Load]:
     """Write continuously in a new namespace. On exit, repair the cluster and run the checks of Load.judge."""
     name = f"row-{row.split()[0].lower()}-{time.monotonic_ns() // 1_000_000 % 1_000_000}"
-    with space(PatientApi(cluster.inside, cluster.kubeconfig), name) as here, working(cluster, row, here) as load:
+    with space(Api(cluster.inside, cluster.kubeconfig), name) as here, working(cluster, row, here) as load:
         yield load
         cluster.mend()
         load.has_healed()

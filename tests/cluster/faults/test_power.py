@@ -7,8 +7,8 @@ import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
-from tests.cluster.api import until
-from tests.cluster.faults.load import PatientApi, under_load, working
+from tests.cluster.api import Api, until
+from tests.cluster.faults.load import under_load, working
 from tests.cluster.faults.masters import NAMES, FaultyMasters
 from tests.cluster.faults.verdicts import is_acknowledged_write
 from tests.cluster.lab import Lab
@@ -42,7 +42,7 @@ def test_power_cut_loses_writes_when_fsync_is_a_no_op(lab_of: Callable[..., Abst
     """Show that the previous test can fail: if fsync does nothing, acknowledged writes are on no disk."""
     with lab_of(*NAMES) as lab, FaultyMasters(lab, workers=()) as masters:
         masters.start_masters()
-        here = Space(PatientApi(masters.inside, masters.kubeconfig), "default")
+        here = Space(Api(masters.inside, masters.kubeconfig), "default")
         with working(masters, "18 with disks that lie", here) as load:
             load.fault_begins()
             for shim in masters.shims.values():

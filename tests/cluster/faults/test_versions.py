@@ -17,7 +17,7 @@ from tests.cluster import containers
 from tests.cluster.api import Refused, is_live, until
 from tests.cluster.cluster import API_PORT, ORCHESTR8, Cluster
 from tests.cluster.faults import previous
-from tests.cluster.faults.load import PatientApi, under_load
+from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import NAMES, WORKERS
 from tests.cluster.ingress.conftest import SETTINGS, settings
 from tests.cluster.lab import Lab, cgroups, registry
@@ -40,7 +40,6 @@ def test_rolling_upgrade_under_load_and_downgrade_of_one_master(
         cluster.programs = dict.fromkeys([*NAMES, *WORKERS], old)
         cluster.start_masters()
         cluster.start_workers()
-        cluster.api = PatientApi(cluster.inside, cluster.kubeconfig)
         cluster.api.request("POST", SETTINGS, settings(enabled=True))
         cluster.api.request("POST", _INGRESSES, ingress("old", ("old.lab", "/", "none")))
         kept = _backup(cluster)
@@ -102,7 +101,6 @@ def test_upgrade_from_the_latest_release_keeps_pods_running(
         cluster.programs = dict.fromkeys([*NAMES, *WORKERS], old)
         cluster.start_masters()
         cluster.start_workers()
-        cluster.api = PatientApi(cluster.inside, cluster.kubeconfig)
         here, w1 = Space(cluster.api, "default"), lab["w1"]
         here.create(pod("limited", container(), container(name="other"), resources={"limits": {"memory": "64Mi"}}))
         before = here.pod_when("limited", "runs", is_live)
