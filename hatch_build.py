@@ -55,8 +55,8 @@ class CustomBuildHook(BuildHookInterface):  # type: ignore[type-arg]
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if version == "editable":
             return
-        self._folder = tempfile.TemporaryDirectory()
-        stamp = Path(self._folder.name, "version.py")
+        self._directory = tempfile.TemporaryDirectory()
+        stamp = Path(self._directory.name, "version.py")
         stamp.write_text(f'"""Name this build."""\n\nVERSION = "{self.metadata.version}"\nCOMMIT = "{commit()}"\n')
         build_data["force_include"][str(stamp)] = STAMP
 

@@ -37,10 +37,10 @@ class Parts:
     components: list[Component]
 
 
-def build_wheel(folder: Path) -> Path:
+def build_wheel(directory: Path) -> Path:
     """Build the wheel into a directory that contains no other wheel. Its file name has the version."""
-    run(sys.executable, "-m", "hatchling", "build", "--target=wheel", f"--directory={folder}", folder=SOURCE)
-    (wheel,) = folder.glob("*.whl")
+    run(sys.executable, "-m", "hatchling", "build", "--target=wheel", f"--directory={directory}", directory=SOURCE)
+    (wheel,) = directory.glob("*.whl")
     return wheel
 
 
@@ -137,7 +137,7 @@ def _with_bytecode(cache: Cache, files: Mapping[str, Entry]) -> dict[str, Entry]
         _write_all(compiler, {**bundled.interpreter(_debian_packages(cache, own_architecture())).files, **_commands()})
         _write_all(sources, {each: entry for each, entry in files.items() if each.endswith(".py")})
         clean = ["env", "-i", "PYTHONHASHSEED=0"]
-        run(*clean, compiler / _PYTHON, *_COMPILE, tree.PACKAGES, folder=sources)
+        run(*clean, compiler / _PYTHON, *_COMPILE, tree.PACKAGES, directory=sources)
         return {
             **files,
             **{str(each.relative_to(sources)): Entry(each.read_bytes()) for each in sources.rglob("*.pyc")},

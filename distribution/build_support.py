@@ -41,11 +41,13 @@ class Cache:
         return _cached(self.results / kind, [*inputs, *((SOURCE / each).read_bytes() for each in _PACKING)], make)
 
 
-def run(*command: str | Path, folder: Path | None = None, environment: Mapping[str, str] | None = None) -> str:
+def run(*command: str | Path, directory: Path | None = None, environment: Mapping[str, str] | None = None) -> str:
     """Run a program and return its output. ``environment`` extends this process's. Raise BuildError."""
     whole = {**os.environ, **(environment or {})}
     try:
-        done = subprocess.run(command, cwd=folder, env=whole, capture_output=True, text=True, umask=0o022, check=False)
+        done = subprocess.run(
+            command, cwd=directory, env=whole, capture_output=True, text=True, umask=0o022, check=False
+        )
     except FileNotFoundError as error:
         raise BuildError(f"{command[0]} is missing: run `make dist` on Debian 12 or 13") from error
     if done.returncode:

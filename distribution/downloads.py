@@ -47,7 +47,7 @@ def debian_sources(release: str) -> list[str]:
 def debian_packages(cache: Cache, release: str, architecture: str, names: Sequence[str]) -> list[Path]:
     """Return the .deb files of a Debian release and architecture, regardless of this host's own."""
 
-    def fetch(folder: Path) -> None:
+    def fetch(directory: Path) -> None:
         state = cache.downloads / f"apt-{release}-{architecture}"
         (state / "lists/partial").mkdir(parents=True, exist_ok=True)
         lines = (line.replace("deb ", f"deb [signed-by={_KEYS}] ", 1) + "\n" for line in debian_sources(release))
@@ -70,7 +70,7 @@ def debian_packages(cache: Cache, release: str, architecture: str, names: Sequen
         (state / "apt.conf").write_text("#clear APT::Update;\n#clear Acquire::IndexTargets::deb::DEP-11;\n")
         apt = ["apt-get", "-qq", f"-c={state}/apt.conf", *(f"-o{name}={value}" for name, value in settings.items())]
         run(*apt, "update")
-        run(*apt, "download", *names, folder=folder)
+        run(*apt, "download", *names, directory=directory)
 
     inputs = [" ".join(names).encode(), _STARTED if cache.refresh else b""]
     return sorted(cache.download(f"debian-{release}-{architecture}", inputs, fetch).glob("*.deb"))
@@ -80,13 +80,13 @@ def python_packages(cache: Cache, architecture: str) -> list[Path]:
     """Return the wheels (or source archives) in constraints.txt, verified with the hashes in requirements.lock."""
     wanted = _requirements(architecture)
 
-    def fetch(folder: Path) -> None:
-        (folder / "requirements.txt").write_text(wanted)
+    def fetch(directory: Path) -> None:
+        (directory / "requirements.txt").write_text(wanted)
         glibcs = ["manylinux2014", *(f"manylinux_2_{minor}" for minor in range(17, _GLIBC_MINOR + 1))]
         target = [*(f"--platform={each}_{architecture}" for each in glibcs), "--python-version=3.11", "--abi=cp311"]
         pip = [sys.executable, "-m", "pip", "download", "-q", "--no-deps", "--require-hashes"]
-        run(*pip, *target, "-r", "requirements.txt", folder=folder)
-        (folder / "requirements.txt").unlink()
+        run(*pip, *target, "-r", "requirements.txt", directory=directory)
+        (directory / "requirements.txt").unlink()
 
     return sorted(cache.download(f"python-{architecture}", [wanted.encode()], fetch).iterdir())
 
@@ -97,7 +97,7 @@ def kubectl_package(cache: Cache, architecture: str) -> Path:
         return debian_packages(cache, "trixie", architecture, ["kubectl"])[0]
     url = f"{Channel('conda-forge').base_url.rstrip('/')}/linux-64/{_KUBECTL_PACKAGE}"
 
-    def fetch(folder: Path) -> None:
+    def fetch(directory: Path) -> None:
         try:
             with urllib.request.urlopen(url, timeout=_DOWNLOAD_SECONDS) as response:
                 content = response.read()
@@ -105,7 +105,7 @@ def kubectl_package(cache: Cache, architecture: str) -> Path:
             raise BuildError(f"{url}: {error}; the first build needs the network") from error
         if sha256(content) != _KUBECTL_SHA256:
             raise BuildError(f"{url} does not have the SHA-256 {_KUBECTL_SHA256}")
-        (folder / _KUBECTL_PACKAGE).write_bytes(content)
+        (directory / _KUBECTL_PACKAGE).write_bytes(content)
 
     return cache.download("kubectl", [_KUBECTL_SHA256.encode()], fetch) / _KUBECTL_PACKAGE
 

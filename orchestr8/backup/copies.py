@@ -119,7 +119,7 @@ async def keep_copies(
     when the next backup is created.
     """
     retry_seconds = _RETRY_SECONDS_FIRST
-    local_backups = BackupDirectory(location.folder)
+    local_backups = BackupDirectory(location.directory)
     while True:
         new_backup, pause_seconds = next_backup(), _CHECK_SECONDS
         try:

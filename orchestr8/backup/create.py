@@ -44,7 +44,7 @@ def create_backup(
 
     The backup named ``spare`` is never pruned.
     """
-    backups = BackupDirectory(location.folder)
+    backups = BackupDirectory(location.directory)
     header = Header(
         cluster=own.server.fingerprint,
         master=me,
@@ -67,7 +67,7 @@ def create_backup(
         epoch=epoch,
         network={name: str(value) for name, value in msgspec.structs.asdict(location.network).items()},
     )
-    path = location.folder / directory.name_of(header)
+    path = location.directory / directory.name_of(header)
     backups.remove(backups.unfinished())
     archive.write(path, key, header, contents, dump.chunks)
     # Protect the new backup, which would look oldest if others were created while the clock was ahead.

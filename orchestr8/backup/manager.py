@@ -44,7 +44,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     master: str
     enabled: bool
-    folder: str
+    directory: str
     since: dt.datetime
     count: int = 0
     newest: BackupEntry | None = None
@@ -90,7 +90,7 @@ def backup_summary(report: BackupStatus, now: dt.datetime) -> dict[str, Any]:
     """Return this master's backups as `orchestr8 status` shows them."""
     newest = report.newest
     return {
-        "folder": report.folder,
+        "folder": report.directory,
         "count": report.count,
         "newest": newest.name if newest is not None else "",
         "ageSeconds": round(report.age_seconds(now)),
@@ -136,10 +136,10 @@ class BackupManager:
     ) -> None:
         self.me = me
         self.store = store
-        self.folder = BackupDirectory(location.folder)
+        self.directory = BackupDirectory(location.directory)
         self.key_sync = RecoveryKeySync(store, location.pki, me, clock=clock, names=names, rng=rng)
         self.status = BackupStatus(
-            master=me, enabled=location.settings.enabled, folder=str(location.folder), since=clock.now()
+            master=me, enabled=location.settings.enabled, directory=str(location.directory), since=clock.now()
         )
         self._location = location
         self._trust = trust
@@ -170,7 +170,7 @@ class BackupManager:
             try:
                 path = await self._write(key, reason, spare)
             except OSError as error:
-                problem = f"{self.folder.path}: {error.strerror or error}"
+                problem = f"{self.directory.path}: {error.strerror or error}"
                 self._update_report(problem=problem)
                 raise Unavailable(f"the backup could not be written: {problem}") from error
             self._update_report(problem="")
@@ -186,7 +186,7 @@ class BackupManager:
 
     async def verify(self, name: str) -> Verified:
         """Verify a backup by loading it into a separate state. Raises NotFound, CorruptState or BadRequest."""
-        path = await trio.to_thread.run_sync(self.folder.find, name)
+        path = await trio.to_thread.run_sync(self.directory.find, name)
         problem = ""
         try:
             return await trio.to_thread.run_sync(archive.verify, path, self.key_sync.keys)
@@ -195,12 +195,12 @@ class BackupManager:
             raise
         finally:
             result = LastVerified(name=path.name, at=self._clock.now(), problem=problem)
-            await trio.to_thread.run_sync(self.folder.note_verified, result)
+            await trio.to_thread.run_sync(self.directory.note_verified, result)
             await self.refresh_status()
 
     async def entries(self) -> list[BackupEntry]:
         """Return the backups, newest first."""
-        return await trio.to_thread.run_sync(self.folder.entries)
+        return await trio.to_thread.run_sync(self.directory.entries)
 
     def members(self) -> dict[str, str]:
         """Return the name and host:port of every master."""
@@ -216,7 +216,7 @@ class BackupManager:
                 if each.header and not backup_directory.is_before_restore(each)
             ]
             newest = next((each for each, made_at in backups if not schedule.is_future_dated(made_at, now)), None)
-            verified = await trio.to_thread.run_sync(self.folder.last_verified)
+            verified = await trio.to_thread.run_sync(self.directory.last_verified)
             self._update_report(count=len(entries), newest=newest, verified=verified)
 
     # -- tasks ----------------------------------------------------------------------------------------
@@ -272,7 +272,7 @@ class BackupManager:
             self._location,
             self._trust.authorities,
             self.me,
-            StateDump(dump.revision, self.folder.check_free_space(dump.chunks)),
+            StateDump(dump.revision, self.directory.check_free_space(dump.chunks)),
             members=self.members(),
             epoch=self.store.status().epoch,
             key=key,

@@ -49,7 +49,7 @@ class BackupLocation:
 
     settings: BackupSection
     network: NetworkSection
-    folder: Path
+    directory: Path
     pki: Path
 
     @classmethod

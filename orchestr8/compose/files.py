@@ -39,7 +39,7 @@ class Options:
 
     files: Sequence[str] = ()
     name: str | None = None
-    folder: str | None = None
+    directory: str | None = None
     env_files: Sequence[str] = ()
     profiles: Sequence[str] = ()
     environ: Mapping[str, str] = field(default_factory=dict)
@@ -47,15 +47,15 @@ class Options:
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The context for interpreting a file: its variables, and the base directory (``folder``) of relative paths."""
+    """The context for interpreting a file: its variables, and the base ``directory`` of relative paths."""
 
-    folder: Path
+    directory: Path
     variables: Mapping[str, str]
 
     def path(self, written: str) -> Path:
         if written == "~" or written.startswith("~/"):
             written = str(Path.home()) + written[1:]
-        return Path(os.path.normpath(self.folder / written))
+        return Path(os.path.normpath(self.directory / written))
 
 
 class ProjectFiles:
@@ -69,13 +69,13 @@ class ProjectFiles:
         self._documents_of: dict[Path, list[Document]] = {}
         self._reads = 0
         here = Scope(Path.cwd(), options.environ)
-        start = here.path(options.folder or ".")
+        start = here.path(options.directory or ".")
         env_files = [here.path(each) for each in options.env_files]
         named = options.files or self._files_from_environment(self._scope(start, env_files, here.variables))
         self._paths = [STANDARD_INPUT if each == "-" else here.path(each) for each in named] or _find_compose_files(
             start
         )
-        is_given = options.folder or self._paths[:1] in ([], [STANDARD_INPUT])
+        is_given = options.directory or self._paths[:1] in ([], [STANDARD_INPUT])
         scope = self._scope(start if is_given else self._paths[0].parent, env_files, here.variables)
         self.name = self._name(options.name or scope.variables.get("COMPOSE_PROJECT_NAME"), scope)
         self.scope = replace(scope, variables={**scope.variables, "COMPOSE_PROJECT_NAME": self.name})
@@ -125,7 +125,7 @@ class ProjectFiles:
             for document in self._documents(path):
                 named = Document({"name": document.value.get("name")}, ())
                 written = self._long_form(named, path, scope).get("name") or written
-        name = re.sub(r"[^a-z0-9_-]", "", (written or scope.folder.name).lower()).lstrip("_-")
+        name = re.sub(r"[^a-z0-9_-]", "", (written or scope.directory.name).lower()).lstrip("_-")
         if not name:
             raise ManifestError(self.where, "the project has no name: set one with -p or `name:`")
         return name
@@ -205,7 +205,7 @@ class ProjectFiles:
             raise ManifestError(where, "the service extends itself")
         if "file" in extends:
             path = scope.path(extends["file"])
-            scope = replace(scope, folder=path.parent)
+            scope = replace(scope, directory=path.parent)
             document = next(iter(self._documents(path)), Document({}, ()))
             services = self._long_form(document, path, scope).get("services", {})
         if extends["service"] not in services:

@@ -31,7 +31,7 @@ class Project:
     """
 
     name: str
-    folder: Path
+    directory: Path
     where: str
     services: Mapping[str, Service]
     all_services: Mapping[str, Service]
@@ -66,7 +66,7 @@ def load(options: Options, chosen: Sequence[str] = ()) -> Project:
     except KeyProblem as error:
         raise ManifestError(files.where, str(error)) from error
     unset = tuple(sorted(files.unset))
-    return Project(files.name, files.scope.folder, files.where, services, everything, **used, unset_variables=unset)
+    return Project(files.name, files.scope.directory, files.where, services, everything, **used, unset_variables=unset)
 
 
 def _with_implied(service: Service) -> Service:

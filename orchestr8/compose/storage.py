@@ -172,7 +172,7 @@ class Storage:
 
     def _mount_bind(self, mount: Object) -> None:
         source, options = mount["source"], mount.get("bind", {})
-        is_own = mount[IS_RELATIVE] or PurePosixPath(source).is_relative_to(self._project.folder)
+        is_own = mount[IS_RELATIVE] or PurePosixPath(source).is_relative_to(self._project.directory)
         if posixpath.basename(source) == "docker.sock":
             self._notes.refuse("volumes", f"{source}: nodes do not run Docker or a compatible API")
         elif is_own and not self._sources.node:

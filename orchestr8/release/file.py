@@ -43,16 +43,16 @@ class Release:
     manifest: ReleaseManifest
     content: bytes
 
-    def unpack(self, folder: Path, unpacked: Path | None = None) -> None:
+    def unpack(self, directory: Path, unpacked: Path | None = None) -> None:
         """Unpack the tree into an empty directory, and add the release file itself. Raises BadRelease or OSError.
 
         ``unpacked`` is an existing tree of this release that the program is running from. Its files are reused if it is
         intact.
         """
-        if unpacked is None or not archive.reuse_tree(unpacked, folder, self.manifest.tree_bytes, without=tree.FILE):
-            archive.unpack(Tarball(self.content[-self.manifest.archive_bytes :], self.manifest.tree_bytes), folder)
-        (folder / tree.FILE).write_bytes(self.content)
-        (folder / tree.FILE).chmod(0o755)
+        if unpacked is None or not archive.reuse_tree(unpacked, directory, self.manifest.tree_bytes, without=tree.FILE):
+            archive.unpack(Tarball(self.content[-self.manifest.archive_bytes :], self.manifest.tree_bytes), directory)
+        (directory / tree.FILE).write_bytes(self.content)
+        (directory / tree.FILE).chmod(0o755)
 
 
 def read_manifest(path: Path) -> ReleaseManifest:

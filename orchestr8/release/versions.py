@@ -25,7 +25,7 @@ from orchestr8.release import tree
 from orchestr8.release.file import Release
 from orchestr8.release.manifest import VERSION_PATTERN, check_architecture, own_architecture, version_order
 
-FOLDER = Path("/usr/local/lib/orchestr8")
+DIRECTORY = Path("/usr/local/lib/orchestr8")
 COMMAND = Path("/usr/local/bin/orchestr8")
 ROOT_CACHE = Path("/var/cache/orchestr8")  # where stub.sh unpacks a file that root runs without installing it
 
@@ -41,7 +41,7 @@ class Versions:
     Every method may raise OSError. A change raises Conflict while another change is in progress.
     """
 
-    folder: Path = FOLDER
+    directory: Path = DIRECTORY
     command: Path = COMMAND
 
     def current(self) -> str | None:
@@ -52,14 +52,14 @@ class Versions:
 
     def placed(self) -> list[str]:
         """Return the installed versions, oldest first."""
-        names = [path.name for path in self.folder.iterdir()] if self.folder.is_dir() else []
+        names = [path.name for path in self.directory.iterdir()] if self.directory.is_dir() else []
         return sorted((name for name in sorted(names) if re.match(VERSION_PATTERN, name)), key=version_order)
 
     def file_of(self, version: str) -> Path:
         """Return the release file of an installed version. Raises NotFound."""
         if version not in self.placed():
-            raise NotFound(f"version {version!r} is not in {self.folder}: install its file first")
-        return self.folder / version / tree.FILE
+            raise NotFound(f"version {version!r} is not in {self.directory}: install its file first")
+        return self.directory / version / tree.FILE
 
     def place(self, release: Release, unpacked: Path | None = None) -> Path:
         """Unpack the release unless it is already installed, and return its tree. This does not switch versions.
@@ -69,7 +69,7 @@ class Versions:
         """
         check_architecture(release.manifest, own_architecture())
         version = release.manifest.version
-        target = self.folder / version
+        target = self.directory / version
         with self._changing():
             kept = target / tree.FILE
             if kept.is_file() and kept.read_bytes() == release.content:
@@ -78,7 +78,7 @@ class Versions:
                 raise Conflict(
                     f"another build of {version} is in use in {target}: use a release with a different version"
                 )
-            new = self.folder / _UNFINISHED
+            new = self.directory / _UNFINISHED
             if target.exists():
                 self._remove(version)
             try:
@@ -86,7 +86,7 @@ class Versions:
                 new.rename(target)
             finally:
                 shutil.rmtree(new, ignore_errors=True)
-            sync(self.folder)
+            sync(self.directory)
         return target
 
     def switch(self, version: str) -> None:
@@ -97,17 +97,17 @@ class Versions:
         with self._changing():
             self.file_of(version)
             if (current := self.current()) not in (None, version):
-                _link(self.folder / _PREVIOUS, str(current))
-            _link(self.folder / _CURRENT, version)
+                _link(self.directory / _PREVIOUS, str(current))
+            _link(self.directory / _CURRENT, version)
             create_readable_directory(self.command.parent)
-            _link(self.command, str(self.folder / _CURRENT / tree.COMMAND))
+            _link(self.command, str(self.directory / _CURRENT / tree.COMMAND))
 
     def switch_back(self) -> str:
         """Swap the current and previous versions, and return the version that is now active. Raises NotFound."""
         previous = self.previous()
         if previous is None:
             raise NotFound(
-                f"{self.folder} has no previous version: install the release file of the version that you want"
+                f"{self.directory} has no previous version: install the release file of the version that you want"
             )
         self.switch(previous)
         return previous
@@ -123,16 +123,16 @@ class Versions:
         return removed
 
     def _link_target(self, name: str) -> str | None:
-        link = self.folder / name
+        link = self.directory / name
         return link.readlink().name if link.is_symlink() and link.is_dir() else None
 
     def _unpack(self, release: Release, new: Path, unpacked: Path | None) -> None:
         needed_bytes = release.manifest.tree_bytes + len(release.content)
         full = StorageFull(
-            f"{release.manifest.version} needs {needed_bytes // _MB + 1} MB in {self.folder}, but that disk has less "
-            "available: free some space"
+            f"{release.manifest.version} needs {needed_bytes // _MB + 1} MB in {self.directory}, but that disk has "
+            "less available: free some space"
         )
-        if shutil.disk_usage(self.folder).free < needed_bytes:
+        if shutil.disk_usage(self.directory).free < needed_bytes:
             raise full
         try:
             create_readable_directory(new)
@@ -144,21 +144,21 @@ class Versions:
             raise
 
     def _remove(self, version: str) -> None:
-        shutil.rmtree((self.folder / version).rename(self.folder / _UNFINISHED))
+        shutil.rmtree((self.directory / version).rename(self.directory / _UNFINISHED))
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
-        create_readable_directory(self.folder)
+        create_readable_directory(self.directory)
         # Lock a private file, because any user who can read the directory could lock the directory itself.
-        lock = os.open(self.folder / ".lock", os.O_RDWR | os.O_CREAT, 0o600)
+        lock = os.open(self.directory / ".lock", os.O_RDWR | os.O_CREAT, 0o600)
         try:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError as error:
                 raise Conflict(
-                    f"another install or upgrade is changing {self.folder}: wait for it to finish"
+                    f"another install or upgrade is changing {self.directory}: wait for it to finish"
                 ) from error
-            shutil.rmtree(self.folder / _UNFINISHED, ignore_errors=True)
+            shutil.rmtree(self.directory / _UNFINISHED, ignore_errors=True)
             yield
         finally:
             os.close(lock)

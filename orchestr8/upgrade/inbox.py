@@ -63,8 +63,8 @@ def host_service(host: UpgradeHost) -> RpcService:
 def own_obstacle(role: str, places: UpgradePaths) -> str:
     """Return the reason why root could not restart this process with another version, or ""."""
     running = tree.running_tree()
-    if running is None or running.parent != places.versions.folder.resolve():
-        return f"it does not run from {places.versions.folder}"
+    if running is None or running.parent != places.versions.directory.resolve():
+        return f"it does not run from {places.versions.directory}"
     if not (config.systemd_environment().notify_socket and places.request(role).parent.is_dir()):
         return f"it does not run as orchestr8-{role}.service"
     return "" if _PATH_UNIT.exists() else f"{_PATH_UNIT} is missing"
@@ -122,7 +122,7 @@ class Inbox:
             version=self.version,
             host=hashlib.sha256(f"{machine} {socket.gethostname()}".encode()).hexdigest()[:16],
             architecture=own_architecture(),
-            free_bytes=min(shutil.disk_usage(at).free for at in (places.state / self._role, places.versions.folder)),
+            free_bytes=min(shutil.disk_usage(at).free for at in (places.state / self._role, places.versions.directory)),
             received=next((each for each in received if each != _UNFINISHED), ""),
             placed=tuple(places.versions.placed()),
             on_trial=places.known_good.is_symlink(),

@@ -110,14 +110,14 @@ class Switcher:
     def _run_trial(self, request: RootRequest) -> None:
         old = self._versions.current()
         if old is None:
-            raise Conflict(f"no version is active in {self._versions.folder}: run orchestr8 install")
+            raise Conflict(f"no version is active in {self._versions.directory}: run orchestr8 install")
         manifest = file.read_manifest(self._versions.file_of(request.version))
         if version_order(manifest.version) >= version_order(old) and (obstacle := path_obstacle(old, manifest)):
             raise BadRelease(obstacle)
         roles = tuple(filter(self._services.is_wanted, _ROLES))
         seconds = min(max(request.seconds, TRIAL_SECONDS_MIN), TRIAL_SECONDS_MAX)
         _write(self._places.trial, _Trial(request.id, roles))
-        self._places.known_good.symlink_to(self._versions.folder / old)
+        self._places.known_good.symlink_to(self._versions.directory / old)
         restarted: list[str] = []
         try:
             sync(self._places.known_good.parent)

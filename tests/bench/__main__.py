@@ -58,8 +58,8 @@ class Suite(Run):
 
 def without_a_cluster(run: Suite) -> None:
     length = run.length
-    with tempfile.TemporaryDirectory() as folder:
-        run.part("decisions", lambda: decisions.measure(Path(folder)))
+    with tempfile.TemporaryDirectory() as directory:
+        run.part("decisions", lambda: decisions.measure(Path(directory)))
 
     def etcds() -> list[Figure]:
         run.etcd = etcd.measure(writes.WRITERS, length.load_seconds, length.etcd_kills, length.etcd_idle_seconds)

@@ -35,11 +35,11 @@ def run_seconds(host: Host, network: str = "none") -> float:
 
 def run_many_seconds(hosts: Sequence[Host], each: int) -> float:
     """Time starting ``each`` containers per host, sequentially on each host and concurrently across hosts."""
-    began = time.monotonic()
+    started = time.monotonic()
     with ThreadPoolExecutor(len(hosts)) as pool:
         loops = [["sh", "-c", _LOOP, "loop", str(each), *run()] for _ in hosts]
         list(pool.map(lambda host, argv: host.run(argv, timeout_seconds=180), hosts, loops))
-    seconds = time.monotonic() - began
+    seconds = time.monotonic() - started
     for host in hosts:
         remove_all(host)
     return seconds
@@ -72,13 +72,13 @@ def kill_and_see(command: Sequence[str], seconds: float = 30) -> float:
     """SIGKILL the process with this command line, on any host, and return the seconds until it is replaced."""
     (pid,) = _running(command, set())
     before = _pids()
-    began = time.monotonic()
+    started = time.monotonic()
     os.kill(pid, signal.SIGKILL)
     while not _running(command, before):
-        if time.monotonic() > began + seconds:
+        if time.monotonic() > started + seconds:
             raise TooLate(f"not within {seconds:g} s: another process {' '.join(command)}")
         time.sleep(_POLL_SECONDS)
-    return time.monotonic() - began
+    return time.monotonic() - started
 
 
 def _running(command: Sequence[str], but: set[int]) -> list[int]:

@@ -97,8 +97,8 @@ def make_pods(count: int, families: int, unique_selector: bool = False, apart: b
 
 def _away_from(app: str) -> Affinity:
     like = PodAffinityTerm(label_selector=LabelSelector(match_labels={"app": app}), topology_key=HOSTNAME_LABEL)
-    wish = WeightedPodAffinityTerm(weight=100, pod_affinity_term=like)
-    return Affinity(pod_anti_affinity=PodAntiAffinity(preferred_during_scheduling_ignored_during_execution=(wish,)))
+    desired = WeightedPodAffinityTerm(weight=100, pod_affinity_term=like)
+    return Affinity(pod_anti_affinity=PodAntiAffinity(preferred_during_scheduling_ignored_during_execution=(desired,)))
 
 
 def run(nodes: list[Node], pods: list[Pod], *, one_by_one: bool = False) -> dict[str, Any]:

@@ -34,9 +34,9 @@ TARGETS = {
 }
 
 
-def bare_fdatasync(folder: Path, seconds: float = 1.0) -> float:
+def bare_fdatasync(directory: Path, seconds: float = 1.0) -> float:
     """Return the rate per second of 400-byte writes, each followed by fdatasync."""
-    descriptor = os.open(folder / "bare", os.O_WRONLY | os.O_CREAT, 0o600)
+    descriptor = os.open(directory / "bare", os.O_WRONLY | os.O_CREAT, 0o600)
     count, end = 0, time.monotonic() + seconds
     while time.monotonic() < end:
         os.pwrite(descriptor, b"x" * 400, count * 400)
@@ -93,10 +93,10 @@ def handed_over(cluster: Masters, rounds: int) -> list[float]:
         leader = cluster.leader()
         survivor = cluster.followers()[0]
         start_probe_load(survivor, 3.0)
-        began = time.monotonic()
+        started = time.monotonic()
         assert leader.ask("transfer")["handed_over"]
         survivor.answer(40)
-        times = [ack["at"] for ack in survivor.acks if ack["at"] > began - 0.2]
+        times = [ack["at"] for ack in survivor.acks if ack["at"] > started - 0.2]
         gaps.append(round(max(b - a for a, b in itertools.pairwise(times)), 3))
     return gaps
 
@@ -121,8 +121,8 @@ def main() -> None:
     parser.add_argument("--folder", help="where the masters keep their logs (a real disk)")
     parser.add_argument("--output")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory(dir=options.folder) as folder, masters(Path(folder)) as cluster:
-        bare = bare_fdatasync(Path(folder))
+    with tempfile.TemporaryDirectory(dir=options.directory) as directory, masters(Path(directory)) as cluster:
+        bare = bare_fdatasync(Path(directory))
         cluster.start()
         result: dict[str, Any] = {
             "machine": {"python": platform.python_version(), "cores": os.cpu_count(), "load": os.getloadavg()[0]},

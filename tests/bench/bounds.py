@@ -42,20 +42,20 @@ _OWN = 100  # objects that a master creates itself
 _RAFT = "/var/lib/orchestr8/master/raft"
 
 
-class Folders:
+class Directories:
     """Background sampler of the peak size of the masters' Raft directories."""
 
     def __init__(self, cluster: Masters) -> None:
-        self._folders = [cluster.folder / name / "raft" for name in cluster.members]
+        self._directories = [cluster.directory / name / "raft" for name in cluster.members]
         self.largest_bytes = 0
         self._done = threading.Event()
 
     def look(self) -> None:
         while not self._done.wait(0.1):
-            self.largest_bytes = max(self.largest_bytes, *map(size_bytes, self._folders))
+            self.largest_bytes = max(self.largest_bytes, *map(size_bytes, self._directories))
 
     @contextmanager
-    def watched(self) -> Iterator[Folders]:
+    def watched(self) -> Iterator[Directories]:
         thread = threading.Thread(target=self.look)
         thread.start()
         try:
@@ -65,10 +65,10 @@ class Folders:
             thread.join()
 
 
-def size_bytes(folder: Path) -> int:
+def size_bytes(directory: Path) -> int:
     """Return the disk usage of the directory, excluding holes and the reserve file."""
     total = 0
-    for path in folder.iterdir():
+    for path in directory.iterdir():
         try:
             total += 0 if path.name.startswith("reserve") else path.stat().st_blocks * 512
         except FileNotFoundError:
@@ -80,14 +80,14 @@ def churned(cluster: Masters, by: Master, kind: str, objects: int, seconds: floa
     """Overwrite objects on the leader. Return every master's stalls and the peak directory size."""
     for master in cluster.running.values():
         master.ask("stalls")
-    with Folders(cluster).watched() as folders:
+    with Directories(cluster).watched() as directories:
         done = by.ask("churn", kind=kind, objects=objects, seconds=seconds, **{"writers": 16, **how})
     stalls = {name: master.ask("stalls") for name, master in cluster.running.items()}
     statuses = {name: master.ask("status") for name, master in cluster.running.items()}
     return {
         **done,
         "stalls": stalls,
-        "disk_bytes": folders.largest_bytes,
+        "disk_bytes": directories.largest_bytes,
         "snapshots": {name: status["snapshot_index"] for name, status in statuses.items()},
         "rss_mb": {name: machine.memory_mb(pid_of(master))["rss"] for name, master in cluster.running.items()},
     }
@@ -102,15 +102,15 @@ def installed(cluster: Masters, name: str) -> dict[str, Any]:
     for master in cluster.running.values():
         master.ask("stalls")
     leader = cluster.leader()
-    began = time.monotonic()
+    started = time.monotonic()
     cluster.start(name)
     cluster.running[name].order("tick")
     end = leader.ask("status")["applied_index"]
     while cluster.running[name].ask("status")["applied_index"] < end:
         time.sleep(0.05)
-        if time.monotonic() - began > 120:
+        if time.monotonic() - started > 120:
             raise TimeoutError(f"{name} did not catch up")
-    seconds = time.monotonic() - began
+    seconds = time.monotonic() - started
     return {
         "seconds": round(seconds, 2),
         "sender": leader.ask("stalls"),
@@ -120,20 +120,20 @@ def installed(cluster: Masters, name: str) -> dict[str, Any]:
     }
 
 
-def of_kind(kind: str, objects: int, folder: Path) -> dict[str, Any]:
+def of_kind(kind: str, objects: int, directory: Path) -> dict[str, Any]:
     state = state_of(kind, objects)
     measurements: dict[str, Any] = {"kind": kind, "objects": objects, "state_bytes": state.json_bytes}
-    with masters(folder) as cluster:
+    with masters(directory) as cluster:
         names = list(cluster.members)
         for name in names[:2]:
-            plant(cluster.folder / name / "raft", name, cluster.members, state, _INDEX)
-        plant(cluster.folder / names[2] / "raft", names[2], cluster.members, State(), 10)  # far behind the others
+            plant(cluster.directory / name / "raft", name, cluster.members, state, _INDEX)
+        plant(cluster.directory / names[2] / "raft", names[2], cluster.members, State(), 10)  # far behind the others
         del state
-        began = time.monotonic()
+        started = time.monotonic()
         cluster.start(*names[:2])
-        measurements["start_up_seconds"] = round(time.monotonic() - began, 2)
+        measurements["start_up_seconds"] = round(time.monotonic() - started, 2)
         leader = cluster.leader()
-        measurements["start_up_to_leader_seconds"] = round(time.monotonic() - began, 2)
+        measurements["start_up_to_leader_seconds"] = round(time.monotonic() - started, 2)
         measurements["rss_mb_after_start"] = machine.memory_mb(pid_of(leader))["rss"]
         for master in cluster.running.values():
             master.order("tick")
@@ -148,16 +148,16 @@ def of_kind(kind: str, objects: int, folder: Path) -> dict[str, Any]:
         measurements["heavy_writes"] = churned(cluster, leader, kind, objects, 20, writers=16, puts=50)
         measurements["old_follower"] = installed(cluster, away)
         cluster.kill()
-        began = time.monotonic()
+        started = time.monotonic()
         cluster.start()
-        measurements["restart_seconds"] = round(time.monotonic() - began, 2)
+        measurements["restart_seconds"] = round(time.monotonic() - started, 2)
         cluster.leader()
-        measurements["restart_to_leader_seconds"] = round(time.monotonic() - began, 2)
+        measurements["restart_to_leader_seconds"] = round(time.monotonic() - started, 2)
     return measurements
 
 
-def empty_rss_mb(folder: Path) -> float:
-    with masters(folder, size=1) as cluster:
+def empty_rss_mb(directory: Path) -> float:
+    with masters(directory, size=1) as cluster:
         cluster.start()
         return machine.memory_mb(pid_of(cluster.leader()))["rss"]
 
@@ -197,9 +197,9 @@ def _of_all(run: dict[str, Any]) -> list[dict[str, float]]:
     return [each for each in run["stalls"].values() if "max_ms" in each]
 
 
-def small_store(folder: Path, objects: int = 200) -> Figure:
+def small_store(directory: Path, objects: int = 200) -> Figure:
     """Measure the disk usage of a small store whose objects are overwritten repeatedly."""
-    with masters(folder) as cluster:
+    with masters(directory) as cluster:
         cluster.start()
         leader = cluster.leader()
         for master in cluster.running.values():
@@ -223,13 +223,13 @@ def whole_master(objects: int) -> list[Figure]:
         cluster.kill("m1", "master")
         state = state_of("Pod", _PODS)
         add(state, "ConfigMap", objects - _PODS - _OWN)
-        planted = lab.folder / "planted"
+        planted = lab.directory / "planted"
         plant(planted, "m1", {"m1": f"{host.ip}:{RPC_PORT}"}, state, _INDEX)
         host.run(["sh", "-c", f"rm -r {_RAFT} && cp -r {planted} {_RAFT} && chmod 700 {_RAFT}"])
-        began = time.monotonic()
+        started = time.monotonic()
         cluster.start_master("m1")
         until("it serves reads", lambda: api.items("/api/v1/pods?limit=1"), holds=bool, seconds=60)
-        seconds = time.monotonic() - began
+        seconds = time.monotonic() - started
         status = api.get("/orchestr8/v1/status")
         assert status["store"]["objects"] >= objects - _OWN, status["store"]
         rss_mb = machine.memory_mb(cluster.processes["m1-master"].inner_pid)["rss"]
@@ -245,9 +245,9 @@ def measure(objects: int = OBJECTS, kinds: tuple[str, ...] = ("ConfigMap", "Pod"
     with tempfile.TemporaryDirectory(dir="/var/tmp") as top:
         empty_mb = empty_rss_mb(Path(top) / "empty")
         for kind in kinds:
-            folder = Path(top) / kind
-            made += figures(of_kind(kind, objects, folder), empty_mb)
-            shutil.rmtree(folder)
+            directory = Path(top) / kind
+            made += figures(of_kind(kind, objects, directory), empty_mb)
+            shutil.rmtree(directory)
         made.append(small_store(Path(top) / "small"))
     return made + whole_master(objects)
 

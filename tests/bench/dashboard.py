@@ -105,9 +105,9 @@ def _lists(master: LoneMaster, browser: Browser, rounds: int, pods: str) -> list
 
 
 def _delay_ms(master: LoneMaster, page) -> float:
-    began = time.time()
+    started = time.time()
     master.api().request("POST", DEPLOYMENTS, deployment(f"new-{next(_numbers)}", 1), timeout_seconds=60)
-    return page.evaluate("changed") - 1000 * began
+    return page.evaluate("changed") - 1000 * started
 
 
 def _visit(master: LoneMaster, browser: Browser, page: str) -> Tab:
@@ -155,12 +155,19 @@ def _fill(master: LoneMaster, nodes: int) -> None:
 
 
 def _client(master: LoneMaster) -> closing[ApiClient]:
-    return closing(ApiClient(access.load([master.folder / "admin"])))
+    return closing(ApiClient(access.load([master.directory / "admin"])))
 
 
 @contextmanager
 def _hollow_nodes(master: LoneMaster, nodes: int) -> Iterator[None]:
-    program = [sys.executable, "-m", "tests.bench.hollow", f"{master.folder}/data/pki", str(nodes), master.rpc_address]
+    program = [
+        sys.executable,
+        "-m",
+        "tests.bench.hollow",
+        f"{master.directory}/data/pki",
+        str(nodes),
+        master.rpc_address,
+    ]
     with subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=machine.ROOT) as process:
         assert process.stdout.readline() == b"ready\n", "the hollow nodes have not registered"
         yield

@@ -13,8 +13,8 @@ from tests.bench.machine import ROOT
 _PUBLISHED = "kube-scheduler 680-810/s asked for by its own benchmark at 5,000 nodes, binding included"
 
 
-def measure(folder: Path) -> list[Figure]:
-    output = folder / "scheduler.json"
+def measure(directory: Path) -> list[Figure]:
+    output = directory / "scheduler.json"
     program = [sys.executable, str(ROOT / "tests/bench/bench_scheduler.py"), "--output", str(output)]
     subprocess.run(program, cwd=ROOT, stdout=subprocess.DEVNULL, check=True, timeout=300)
     results = json.loads(output.read_text())

@@ -95,7 +95,7 @@ class _Members:
         command = ["etcd", "--name", name, "--data-dir", "/var/lib/etcd-bench", "--initial-cluster", cluster]
         command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
         command += ["--listen-client-urls", client, "--advertise-client-urls", client]
-        with (self._lab.folder / f"{name}-etcd.log").open("ab") as log:
+        with (self._lab.directory / f"{name}-etcd.log").open("ab") as log:
             self._processes[name] = host.popen(command, stdout=log, stderr=subprocess.STDOUT)
 
     @contextmanager

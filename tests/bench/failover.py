@@ -116,10 +116,10 @@ def _lose_a_worker(cluster: Cluster, way: Way, app: str, replicas: int = 4) -> t
         watch.wait(lambda kind, pod: pods.see(kind, pod).running() == replicas, f"{replicas} pods Running")
         host = cluster.lab[pods.some_node()]
         lost = replicas - pods.running(but_on=host.name)
-        began = time.monotonic()
+        started = time.monotonic()
         host.power_off()
         cluster.processes.pop(f"{host.name}-worker")
-        silent = nodes.wait(_node(host.name, ready=False), f"{host.name} NotReady") - began
+        silent = nodes.wait(_node(host.name, ready=False), f"{host.name} NotReady") - started
         replaced = watch.wait(
             lambda kind, pod: pods.see(kind, pod).running(but_on=host.name) == replicas,
             f"the pods of {host.name} Running elsewhere",
@@ -128,7 +128,7 @@ def _lose_a_worker(cluster: Cluster, way: Way, app: str, replicas: int = 4) -> t
         cluster.start_worker(host.name)
         nodes.wait(_node(host.name, ready=True), f"{host.name} Ready again")
         remove_deployment(ask, way, app, replicas)
-    return silent, replaced - began, lost
+    return silent, replaced - started, lost
 
 
 class _Pods:
@@ -176,9 +176,9 @@ def _back(cluster: Cluster, name: str) -> None:
 
 
 def _make(ask: Requests, path: str) -> None:
-    folder, _, name = path.rpartition("/")
+    directory, _, name = path.rpartition("/")
     try:
-        ask("POST", folder, {"metadata": {"name": name}})
+        ask("POST", directory, {"metadata": {"name": name}})
     except Refused as error:
         if error.code != 409:
             raise

@@ -32,20 +32,20 @@ async def _fill(api: HistoryApi, writes: int, author: str) -> dict[str, float]:
     applying = recording = 0.0
     for start in range(0, writes, _ROUND):
         transactions = [_write(number, author) for number in range(start, min(writes, start + _ROUND))]
-        began = time.process_time()
+        started = time.process_time()
         for transaction in transactions:
             api.store.commit(transaction)
         applied = time.process_time()
         await api.history.catch_up()
-        applying += (applied - began) / 2  # this store applies each write to two states
+        applying += (applied - started) / 2  # this store applies each write to two states
         recording += time.process_time() - applied
     return {"apply_us": round(1e6 * applying / writes, 1), "record_us": round(1e6 * recording / writes, 1)}
 
 
 async def _question_ms(api: HistoryApi, subject: str, **query: object) -> float:
-    began = time.process_time()
+    started = time.process_time()
     await api.read("timeline", subject, **query)
-    return round(1e3 * (time.process_time() - began), 2)
+    return round(1e3 * (time.process_time() - started), 2)
 
 
 async def _measure(writes: int) -> dict[str, object]:

@@ -95,8 +95,8 @@ async def _follow(connection: RpcConnection) -> None:
 
 
 if __name__ == "__main__":
-    folder, wanted, addresses, *options = sys.argv[1:]
-    loaded_authority = files.load_authority(Path(folder))
+    directory, wanted, addresses, *options = sys.argv[1:]
+    loaded_authority = files.load_authority(Path(directory))
     if loaded_authority is None:
-        sys.exit(f"{folder} holds no CA")
+        sys.exit(f"{directory} holds no CA")
     trio.run(main, loaded_authority, int(wanted), addresses.split(","), "--follow" in options)

@@ -40,10 +40,10 @@ def busyness() -> dict[str, Any]:
 
 
 def crowding(seconds: float = 0.3) -> float:
-    began, used = time.monotonic(), time.process_time()
+    started, used = time.monotonic(), time.process_time()
     while time.process_time() - used < seconds:
         pass
-    return round((time.monotonic() - began) / (time.process_time() - used), 2)
+    return round((time.monotonic() - started) / (time.process_time() - used), 2)
 
 
 def commit() -> str:
@@ -75,22 +75,22 @@ def own_cpu_seconds(pid: int) -> float:
 
 def host_cpu_seconds(host: Host) -> float:
     """Return the CPU time of all processes, including exited ones, since the lab host was powered on."""
-    folder = f"{host.netns.removesuffix(f'-{host.name}')}/{host.name}"
+    directory = f"{host.netns.removesuffix(f'-{host.name}')}/{host.name}"
     if cgroups.is_unified():
-        stat = dict(line.split() for line in _read(f"{cgroups.ROOT}/{folder}/cpu.stat").splitlines())
+        stat = dict(line.split() for line in _read(f"{cgroups.ROOT}/{directory}/cpu.stat").splitlines())
         return int(stat["usage_usec"]) / 1e6
-    return int(_read(f"{cgroups.ROOT}/cpuacct/{folder}/cpuacct.usage")) / 1e9
+    return int(_read(f"{cgroups.ROOT}/cpuacct/{directory}/cpuacct.usage")) / 1e9
 
 
 def cpu_percent(
     pids: Mapping[str, int], seconds: float, wait: Callable[[float], None] = time.sleep
 ) -> dict[str, float]:
     """Return each process's CPU usage during ``wait(seconds)``, as a percentage of one core."""
-    began = time.monotonic()
+    started = time.monotonic()
     before = {name: cpu_seconds(pid) for name, pid in pids.items()}
     wait(seconds)
     after = {name: cpu_seconds(pid) for name, pid in pids.items()}
-    passed = time.monotonic() - began
+    passed = time.monotonic() - started
     return {name: 100 * (after[name] - before[name]) / passed for name in pids}
 
 

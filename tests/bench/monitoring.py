@@ -25,19 +25,19 @@ _WELL = {"phase": "Running", "conditions": [condition("Ready", "True")], "contai
 
 
 class _LongestStep(trio.abc.Instrument):
-    seconds = _began = 0.0
+    seconds = _started = 0.0
 
     def before_task_step(self, task: trio.lowlevel.Task) -> None:
-        self._began = time.thread_time()
+        self._started = time.thread_time()
 
     def after_task_step(self, task: trio.lowlevel.Task) -> None:
-        self.seconds = max(self.seconds, time.thread_time() - self._began) if self._began else 0.0
+        self.seconds = max(self.seconds, time.thread_time() - self._started) if self._started else 0.0
 
 
 def _milliseconds(work: Callable[[], object]) -> float:
-    began = time.thread_time()
+    started = time.thread_time()
     work()
-    return round(1000 * (time.thread_time() - began), 2)
+    return round(1000 * (time.thread_time() - started), 2)
 
 
 async def _measure(pods: int) -> dict[str, float]:
@@ -51,9 +51,9 @@ async def _measure(pods: int) -> dict[str, float]:
             )
         if pod is POD:
             trio.lowlevel.add_instrument(longest := _LongestStep())
-            began = time.thread_time()
+            started = time.thread_time()
             figures["/metrics MB"] = round(len((await api.call("GET", "/metrics?objects=true")).body) / 1e6, 1)
-            figures["/metrics ms"] = round(1000 * (time.thread_time() - began))
+            figures["/metrics ms"] = round(1000 * (time.thread_time() - started))
             await trio.lowlevel.checkpoint()
             figures["/metrics, longest step ms"] = round(1000 * longest.seconds, 1)
     counts, asked = RequestMetrics(), (Request("GET", "/"), ResourceTarget(kinds.by_name("Pod"), "a", "b"), 200, 0.001)

@@ -75,9 +75,9 @@ def fifty(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             name = f"fifty-{number}"
             with watching(way, server, PODS) as watch:
                 before = [host_cpu_seconds(host) for host in hosts]
-                began = time.monotonic()
+                started = time.monotonic()
                 ask("POST", DEPLOYMENTS, deployment(name, replicas))
-                taken.append(until_running(watch, replicas) - began)
+                taken.append(until_running(watch, replicas) - started)
                 after = [host_cpu_seconds(host) for host in hosts]
                 used.append({host.name: round(b - a, 2) for host, a, b in zip(hosts, before, after, strict=True)})
                 remove_deployment(ask, way, name, replicas)
@@ -107,9 +107,9 @@ def killed(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
                 def again(_: str, pod: dict[str, Any], name: str = name) -> bool:
                     return pod["metadata"]["name"] == name and restarts(pod) == 1 and is_running(pod)
 
-                began = time.monotonic()
+                started = time.monotonic()
                 on_node.append(bare.kill_and_see(command))
-                by_api.append(watch.wait(again, f"{name} runs again") - began)
+                by_api.append(watch.wait(again, f"{name} runs again") - started)
             podman.append(bare.restart_seconds(worker, number))
     peer = Series("podman --restart=always", podman)
     published = "Docker Swarm 5.55 s"
@@ -151,9 +151,9 @@ def running_pod(
 ) -> Iterator[tuple[float, str]]:
     """Run a pod for the duration of the block. Yield (seconds from POST to Running, pod name)."""
     with watching(way, way.servers[0], PODS) as watch:
-        began = time.monotonic()
+        started = time.monotonic()
         ask("POST", PODS, pod(name, command))
-        yield watch.wait(_running(name), f"{name} Running") - began, name
+        yield watch.wait(_running(name), f"{name} Running") - started, name
         ask("DELETE", f"{PODS}/{name}")
         watch.wait(lambda kind, pod: kind == "DELETED" and pod["metadata"]["name"] == name, f"{name} gone")
 
@@ -173,12 +173,12 @@ def remove_deployment(ask: Requests, way: Way, name: str, replicas: int, seconds
 
 
 def _by_command_line(cluster: Cluster, ask: Requests, way: Way, name: str) -> float:
-    file = cluster.lab.folder / f"{name}.json"
+    file = cluster.lab.directory / f"{name}.json"
     file.write_text(json.dumps(pod(name)))
     with watching(way, way.servers[0], PODS) as watch:
-        began = time.monotonic()
+        started = time.monotonic()
         cluster.cli("apply", "-f", str(file))
-        seconds = watch.wait(_running(name), f"{name} Running") - began
+        seconds = watch.wait(_running(name), f"{name} Running") - started
         ask("DELETE", f"{PODS}/{name}")
         watch.wait(lambda kind, pod: kind == "DELETED" and pod["metadata"]["name"] == name, f"{name} gone")
     return seconds

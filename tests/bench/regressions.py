@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
-_FOLDER = Path(__file__).with_name("committed")
+_DIRECTORY = Path(__file__).with_name("committed")
 _TOLERATED = 1.1
 _RATES = ("/s", "1/s", "MB/s")
 _BY_SPEED = (*_RATES, "s", "ms", "us", "µs", "%", "% of a core")
@@ -25,8 +25,8 @@ def record(results: Mapping[str, Any]) -> None:
     """Save a run as the baseline for later runs, keeping the figures that it did not measure."""
     medians = {**_committed(results["program"]), **medians_of(results)}
     lines = [f" {json.dumps(name)}: {json.dumps(each)}" for name, each in medians.items()]
-    _FOLDER.mkdir(exist_ok=True)
-    (_FOLDER / f"{results['program']}.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
+    _DIRECTORY.mkdir(exist_ok=True)
+    (_DIRECTORY / f"{results['program']}.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
 
 
 def report(results: Mapping[str, Any]) -> str:
@@ -67,5 +67,5 @@ def _factors(before: Medians, now: Medians, whose: str) -> dict[str, float]:
 
 
 def _committed(program: str) -> Medians:
-    file = _FOLDER / f"{program}.json"
+    file = _DIRECTORY / f"{program}.json"
     return json.loads(file.read_text()) if file.exists() else {}

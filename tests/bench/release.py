@@ -30,18 +30,18 @@ _COMMANDS = ("--version", "get pods", "master --help")
 _PEER = "virtual environment"
 
 
-def measure(folder: Path, rounds: int) -> list[Figure]:
-    versions = Versions(folder / "lib", folder / "bin/orchestr8")
+def measure(directory: Path, rounds: int) -> list[Figure]:
+    versions = Versions(directory / "lib", directory / "bin/orchestr8")
     versions.place(file.load(dist.built(), [dist.key().public_key()]))
     versions.switch(dist.version())
-    ways = {_PEER: _virtual_environment(folder), "installed": versions.command, "not installed": dist.built()}
+    ways = {_PEER: _virtual_environment(directory), "installed": versions.command, "not installed": dist.built()}
     api = api_server.ApiServer()
     for number in range(20):
         api.put(f"/api/v1/namespaces/default/pods/web-{number}", {"kind": "Pod", "metadata": {"name": f"web-{number}"}})
     figures = []
     with api_server.serving(api) as address:
-        environment = {"PATH": "/usr/bin:/bin", "HOME": str(folder), "XDG_CACHE_HOME": str(folder / "cache")}
-        environment["KUBECONFIG"] = str(write_kubeconfig(folder / "config", [address]))
+        environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory), "XDG_CACHE_HOME": str(directory / "cache")}
+        environment["KUBECONFIG"] = str(write_kubeconfig(directory / "config", [address]))
         first = _processor_ms([dist.built(), "--version"], environment)
         for command in _COMMANDS:
             turns = [
@@ -56,13 +56,13 @@ def measure(folder: Path, rounds: int) -> list[Figure]:
     return [*figures, Figure("the first run of the file, which unpacks it: processor time", "s", [first / 1000])]
 
 
-def _virtual_environment(folder: Path) -> Path:
-    subprocess.run([sys.executable, "-m", "venv", folder / "venv"], check=True)
-    wheel = binary.build_wheel(folder / "wheel")
+def _virtual_environment(directory: Path) -> Path:
+    subprocess.run([sys.executable, "-m", "venv", directory / "venv"], check=True)
+    wheel = binary.build_wheel(directory / "wheel")
     subprocess.run(
-        [folder / "venv/bin/pip", "install", "-q", "-c", machine.ROOT / "constraints.txt", wheel], check=True
+        [directory / "venv/bin/pip", "install", "-q", "-c", machine.ROOT / "constraints.txt", wheel], check=True
     )
-    return folder / "venv/bin/orchestr8"
+    return directory / "venv/bin/orchestr8"
 
 
 def _processor_ms(command: list[str | Path], environment: dict[str, str]) -> float:
@@ -78,8 +78,8 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true", help="few repetitions: to see that all of it works")
     options = parser.parse_args()
     run = Run("tests.bench.release", ["start"])
-    with tempfile.TemporaryDirectory() as folder:
-        run.part("start", lambda: measure(Path(folder), 3 if options.quick else 41))
+    with tempfile.TemporaryDirectory() as directory:
+        run.part("start", lambda: measure(Path(directory), 3 if options.quick else 41))
     return run.finish(options.output)
 
 

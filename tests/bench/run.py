@@ -43,7 +43,7 @@ class Run:
         self._failed: dict[str, str] = {}
         self._took: dict[str, dict[str, Any]] = {}
         self._left: list[str] = []
-        self._began, self._machine = dt.datetime.now(dt.UTC), machine.describe()
+        self._started, self._machine = dt.datetime.now(dt.UTC), machine.describe()
 
     def wants(self, *parts: str) -> bool:
         return any(part in self.only for part in parts)
@@ -53,13 +53,13 @@ class Run:
         if name not in self.only:
             return
         busyness = machine.busyness()
-        began = time.monotonic()
+        started = time.monotonic()
         print(f"{name} ...", end=" ", file=sys.stderr, flush=True)
         try:
             self.figures += measure()
         except _FAILURES as error:
             self._failed[name] = f"{type(error).__name__}: {error}"
-        seconds = time.monotonic() - began
+        seconds = time.monotonic() - started
         self._took[name] = {"seconds": round(seconds, 1), "before": busyness}
         print(f"{seconds:.0f} s {self._failed.get(name, '')}", file=sys.stderr, flush=True)
 
@@ -73,8 +73,8 @@ class Run:
     def finish(self, output: Path) -> int:
         """Write and print the results. Return exit code 1 if a part failed or leaked resources, otherwise 0."""
         document = {
-            "date": self._began.isoformat(timespec="seconds"),
-            "seconds": round((dt.datetime.now(dt.UTC) - self._began).total_seconds()),
+            "date": self._started.isoformat(timespec="seconds"),
+            "seconds": round((dt.datetime.now(dt.UTC) - self._started).total_seconds()),
             "program": self._program,
             "command": shlex.join(["python", "-m", self._program, *sys.argv[1:]]),
             "commit": machine.commit(),

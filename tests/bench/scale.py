@@ -71,9 +71,9 @@ def _bound(ask: Requests, way: Way, server: str, repetitions: int, while_there: 
                     bound.add(pod["metadata"]["name"])
                 return len(bound) == REPLICAS
 
-            began = time.monotonic()
+            started = time.monotonic()
             ask("POST", DEPLOYMENTS, deployment(name, REPLICAS, nodeSelector={hollow.LABEL: "yes"}))
-            taken.append(watch.wait(all_bound, f"{REPLICAS} pods bound", 120) - began)
+            taken.append(watch.wait(all_bound, f"{REPLICAS} pods bound", 120) - started)
         while_there()
         _remove(ask, name)
     return taken
@@ -93,9 +93,9 @@ def _listed(ask: Requests) -> Figure:
     """Measure list latency from the first request byte to the last response byte, on a keep-alive connection."""
     taken, size = [], 0
     for _ in range(30):
-        began = time.monotonic()
+        started = time.monotonic()
         size = len(ask.bytes("GET", PODS))
-        taken.append(1000 * (time.monotonic() - began))
+        taken.append(1000 * (time.monotonic() - started))
     return Figure(
         f"list of {REPLICAS:,} pods",
         "ms",
@@ -121,7 +121,7 @@ def _remove(ask: Requests, name: str) -> None:
 def hollow_nodes(cluster: Cluster, ask: Requests, *, follow: bool) -> Iterator[None]:
     """Keep NODES_WANTED hollow nodes ready for the duration of the block."""
     first = cluster.masters[0]
-    pki = first.folder / "var/lib/upper/orchestr8/master/pki"
+    pki = first.directory / "var/lib/upper/orchestr8/master/pki"
     masters = ",".join(f"{host.ip}:{RPC_PORT}" for host in cluster.masters)
     program = [sys.executable, "-m", "tests.bench.hollow", str(pki), str(NODES_WANTED), masters]
     process = cluster.lab.popen_outside(

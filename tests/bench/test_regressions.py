@@ -23,7 +23,7 @@ def run(machine=1.0, **worse):
 @pytest.mark.parametrize("machine", [0.5, 1.0, 2.0])
 @pytest.mark.parametrize("name", ["get", "writes", "alone", "memory", "failover"])
 def test_only_regressions_above_ten_percent_are_reported(monkeypatch, tmp_path, machine, name):
-    monkeypatch.setattr(regressions, "_FOLDER", tmp_path)
+    monkeypatch.setattr(regressions, "_DIRECTORY", tmp_path)
     regressions.record(run())
     for factor in (0.5, 1.09):
         assert regressions.report(run(machine, **{name: factor})).endswith(": 0 of 5")

@@ -66,7 +66,7 @@ async def _measure(nodes: int) -> dict[str, object]:
     }.items():
         trio.lowlevel.add_instrument(longest := _LongestStep())
         started = time.thread_time()
-        outcome = await api.made("POST", "/orchestr8/v1/whatif", {"action": action, **question})
+        outcome = await api.request("POST", "/orchestr8/v1/whatif", {"action": action, **question})
         figures[action] = {
             "processor_seconds": round(time.thread_time() - started, 3),
             "longest_step_seconds": round(longest.seconds, 3),

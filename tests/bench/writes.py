@@ -28,8 +28,8 @@ _CONFIG_MAP = '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"bench-@
 
 
 def in_the_store(seconds: float, beside: dict[str, Series]) -> list[Figure]:
-    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, masters(Path(folder)) as cluster:
-        bare = bench_store.bare_fdatasync(Path(folder))
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory, masters(Path(directory)) as cluster:
+        bare = bench_store.bare_fdatasync(Path(directory))
         cluster.start()
         rates = bench_store.rates(cluster, seconds)
     figures = []
@@ -110,7 +110,7 @@ def _make(ask: Requests, number: int) -> None:
 
 def token(cluster: Cluster) -> str:
     """Return an admin bearer token, because wrk does not support client certificates."""
-    authority = files.load_authority(cluster.masters[0].folder / "var/lib/upper/orchestr8/master/pki")
+    authority = files.load_authority(cluster.masters[0].directory / "var/lib/upper/orchestr8/master/pki")
     assert authority is not None
     subject = bearer_tokens.BearerToken("kubernetes-admin", ("system:masters",))
     return bearer_tokens.sign(authority, subject, dt.datetime.now(dt.UTC), dt.timedelta(hours=1))

@@ -55,7 +55,7 @@ class Answered:
 
 def run(lab: Lab, load: Load, connections: int, seconds: float) -> Answered:
     """Run wrk from the lab's segment, with one thread."""
-    script = lab.folder / "wrk.lua"
+    script = lab.directory / "wrk.lua"
     script.write_text(_script(load, connections))
     command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds:g}s", "--timeout", "10s", "-s", str(script), load.url]
     printed = lab.outside(command, timeout_seconds=seconds + 30)

@@ -44,7 +44,7 @@ class Cluster:
         self.lab = lab
         self.masters = [lab[name] for name in masters]
         self.workers = [lab[name] for name in workers]
-        self.kubeconfig = lab.folder / "admin.kubeconfig"
+        self.kubeconfig = lab.directory / "admin.kubeconfig"
         self.processes: dict[str, HostProcess] = {}  # by host and role: m1-master, w1-worker
         self.programs: dict[str, list[str]] = {}
         self.inside = Inside(lab.segment)
@@ -110,7 +110,7 @@ class Cluster:
         process.send_signal(signal.SIGTERM)
         assert process.wait(timeout=60) == 0
 
-    def mend(self) -> None:
+    def repair(self) -> None:
         """Undo all faults: boot every host, restore every link, start every role and wait for ready nodes."""
         self.lab.heal()
         for host, role in [(host, "master") for host in self.masters] + [(host, "worker") for host in self.workers]:
@@ -166,7 +166,7 @@ class Cluster:
     def logs(self, lines: int = 40) -> str:
         """Return the last lines of every role's log."""
         parts = []
-        for file in sorted(self.lab.folder.glob("*-*.log")):
+        for file in sorted(self.lab.directory.glob("*-*.log")):
             logged = file.read_text(errors="replace").splitlines()
             tail = [line for line in logged if not _PODMAN_NOISE.search(line)][-lines:]
             parts.append("\n".join([f"--- {file.name}", *tail]))
@@ -192,7 +192,7 @@ class Cluster:
         return "\n".join([*lines, self.logs()])
 
     def _client(self, program: str, *arguments: str, check: bool, timeout_seconds: float) -> str:
-        home = self.lab.folder / "client"  # so that kubectl's caches are deleted with the lab
+        home = self.lab.directory / "client"  # so that kubectl's caches are deleted with the lab
         environment = ["env", f"KUBECONFIG={self.kubeconfig}", f"HOME={home}"]
         return self.lab.outside([*environment, program, *arguments], check=check, timeout_seconds=timeout_seconds)
 
@@ -216,7 +216,7 @@ class Cluster:
         until(f"{master.name} listens", lambda: self.inside(dial), holds=bool)
 
     def _start(self, name: str, role: str) -> None:
-        with (self.lab.folder / f"{name}-{role}.log").open("ab") as log:
+        with (self.lab.directory / f"{name}-{role}.log").open("ab") as log:
             self.processes[f"{name}-{role}"] = self.lab[name].popen(
                 [*self._program(name), role], stdout=log, stderr=subprocess.STDOUT
             )

@@ -52,7 +52,7 @@ def shared_cluster(session_lab_of: MakeLab) -> Iterator[Cluster]:
 def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
     """Yield the shared cluster, and restore it to health after the test."""
     yield shared_cluster
-    shared_cluster.mend()
+    shared_cluster.repair()
 
 
 @pytest.hookimpl(wrapper=True)

@@ -38,7 +38,7 @@ class Space:
         for obj in objects:
             self.api.request("POST", self.path(obj["kind"]), obj)
 
-    def create_through(self, obj: Object) -> None:
+    def create_with_retry(self, obj: Object) -> None:
         """Create ``obj``, retrying until a master acknowledges it."""
 
         def attempt() -> bool:

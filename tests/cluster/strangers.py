@@ -40,7 +40,7 @@ class Stranger:
         assert identity is not None
         return identity
 
-    def made_identity(
+    def issue_identity(
         self, subject: certificates.CertificateSubject, authority: ca.Authority, now: dt.datetime
     ) -> TlsIdentity:
         """Return an identity that ``authority`` signed at ``now`` and that trusts the cluster's CA."""
@@ -55,7 +55,7 @@ class Stranger:
         """
         return self._cluster.inside(self._say, port, data, identity, (lambda _: True) if leave else _never)
 
-    def say_plainly(self, port: int, data: bytes) -> bytes:
+    def send_plaintext(self, port: int, data: bytes) -> bytes:
         """Send ``data`` over plain TCP and return the response."""
 
         def say() -> bytes:
@@ -113,4 +113,4 @@ def _is_whole_answer(received: bytes) -> bool:
 
 
 def _disk(host: Host, role: str) -> Path:
-    return host.folder / "var" / "lib" / "upper" / "orchestr8" / role / "pki"
+    return host.directory / "var" / "lib" / "upper" / "orchestr8" / role / "pki"

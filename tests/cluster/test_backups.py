@@ -129,12 +129,12 @@ def test_restore_reverts_state_without_disturbing_running_pods(cluster: Cluster,
 def test_backup_file_is_verified_and_restored_from_a_client(cluster: Cluster, here: Space) -> None:
     here.create(config_map("in-the-file"))
     backup = create_backup(cluster)
-    file, key = cluster.lab.folder / backup, cluster.lab.folder / "recovery.key"
+    file, key = cluster.lab.directory / backup, cluster.lab.directory / "recovery.key"
     cluster.cli("backup", "get", backup, "-o", str(file))
     key.write_text(cluster.masters[0].run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout)
     assert "is valid" in cluster.cli("backup", "verify", str(file), f"--recovery-key-file={key}")
     here.delete("ConfigMap", "in-the-file")
-    damaged = cluster.lab.folder / "damaged.o8b"
+    damaged = cluster.lab.directory / "damaged.o8b"
     content = bytearray(file.read_bytes())
     content[len(content) // 2] ^= 1
     damaged.write_bytes(content)
@@ -150,7 +150,7 @@ def test_backup_file_is_verified_and_restored_from_a_client(cluster: Cluster, he
 
 def fetch(cluster: Cluster, name: str) -> tuple[str, str]:
     """Copy a new backup and the recovery key out of the cluster, and return their paths."""
-    file, key = cluster.lab.folder / f"{name}.o8b", cluster.lab.folder / f"{name}.key"
+    file, key = cluster.lab.directory / f"{name}.o8b", cluster.lab.directory / f"{name}.key"
     cluster.cli("backup", "get", create_backup(cluster), "-o", str(file))
     key.write_text(cluster.masters[0].run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout)
     return str(file), str(key)
@@ -196,8 +196,8 @@ def test_restore_without_quorum_and_other_masters_rejoin_automatically(cluster: 
         assert names >= {"before-the-loss", "by-the-first"} and "after-the-backup" not in names
     cluster.kill("m1", "master")
     until("another master leads", cluster.leader, holds=lambda name: name != "m1", seconds=60)
-    here.create_through(config_map("by-the-others"))
-    cluster.mend()
+    here.create_with_retry(config_map("by-the-others"))
+    cluster.repair()
     here.live_pods("web", 2)
     assert running(cluster, here, "web", "kept") == untouched
     assert cluster.masters[0].run(["sh", "-c", "ls -d /var/lib/orchestr8/master/aside-*"]).stdout

@@ -63,7 +63,7 @@ def settled(cluster: Cluster, polls: int = 3) -> list[int]:
 
 def logged(cluster: Cluster, host: Host, *words: str) -> None:
     """Wait until the master's log has a line that contains all these words."""
-    log = cluster.lab.folder / f"{host.name}-master.log"
+    log = cluster.lab.directory / f"{host.name}-master.log"
     until(
         f"{log.name} contains {words}",
         lambda: log.read_text().splitlines(),
@@ -108,8 +108,8 @@ def test_untrusted_or_expired_certificate_fails_the_handshake(cluster: Cluster, 
     elsewhere, long_ago = ca.create(NOW), NOW - dt.timedelta(days=1_000)
     for port, subject, request in ((RPC_PORT, node, b""), (API_PORT, admin, b"GET /api HTTP/1.1\r\nhost: x\r\n\r\n")):
         for identity, why in (
-            (stranger.made_identity(subject, elsewhere, NOW), "certificate verify failed"),
-            (stranger.made_identity(subject, stranger.authority(), long_ago), "certificate has expired"),
+            (stranger.issue_identity(subject, elsewhere, NOW), "certificate verify failed"),
+            (stranger.issue_identity(subject, stranger.authority(), long_ago), "certificate has expired"),
         ):
             response = b""
             with contextlib.suppress(ssl.SSLError):
@@ -140,11 +140,11 @@ def test_a_node_cannot_act_as_a_master_or_as_another_node(cluster: Cluster, stra
 
 def test_plaintext_connection_is_rejected_and_logged(cluster: Cluster, stranger: Stranger) -> None:
     request = b"GET /api HTTP/1.1\r\nhost: x\r\n\r\n"
-    log = cluster.lab.folder / f"{stranger.master.name}-master.log"
+    log = cluster.lab.directory / f"{stranger.master.name}-master.log"
 
     def send_and_read_log() -> str:
-        assert b"this port only accepts HTTPS" in stranger.say_plainly(API_PORT, request)
-        assert WELCOME not in stranger.say_plainly(RPC_PORT, request)
+        assert b"this port only accepts HTTPS" in stranger.send_plaintext(API_PORT, request)
+        assert WELCOME not in stranger.send_plaintext(RPC_PORT, request)
         return "\n".join(line for line in log.read_text().splitlines() if "HTTP_REQUEST" in line)
 
     until(
@@ -161,8 +161,8 @@ def test_plaintext_connection_is_rejected_and_logged(cluster: Cluster, stranger:
 
 def join(host: Host, address: str, token: str, name: str, *options: str) -> tuple[int, str]:
     """Join with separate directories, since the host has already joined. Return the exit code and stderr."""
-    folders = [f"--data-dir=/root/{name}", f"--config-dir=/root/{name}"]
-    done = host.run([ORCHESTR8, "join", address, token, f"--name={name}", *folders, *options], check=False)
+    directories = [f"--data-dir=/root/{name}", f"--config-dir=/root/{name}"]
+    done = host.run([ORCHESTR8, "join", address, token, f"--name={name}", *directories, *options], check=False)
     return done.returncode, done.stderr
 
 
@@ -245,7 +245,7 @@ BODY_CASES: list[tuple[str, bytes, int, str]] = [
 def test_invalid_body_is_rejected_with_the_error_location(
     cluster: Cluster, stranger: Stranger, body: bytes, code: int, where: str
 ) -> None:
-    admin = stranger.made_identity(certificates.admin(), stranger.authority(), NOW)
+    admin = stranger.issue_identity(certificates.admin(), stranger.authority(), NOW)
     status_code, answer = stranger.ask(f"POST {CONFIG_MAPS}?dryRun=All", body, admin, content_type="application/json")
     assert status_code == code, answer
     if code >= 400:
@@ -253,7 +253,7 @@ def test_invalid_body_is_rejected_with_the_error_location(
 
 
 def test_oversized_body_is_rejected_before_it_is_read(cluster: Cluster, stranger: Stranger) -> None:
-    admin = stranger.made_identity(certificates.admin(), stranger.authority(), NOW)
+    admin = stranger.issue_identity(certificates.admin(), stranger.authority(), NOW)
     long = b" " * (limits.HTTP_BODY_BYTES + 1)
     code, answer = stranger.ask(f"POST {CONFIG_MAPS}", long, admin, content_type="application/json")
     assert (code, answer["reason"]) == (413, "RequestEntityTooLarge")
@@ -275,7 +275,7 @@ def test_oversized_object_is_rejected(cluster: Cluster, stranger: Stranger) -> N
 
 
 def test_yaml_bomb_is_rejected(cluster: Cluster, stranger: Stranger) -> None:
-    admin = stranger.made_identity(certificates.admin(), stranger.authority(), NOW)
+    admin = stranger.issue_identity(certificates.admin(), stranger.authority(), NOW)
     bomb = b"a: &a [x,x,x,x,x,x,x,x]\nb: &b [*a,*a,*a,*a,*a,*a,*a,*a]\nc: [*b,*b,*b,*b,*b,*b,*b,*b]\n"
     for body in (bomb, b"[" * 1_000, b"a: " + b"x" * (limits.YAML_BYTES + 1)):
         code, answer = stranger.ask(f"POST {CONFIG_MAPS}", body, admin, content_type="application/yaml")
@@ -283,7 +283,7 @@ def test_yaml_bomb_is_rejected(cluster: Cluster, stranger: Stranger) -> None:
 
 
 def test_malformed_requests_are_rejected(cluster: Cluster, stranger: Stranger) -> None:
-    admin = stranger.made_identity(certificates.admin(), stranger.authority(), NOW)
+    admin = stranger.issue_identity(certificates.admin(), stranger.authority(), NOW)
     cases: list[tuple[str, dict[str, str], int]] = [
         ("GET /no/such/path", {}, 404),
         ("GET /api/v1/namespaces/default/unheardof", {}, 404),

@@ -37,23 +37,23 @@ def own(session_lab_of: MakeLab) -> Iterator[Cluster]:
 
 
 def kubeconfig(cluster: Cluster, master: str, file: str, *words: str) -> Path:
-    path = cluster.lab.folder / file
+    path = cluster.lab.directory / file
     path.write_text(cluster.lab[master].run([ORCHESTR8, "kubeconfig", *words]).stdout)
     return path
 
 
 def kubectl(cluster: Cluster, config: Path) -> str:
     """Return the stdout and stderr of `kubectl get nodes` with this kubeconfig."""
-    command = f"HOME={cluster.lab.folder} {KUBECTL} --kubeconfig {config} get nodes -o name 2>&1 || true"
+    command = f"HOME={cluster.lab.directory} {KUBECTL} --kubeconfig {config} get nodes -o name 2>&1 || true"
     return cluster.lab.outside(["sh", "-c", command])
 
 
 def as_root(cluster: Cluster, master: str, *words: str) -> subprocess.CompletedProcess[str]:
     """Run a CLI command on a master, with root's kubeconfig."""
-    config = cluster.lab.folder / f"{master}-root.kubeconfig"
+    config = cluster.lab.directory / f"{master}-root.kubeconfig"
     if not config.exists():
         kubeconfig(cluster, master, config.name)
-    environment = ["env", f"KUBECONFIG={config}", f"HOME={cluster.lab.folder}"]
+    environment = ["env", f"KUBECONFIG={config}", f"HOME={cluster.lab.directory}"]
     return cluster.lab[master].run([*environment, ORCHESTR8, *words], timeout_seconds=240)
 
 
@@ -175,14 +175,14 @@ def _ask_as_pod(cluster: Cluster, pod: str) -> None:
     )
     ca_pem, _, token = files.rpartition("\n")
     config = json.loads(cluster.kubectl("config", "view", "--raw", "-o", "json"))
-    (cluster.lab.folder / "pod-ca.crt").write_text(ca_pem)
+    (cluster.lab.directory / "pod-ca.crt").write_text(ca_pem)
     config["clusters"][0]["cluster"] = {
         "server": config["clusters"][0]["cluster"]["server"],
-        "certificate-authority": str(cluster.lab.folder / "pod-ca.crt"),
+        "certificate-authority": str(cluster.lab.directory / "pod-ca.crt"),
     }
     config["users"][0]["user"] = {"token": token}
-    (cluster.lab.folder / "pod").write_text(json.dumps(config))
-    assert 'User "system:serviceaccount:default:default" cannot list' in kubectl(cluster, cluster.lab.folder / "pod")
+    (cluster.lab.directory / "pod").write_text(json.dumps(config))
+    assert 'User "system:serviceaccount:default:default" cannot list' in kubectl(cluster, cluster.lab.directory / "pod")
 
 
 def test_revocation_ends_access_on_open_connections(own: Cluster) -> None:
@@ -200,18 +200,18 @@ def test_revocation_ends_access_on_open_connections(own: Cluster) -> None:
     assert "node/w1" in kubectl(own, kubeconfig(own, "m3", "ann", "--user", "ann", "--group", "system:masters"))
     output = as_root(own, "m2", "cert", "revoke", "kubernetes-admin", "--force").stdout
     assert "has a new certificate" in output and "w1" in as_root(own, "m2", "get", "nodes").stdout
-    own.kubeconfig = own.lab.folder / "m2-root.kubeconfig"
+    own.kubeconfig = own.lab.directory / "m2-root.kubeconfig"
     own.api = Api(own.inside, own.kubeconfig)
 
 
 def test_revoked_and_shut_out_node_can_rejoin(own: Cluster) -> None:
     own.cli("cert", "revoke", "system:node:w2")
-    log = own.lab.folder / "w2-worker.log"
+    log = own.lab.directory / "w2-worker.log"
     until("w2 is rejected", log.read_text, holds=lambda text: "may not use node.register" in text)
     until("w2 is not ready", lambda: own.api.get(f"{NODES}/w2"), holds=lambda node: not is_ready(node), seconds=90)
     output = as_root(own, "m2", "cert", "rotate-ca", "--overlap", "0", "--shut-out", "w2").stdout
     assert "the old CA was dropped" in output and "join --force`:\n  w2\n" in output
-    own.kubeconfig = own.lab.folder / "m2-root.kubeconfig"
+    own.kubeconfig = own.lab.directory / "m2-root.kubeconfig"
     own.api = Api(own.inside, own.kubeconfig)
     own.kill("w2", "worker")  # its log repeats a message only ten times a minute
     own.start_worker("w2")

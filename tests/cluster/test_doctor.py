@@ -52,7 +52,7 @@ def failures_when(cluster: Cluster, *expected: tuple[str, str]) -> dict[tuple[st
 
 def as_client(cluster: Cluster, line: str, kubeconfig: object = None) -> subprocess.CompletedProcess[str]:
     """Run a shell command on the segment, outside the hosts."""
-    path, home = f"{os.path.dirname(ORCHESTR8)}:{os.environ['PATH']}", cluster.lab.folder / "client"
+    path, home = f"{os.path.dirname(ORCHESTR8)}:{os.environ['PATH']}", cluster.lab.directory / "client"
     environment = ["env", f"KUBECONFIG={kubeconfig or cluster.kubeconfig}", f"HOME={home}", f"PATH={path}"]
     command = cluster.lab.outside_command([*environment, "sh", "-c", line])
     return subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
@@ -98,7 +98,7 @@ def test_healthy_cluster_passes_and_only_admins_can_run_doctor(cluster: Cluster)
     assert rows["tcp 6443"] == rows["tcp 7443"] == ["12", "of", "12", "open"]
     assert rows["tcp 10250"] == ["6", "of", "6", "open"]
     assert rows["MTU found"][:3] == ["2", "of", "2"]
-    viewer = cluster.lab.folder / "viewer.kubeconfig"
+    viewer = cluster.lab.directory / "viewer.kubeconfig"
     viewer.write_text(cluster.masters[0].run([ORCHESTR8, "kubeconfig", "--viewer", "vera"]).stdout)
     assert as_client(cluster, "orchestr8 doctor --all", viewer).returncode == 5
 
@@ -122,7 +122,7 @@ def test_blocked_ports_and_a_small_mtu_are_found_and_fixed(cluster: Cluster, ove
 
 
 def test_clock_skew_and_dead_podman_are_found_remotely(cluster: Cluster) -> None:
-    w1, shim = cluster.lab["w1"], Shim(cluster.lab.folder, "doctor-clock")
+    w1, shim = cluster.lab["w1"], Shim(cluster.lab.directory, "doctor-clock")
     cluster.stop("w2", "worker")
     cluster.programs["w2"] = [*shim.prefix, ORCHESTR8]
     cluster.start_worker("w2")
@@ -169,7 +169,7 @@ def test_a_worker_without_any_master_checks_itself(cluster: Cluster) -> None:
 
 def test_slow_disk_is_a_failure_only_on_a_configured_master(lab_of: MakeLab) -> None:
     with lab_of("h1") as lab:
-        host, shim = lab["h1"], Shim(lab.folder, "disk")
+        host, shim = lab["h1"], Shim(lab.directory, "disk")
         shim.slow_fsync(300)
         exit_code, report = check_host(host, prefix=tuple(shim.prefix))
         assert (exit_code, report["hosts"][0]["roles"]) == (1, ["master", "node"])

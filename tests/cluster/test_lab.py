@@ -57,7 +57,7 @@ def test_host_files_are_private_and_survive_a_power_cut_except_run(lab: Lab) -> 
 
 def test_hosts_do_not_see_the_machines_orchestr8_files(lab: Lab) -> None:
     """Create /etc/orchestr8 in a mount namespace that only this test's processes see."""
-    own = lab.folder / "own"
+    own = lab.directory / "own"
     for layer in ("upper", "work"):
         (own / layer).mkdir(parents=True)
     layers = f"lowerdir=/etc,upperdir={own}/upper,workdir={own}/work"

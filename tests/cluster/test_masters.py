@@ -84,13 +84,13 @@ def test_leader_death_loses_no_acknowledged_write_or_watch_event(cluster: Cluste
         traffic(cluster.workers[0], here.address("web")) as requests,
     ):
         cluster.kill(leader, "master")
-        here.create_through(config_map("after-the-leader"))
+        here.create_with_retry(config_map("after-the-leader"))
         until("another master leads", cluster.leader, holds=lambda name: name != leader)
         until(
             "the watch delivers the write", watcher.names, holds=lambda names: "after-the-leader" in names, seconds=60
         )
         assert not watcher.ended, "the watch ended, so its client would have to list again"
-    cluster.mend()
+    cluster.repair()
     assert_writes_stored(here, writes)
     revisions = watcher.revisions()
     assert revisions == sorted(set(revisions)), "the watch reordered or repeated an event"
@@ -108,7 +108,7 @@ def test_stopped_master_closes_watches_cleanly_and_they_resume_elsewhere(cluster
         cluster.stop(leader, "master")
         until("the watch has ended", lambda: watcher.ended, holds=bool)
     assert watcher.ended == "the server ended it", "the watch was aborted, which clients treat as an error"
-    here.create_through(config_map("after-the-stop"))
+    here.create_with_retry(config_map("after-the-stop"))
     resumed = Watcher(cluster.api, others(cluster, leader)[0], here.path("ConfigMap"), str(watcher.revisions()[-1]))
     try:
         until("the resumed watch delivers an event", resumed.names, holds=bool)
@@ -138,7 +138,7 @@ def test_frozen_leader_resumes_as_follower_and_catches_up(cluster: Cluster, here
     with writing(cluster, here.name) as writes:
         process.send_signal(signal.SIGSTOP)
         until("another master leads", cluster.leader, holds=lambda name: name != leader, seconds=60)
-        here.create_through(config_map("while-it-was-frozen"))
+        here.create_with_retry(config_map("while-it-was-frozen"))
         process.send_signal(signal.SIGCONT)
         cluster.wait_masters()
         thawed = cluster.api.at(cluster.lab[leader].ip)
@@ -164,7 +164,7 @@ def test_isolated_leader_rejects_writes_and_the_majority_continues(cluster: Clus
         assert refused.value.code in (503, 504)
         old = alone.items(f"{here.path('Pod')}?resourceVersion=0&labelSelector=app%3Dweb")
         assert len(old) == 3, "the isolated master does not serve stale reads"
-        Space(majority, here.name).create_through(config_map("while-it-was-cut-off"))
+        Space(majority, here.name).create_with_retry(config_map("while-it-was-cut-off"))
         cluster.lab.heal()
         cluster.wait_masters()
         assert _leader_of(alone) == _leader_of(majority) == elected, "the old leader's return caused an election"
@@ -179,7 +179,7 @@ def test_isolated_follower_does_not_affect_the_others(cluster: Cluster, here: Sp
         cluster.lab.cut(cut.name, each)
     alone = cluster.api.at(cut.ip)
     until("the follower reports no quorum", lambda: _leader_of(alone), holds=lambda name: not name)
-    Space(cluster.api.at(other.ip), here.name).create_through(config_map("without-a-follower"))
+    Space(cluster.api.at(other.ip), here.name).create_with_retry(config_map("without-a-follower"))
     cluster.lab.heal()
     cluster.wait_masters()
     path = here.path("ConfigMap", "without-a-follower")
@@ -190,15 +190,15 @@ def test_isolated_follower_does_not_affect_the_others(cluster: Cluster, here: Sp
 def test_killing_all_masters_loses_no_acknowledged_write(cluster: Cluster, here: Space) -> None:
     pods = {each for worker in cluster.workers for each in containers.running(worker)}
     with writing(cluster, here.name) as writes, traffic(cluster.workers[1], here.address("web")) as requests:
-        here.create_through(config_map("before-the-end"))
+        here.create_with_retry(config_map("before-the-end"))
         processes = [cluster.processes.pop(f"{master.name}-master") for master in cluster.masters]
         for process in processes:
             process.kill()
         for process in processes:  # a master holds its ports and its state directory until it has exited
             process.wait(timeout=30)
         until("no master responds", lambda: _answers(cluster), holds=lambda anybody: not anybody)
-        cluster.mend()
-        here.create_through(config_map("after-the-end"))
+        cluster.repair()
+        here.create_with_retry(config_map("after-the-end"))
     assert_writes_stored(here, writes)
     answers = [stored_revisions(cluster.api.at(master.ip), here) for master in cluster.masters]
     assert answers[0] == answers[1] == answers[2]
@@ -211,8 +211,8 @@ def test_outage_of_all_masters_marks_no_healthy_node_not_ready(cluster: Cluster,
     ready_since = {node["metadata"]["name"]: _ready_since(node) for node in cluster.api.items(NODES)}
     for master in cluster.masters:
         cluster.kill(master.name, "master")
-    cluster.mend()
-    here.create_through(config_map("after-the-outage"))
+    cluster.repair()
+    here.create_with_retry(config_map("after-the-outage"))
     assert ready_since == {node["metadata"]["name"]: _ready_since(node) for node in cluster.api.items(NODES)}
     assert before == {pod["metadata"]["uid"] for pod in here.live_pods("web", 3)}
 

@@ -226,7 +226,7 @@ def client(
 
 
 def _argv(cluster: Cluster, *words: str) -> list[str]:
-    home = cluster.lab.folder / "client"
+    home = cluster.lab.directory / "client"
     return ["env", f"KUBECONFIG={cluster.kubeconfig}", f"HOME={home}", *words]
 
 

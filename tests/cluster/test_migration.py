@@ -47,8 +47,8 @@ def wait_for_page(cluster: Cluster, place: str, page: Path) -> None:
 
 
 def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_path: Path) -> None:
-    folder = shutil.copytree(EXAMPLES / "compose", tmp_path / "project")
-    compose = partial(cluster.cli, "compose", "-f", str(folder / "compose.yaml"), timeout_seconds=LONG_SECONDS)
+    directory = shutil.copytree(EXAMPLES / "compose", tmp_path / "project")
+    compose = partial(cluster.cli, "compose", "-f", str(directory / "compose.yaml"), timeout_seconds=LONG_SECONDS)
     output = compose("--profile", "debug", "up", "--bind-node", "none")
     assert output.index("job first-note is complete") < output.index("deployment.apps/note-store created")
     assert output.index("deployment note-store rolled out") < output.index("deployment.apps/site created")
@@ -59,7 +59,7 @@ def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_p
     first = until("the site has an address", rows, holds=lambda found: "pending" not in found["site"][-1])
     assert (first["first_note"][2:4], first["note_store"][2:4]) == (["Exited", "(0)"], ["Running", "(healthy)"])
     assert first["site"][-1].endswith(":8088->8080/tcp")
-    wait_for_page(cluster, first["site"][-1].partition("->")[0], folder / "index.html")
+    wait_for_page(cluster, first["site"][-1].partition("->")[0], directory / "index.html")
 
     note = wait_for_output(cluster, notes, "site", "wget -q -O- $STORE/note", "written at ")
     assert note.startswith("written at ") and note.split()[-1].isdecimal()  # by name, on an undeclared port
@@ -70,11 +70,11 @@ def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_p
     assert "written" not in seen
     assert f"[{first['note_store'][1]}/note-store] " in compose("logs", "note_store")
 
-    (folder / "index.html").write_text("<h1>New</h1>\n")
+    (directory / "index.html").write_text("<h1>New</h1>\n")
     compose("up")
     now = until("the new site pod is listed", rows, holds=lambda found: found["site"][1] != first["site"][1])
     assert [name for name in first if now[name][1] != first[name][1]] == ["site"]
-    wait_for_page(cluster, now["site"][-1].partition("->")[0], folder / "index.html")
+    wait_for_page(cluster, now["site"][-1].partition("->")[0], directory / "index.html")
 
     assert "volumes kept: notes, scripts" in compose("down")
     assert [each for kind in ("Pod", "Service", "Secret", "NetworkPolicy") for each in notes.objects(kind)] == []

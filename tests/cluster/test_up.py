@@ -29,11 +29,11 @@ def test_quick_start_runs_the_example_on_one_host(lab_of: MakeLab) -> None:
             return host.run([ORCHESTR8, *arguments], check=False, timeout_seconds=120).stdout
 
         host.write("/root/.kube/config", THEIRS)
-        with (lab.folder / "up.log").open("wb") as log:
+        with (lab.directory / "up.log").open("wb") as log:
             process = host.popen([ORCHESTR8, "up"], stdout=log, stderr=log)
         until(
             "`up` is ready",
-            (lab.folder / "up.log").read_text,
+            (lab.directory / "up.log").read_text,
             holds=lambda log: "orchestr8 is ready" in log,
             seconds=90,
         )
@@ -42,11 +42,11 @@ def test_quick_start_runs_the_example_on_one_host(lab_of: MakeLab) -> None:
         kubeconfig = yaml.safe_load(host.run(["cat", "/root/.kube/config"]).stdout)
         assert [each["name"] for each in kubeconfig["contexts"]] == ["orchestr8", "kind-a"]
         assert kubeconfig["current-context"] == "kind-a"
-        assert "orchestr8 kubectl config use-context orchestr8\n" in (lab.folder / "up.log").read_text()
+        assert "orchestr8 kubectl config use-context orchestr8\n" in (lab.directory / "up.log").read_text()
         host.run([KUBECTL, "config", "use-context", "orchestr8"])
         assert f"server: https://{host.ip}:6443" in orchestr8("kubeconfig")
         assert f"orchestr8 join {host.ip}:7443 o8." in orchestr8("token", "create")
-        file = lab.folder / "web.yaml"
+        file = lab.directory / "web.yaml"
         file.write_text(orchestr8("example"))
         assert "rolled out: 3 of 3 available" in orchestr8("apply", "-f", str(file), "--wait")
         curl = "curl -sS --max-time 5 http://$(hostname -I | cut -d' ' -f1):30080/"

@@ -28,7 +28,7 @@ class Survivor:
 
     def ask(self, program: str, *words: str) -> subprocess.CompletedProcess[str]:
         """Run the program as the administrator, from the segment."""
-        home = self.cluster.lab.folder / "client"
+        home = self.cluster.lab.directory / "client"
         argv = ["env", f"KUBECONFIG={self.cluster.kubeconfig}", f"HOME={home}", program, *words]
         if program == KUBECTL:  # kubectl cannot fail over to another server
             argv.append(f"--server=https://{self.cluster.lab[self.name].ip}:{API_PORT}")

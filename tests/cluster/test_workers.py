@@ -234,7 +234,7 @@ def test_workers_serve_and_start_their_pods_without_any_master(cluster: Cluster,
     )
     for worker in cluster.workers:
         wait_answering(worker, address, pods)
-    cluster.mend()
+    cluster.repair()
     now = here.live_pods("web", 4)
     assert {each["metadata"]["uid"] for each in now} == {each["metadata"]["uid"] for each in pods}
     assert containers.running(stays) - untouched == containers.running(stays, victim)

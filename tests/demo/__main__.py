@@ -36,7 +36,7 @@ def up(keep: bool) -> int:
     if record.kept(KEPT_AS):
         print("A demo cluster is already running. Run `make demo-down` to remove it.")
         return 1
-    began = time.perf_counter()
+    started = time.perf_counter()
     api.patience = PATIENCE
     lab = Lab(hosts=[*MASTERS, *WORKERS], registry=True, keep=KEPT_AS if keep else "")
     try:
@@ -47,26 +47,26 @@ def up(keep: bool) -> int:
     except (AssertionError, CommandFailed, LabFailed) as error:
         print(f"\nThe demo failed: {error}", file=sys.stderr)
         return 1
-    return 0 if keep else report_cleanup([lab.id], began)
+    return 0 if keep else report_cleanup([lab.id], started)
 
 
 def down() -> int:
-    began, lab_ids = time.perf_counter(), record.kept(KEPT_AS)
+    started, lab_ids = time.perf_counter(), record.kept(KEPT_AS)
     for lab_id in lab_ids:
         record.take_down(lab_id)
     if not lab_ids:
         print("No demo cluster is running.")
         return 0
-    return report_cleanup(lab_ids, began)
+    return report_cleanup(lab_ids, started)
 
 
-def report_cleanup(lab_ids: list[str], began: float) -> int:
+def report_cleanup(lab_ids: list[str], started: float) -> int:
     left = [trace for lab_id in lab_ids for trace in traces(lab_id)]
     if left:
         print("\nCleanup is incomplete. These resources remain:\n  " + "\n  ".join(left), file=sys.stderr)
         return 1
     print("\nRemoved the demo cluster. No processes, namespaces, mounts, nftables tables, containers or files remain.")
-    print(f"Total time: {time.perf_counter() - began:.1f} s")
+    print(f"Total time: {time.perf_counter() - started:.1f} s")
     return 0
 
 

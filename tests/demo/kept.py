@@ -22,18 +22,18 @@ def explain(cluster: Cluster) -> None:
         port = listener.getsockname()[1]
         program = [sys.executable, str(_FORWARD), str(listener.fileno()), master.ip, str(API_PORT)]
         cluster.lab.popen_outside(program, pass_fds=[listener.fileno()])
-    kubeconfig = cluster.lab.folder / "kubeconfig"
+    kubeconfig = cluster.lab.directory / "kubeconfig"
     kubeconfig.write_text(_through(cluster.kubeconfig.read_text(), port, master.name))
     kubeconfig.chmod(0o600)
-    bin_folder = Path(sys.executable).parent
+    bin_directory = Path(sys.executable).parent
     enter = f"{sys.executable} -m tests.cluster.lab enter {cluster.lab.id}"
     print(
         f"\nThe cluster is still running. To use it from this machine:\n\n"
         f"    export KUBECONFIG={kubeconfig}\n"
-        f"    {bin_folder}/kubectl get pods -o wide\n\n"
+        f"    {bin_directory}/kubectl get pods -o wide\n\n"
         f"To run a command on one of its hosts (from {ROOT}):\n\n"
         f"    {enter} {cluster.workers[0].name} podman ps\n"
-        f"    {enter} {master.name} env KUBECONFIG={cluster.kubeconfig} {bin_folder}/orchestr8 status\n\n"
+        f"    {enter} {master.name} env KUBECONFIG={cluster.kubeconfig} {bin_directory}/orchestr8 status\n\n"
         f"Run `make demo-down` to remove the cluster."
     )
 

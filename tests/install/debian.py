@@ -65,7 +65,7 @@ def begin() -> dict[str, Future[Path]]:
 
 
 def _cached_root(release: str, listed: list[str]) -> Path:
-    return kept(release, [*_PACKAGES, *_MASKED, _FINISH, *listed], lambda folder: _make(release, folder, listed))
+    return kept(release, [*_PACKAGES, *_MASKED, _FINISH, *listed], lambda directory: _make(release, directory, listed))
 
 
 def kept(name: str, recipe: Sequence[str], make: Callable[[Path], None]) -> Path:
@@ -83,14 +83,14 @@ def kept(name: str, recipe: Sequence[str], make: Callable[[Path], None]) -> Path
     return done
 
 
-def _make(release: str, folder: Path, listed: list[str]) -> None:
+def _make(release: str, directory: Path, listed: list[str]) -> None:
     options = ["--quiet", "--variant=minbase", "--keyring=/usr/share/keyrings", f"--include={','.join(_PACKAGES)}"]
-    command = ["mmdebstrap", *options, f"--customize-hook={_FINISH}", release, str(folder), *listed]
+    command = ["mmdebstrap", *options, f"--customize-hook={_FINISH}", release, str(directory), *listed]
     done = subprocess.run(
         command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_MAKE_SECONDS, check=False
     )
     assert done.returncode == 0, f"mmdebstrap exited with {done.returncode}:\n{done.stdout[-3000:]}{done.stderr}"
     for unit in _MASKED:
-        (folder / "etc/systemd/system" / unit).symlink_to("/dev/null")
-    (folder / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/packages ./\n")
-    (folder / "etc/resolv.conf").write_text("")
+        (directory / "etc/systemd/system" / unit).symlink_to("/dev/null")
+    (directory / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/packages ./\n")
+    (directory / "etc/resolv.conf").write_text("")

@@ -16,10 +16,10 @@ from orchestr8.release import tree
 from orchestr8.release.keys import SigningKey
 from orchestr8.release.manifest import own_architecture, version_order
 
-_FOLDER = SOURCE / ".tmp" / "dist"
+_DIRECTORY = SOURCE / ".tmp" / "dist"
 _OWN = own_architecture()
-CACHE = Cache(_FOLDER / "downloads", _FOLDER / "results")
-KEY_FILE = _FOLDER / "key-of-tests.pem"
+CACHE = Cache(_DIRECTORY / "downloads", _DIRECTORY / "results")
+KEY_FILE = _DIRECTORY / "key-of-tests.pem"
 FAILURE = "this version cannot start on this host"
 
 # Match the daemon commands: `orchestr8 master` or `orchestr8 worker`, followed only by options.
@@ -70,7 +70,7 @@ def variant(
         first, _, rest = naming[tree.COMMAND].content.partition(b"\n")
         failing = b"\n".join([first, _FAIL.format(hosts=hosts, failure=FAILURE).encode(), rest])
         naming[tree.COMMAND] = naming[tree.COMMAND]._replace(content=failing)
-    path = _new_folder() / "orchestr8"
+    path = _new_directory() / "orchestr8"
     oldest = upgrades_from or binary.UPGRADES_FROM
     binary.write(path, parts, naming, signer, version=version, commit=commit, upgrades_from=oldest)
     return path
@@ -78,11 +78,11 @@ def variant(
 
 @cache
 def _built(architecture: str) -> tuple[binary.Parts, str, str]:
-    wheel = binary.build_wheel(_new_folder())
+    wheel = binary.build_wheel(_new_directory())
     return binary.build_parts(CACHE, wheel, architecture), *binary.version_of(wheel)
 
 
-def _new_folder() -> Path:
-    folder = Path(tempfile.mkdtemp(prefix="orchestr8-dist-"))
-    atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    return folder
+def _new_directory() -> Path:
+    directory = Path(tempfile.mkdtemp(prefix="orchestr8-dist-"))
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    return directory

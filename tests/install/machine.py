@@ -32,7 +32,7 @@ _RIGHTS = (
 )
 _BOOT_ID = "cat /proc/sys/kernel/random/uuid >/run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id\n"
 # With cgroup v1, Podman mounts every hierarchy read-only except systemd's, for which it exposes the host's view.
-_INIT_V1 = """for folder in /sys/fs/cgroup/*; do ! mountpoint -q $folder || mount -o remount,rw,bind $folder; done
+_INIT_V1 = """for directory in /sys/fs/cgroup/*; do ! mountpoint -q $directory || mount -o remount,rw,bind $directory; done
 umount /sys/fs/cgroup/systemd
 mount -t cgroup -o none,name=systemd cgroup /sys/fs/cgroup/systemd
 exec /sbin/init systemd.unified_cgroup_hierarchy=0 systemd.legacy_systemd_cgroup_controller=1 \
@@ -74,7 +74,7 @@ class Machine:
         self._host = host
         self._roots = roots
         self._addresses = addresses
-        self._disk = host.folder / uuid.uuid4().hex
+        self._disk = host.directory / uuid.uuid4().hex
         self._container = ""
         self._power = threading.Lock()
 
@@ -158,7 +158,7 @@ class Machine:
     def lose_disk(self) -> None:
         """Power off and boot with a new disk, keeping only the name and the address."""
         self.power_off()
-        self._disk = self._host.folder / uuid.uuid4().hex
+        self._disk = self._host.directory / uuid.uuid4().hex
         self.boot()
 
     def _start(self) -> None:
@@ -182,10 +182,10 @@ class Machine:
         threading.Thread(target=self._reboot_when_asked, args=(self._container,), daemon=True).start()
 
     def _make_disk(self) -> None:
-        for folder in ("upper/etc/ssh", "work", "containers"):
-            (self._disk / folder).mkdir(parents=True)
-        for folder in ("upper/root", "upper/root/.ssh"):
-            (self._disk / folder).mkdir(mode=0o700)
+        for directory in ("upper/etc/ssh", "work", "containers"):
+            (self._disk / directory).mkdir(parents=True)
+        for directory in ("upper/root", "upper/root/.ssh"):
+            (self._disk / directory).mkdir(mode=0o700)
 
         def keys(path: str) -> set[str]:
             return {(root / path).read_text() for root in self._roots.values()}
@@ -224,7 +224,7 @@ class Machine:
         """
         deadline = time.monotonic() + seconds
         while True:
-            began, failure = time.monotonic(), ""
+            started, failure = time.monotonic(), ""
             try:
                 if holds():
                     return
@@ -233,7 +233,7 @@ class Machine:
             assert time.monotonic() < deadline, (
                 f"not within {seconds} s: {what}\n{failure}{self.journal()}{self._jobs()}"
             )
-            time.sleep(min(max(_POLL_SECONDS, 2 * (time.monotonic() - began)), _LONGEST_PAUSE_SECONDS))
+            time.sleep(min(max(_POLL_SECONDS, 2 * (time.monotonic() - started)), _LONGEST_PAUSE_SECONDS))
 
     def wait_until_booted(self) -> None:
         """Wait for systemd. Accept ``degraded``, because some unrelated units cannot start in a container."""

@@ -37,16 +37,16 @@ _ENTER = 'mount -t proc proc "$0/proc"; mount --rbind /dev "$0/dev"; exec chroot
 
 def root() -> Path:
     bare = debian.root(_RELEASE)
-    return debian.kept("previous", [bare.name, previous.BASELINE, _INSTALL], lambda folder: _make(bare, folder))
+    return debian.kept("previous", [bare.name, previous.BASELINE, _INSTALL], lambda directory: _make(bare, directory))
 
 
-def _make(bare: Path, folder: Path) -> None:
+def _make(bare: Path, directory: Path) -> None:
     """Install using this machine's network settings, then restore the original settings."""
-    subprocess.run(["cp", "--archive", str(bare), str(folder)], check=True)
+    subprocess.run(["cp", "--archive", str(bare), str(directory)], check=True)
     for path in _NETWORK_FILES:
-        shutil.copyfile(f"/{path}", folder / path)
-    (folder / "etc/apt/sources.list").write_text("\n".join(debian_sources(_RELEASE)))
-    shutil.copy(previous.ARCHIVE, folder)
+        shutil.copyfile(f"/{path}", directory / path)
+    (directory / "etc/apt/sources.list").write_text("\n".join(debian_sources(_RELEASE)))
+    shutil.copy(previous.ARCHIVE, directory)
     environment = {
         "PATH": "/usr/sbin:/usr/bin",
         "PIP_CERT": f"/{_AUTHORITIES}",
@@ -55,8 +55,8 @@ def _make(bare: Path, folder: Path) -> None:
     unshare = ["unshare", "--mount", "--propagation=private", "--pid", "--fork", "--kill-child"]
     options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "timeout": _MAKE_SECONDS}
     done = subprocess.run(
-        [*unshare, "sh", "-ec", _ENTER, str(folder), _INSTALL], env=environment, check=False, **options
+        [*unshare, "sh", "-ec", _ENTER, str(directory), _INSTALL], env=environment, check=False, **options
     )
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr
     for path in (*_NETWORK_FILES, "etc/apt/sources.list"):
-        shutil.copyfile(bare / path, folder / path)
+        shutil.copyfile(bare / path, directory / path)

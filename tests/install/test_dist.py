@@ -38,11 +38,11 @@ def output(*command: str | Path, **options) -> str:
     return done.stdout
 
 
-def build(source: Path, folder: Path, **options) -> Path:
+def build(source: Path, directory: Path, **options) -> Path:
     dist.key()
-    chosen = [f"--output={folder}", f"--signing-key={dist.KEY_FILE}", f"--downloads={dist.CACHE.downloads}"]
+    chosen = [f"--output={directory}", f"--signing-key={dist.KEY_FILE}", f"--downloads={dist.CACHE.downloads}"]
     output(sys.executable, "-m", "distribution", *chosen, cwd=source, **options)
-    return folder
+    return directory
 
 
 @pytest.fixture(scope="module")
@@ -91,14 +91,14 @@ def test_sbom_is_valid_cyclonedx_and_every_component_has_a_licence(built):
             assert spdx.validate(expression).errors == []
 
 
-def busybox_root(folder: Path) -> Path:
+def busybox_root(directory: Path) -> Path:
     """Return a root file system without a C library, with the CA bundle at Fedora's path."""
     for name in ("bin", "proc", "dev", "mnt", "var/cache", "etc/pki/tls/certs"):
-        (folder / name).mkdir(parents=True)
-    shutil.copy(shutil.which("busybox"), folder / "bin")
-    output("chroot", folder, "/bin/busybox", "--install", "/bin")
-    shutil.copy(AUTHORITIES, folder / "etc/pki/tls/certs/ca-bundle.crt")
-    return folder
+        (directory / name).mkdir(parents=True)
+    shutil.copy(shutil.which("busybox"), directory / "bin")
+    output("chroot", directory, "/bin/busybox", "--install", "/bin")
+    shutil.copy(AUTHORITIES, directory / "etc/pki/tls/certs/ca-bundle.crt")
+    return directory
 
 
 @pytest.mark.parametrize("system", [*debian.RELEASES, "busybox"])

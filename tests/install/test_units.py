@@ -238,8 +238,8 @@ def test_data_survives_a_reinstall(worker: Machine) -> None:
 
 def test_purge_removes_data_units_and_user(worker: Machine) -> None:
     worker.run("orchestr8", "uninstall", "--purge", "--yes")
-    for folder in ("/var/lib/orchestr8", "/etc/orchestr8", "/run/orchestr8"):
-        worker.run("test", "!", "-e", folder)
+    for directory in ("/var/lib/orchestr8", "/etc/orchestr8", "/run/orchestr8"):
+        worker.run("test", "!", "-e", directory)
     assert worker.run("id", "orchestr8", check=False).returncode == 1
     assert worker.text("find", "/etc/systemd/system", "-name", "orchestr8-*.service") == ""
 

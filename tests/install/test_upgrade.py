@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from orchestr8.release import file
-from orchestr8.release.versions import FOLDER, Versions
+from orchestr8.release.versions import DIRECTORY, Versions
 from tests.install import debian, dist
 from tests.install.looks import wait_for_leader
 from tests.install.machine import Machine, machines
@@ -35,12 +35,12 @@ _WRITE_OBJECTS = """while :; do
   output=$(orchestr8 create configmap $name 2>&1) && echo ok || echo "failed, $(date +%T): $output"
 done"""
 # Replace the versions directory with a 20 MB file system that has the same contents.
-_SMALL_DISK = f"""set -e; mkdir -p /mnt/small; mount -t tmpfs -o size=20m,mode=755 small /mnt/small; cd {FOLDER}
+_SMALL_DISK = f"""set -e; mkdir -p /mnt/small; mount -t tmpfs -o size=20m,mode=755 small /mnt/small; cd {DIRECTORY}
 mount --make-private /mnt/small
 for each in *; do
   if [ -L $each ]; then cp -a $each /mnt/small; else mkdir /mnt/small/$each; mount --bind $each /mnt/small/$each; fi
 done
-mount --rbind /mnt/small {FOLDER}; umount --lazy /mnt/small"""
+mount --rbind /mnt/small {DIRECTORY}; umount --lazy /mnt/small"""
 
 
 class Cluster:
@@ -115,9 +115,9 @@ def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFac
         unpacked = Versions(tmp_path_factory.mktemp("versions") / "orchestr8")
         unpacked.place(file.load(dist.built(), [dist.key().public_key()]))
         for host in hosts.values():
-            host.put(unpacked.folder, str(FOLDER))
-        shutil.rmtree(unpacked.folder)
-        created, command = Cluster(hosts), f"{FOLDER}/{dist.version()}/bin/orchestr8"
+            host.put(unpacked.directory, str(DIRECTORY))
+        shutil.rmtree(unpacked.directory)
+        created, command = Cluster(hosts), f"{DIRECTORY}/{dist.version()}/bin/orchestr8"
         created.m1.run(command, "master", "init", "--no-tokens", f"--address={created.m1.address}")
         for name, role in (("m2", "master"), ("m3", "master"), ("m2", "worker"), ("w1", "worker"), ("w2", "worker")):
             token = created.m1.text("orchestr8", "token", "create", "--quiet", f"--role={role}")
@@ -141,7 +141,7 @@ def test_rejected_upgrades_and_dry_runs_change_nothing(cluster: Cluster) -> None
     m1.put(dist.variant(failing_hosts=["w1"]), "/root/failing")
     w1.type(_SMALL_DISK)
     assert "w1: the disk has 20 MB free" in cluster.upgrade("/root/failing", code=4)
-    w1.run("umount", "--lazy", str(FOLDER))
+    w1.run("umount", "--lazy", str(DIRECTORY))
     assert "has not upgraded this cluster" in cluster.upgrade("--rollback", code=3)
 
     plan = cluster.upgrade("/root/failing", "--dry-run")
@@ -151,7 +151,7 @@ def test_rejected_upgrades_and_dry_runs_change_nothing(cluster: Cluster) -> None
     assert cluster.record() is None
     for name in (*MASTERS, "w1"):
         assert cluster.hosts[name].type(
-            f"ls {FOLDER}; find /var/lib/orchestr8 -ignore_readdir_race -maxdepth 2 -name 'release-*'"
+            f"ls {DIRECTORY}; find /var/lib/orchestr8 -ignore_readdir_race -maxdepth 2 -name 'release-*'"
         ).split() == [
             dist.version(),
             "current",
@@ -194,7 +194,7 @@ def test_upgrade_from_the_release_url_causes_no_downtime(cluster: Cluster) -> No
     with cluster.under_load(_GET_PAGES, _WRITE_OBJECTS):
         assert f"every host runs {new} except w2" in cluster.upgrade(new)
     assert cluster.versions() == dict.fromkeys(HOSTS, new) | {"w2": dist.version()}
-    assert m1.type(f"ls {FOLDER}").split() == [dist.version(), new, "current", "previous"]
+    assert m1.type(f"ls {DIRECTORY}").split() == [dist.version(), new, "current", "previous"]
     # the new version has reinstalled its unit files
     m1.type("test -f /etc/systemd/system/libpod-.scope.d/orchestr8.conf")
 
@@ -208,25 +208,27 @@ def test_returning_node_is_upgraded_despite_a_full_disk_and_a_power_cut(cluster:
         return cluster.upgrade(code=1)
 
     def current_version() -> str:
-        return w2.text("readlink", f"{FOLDER}/current")
+        return w2.text("readlink", f"{DIRECTORY}/current")
 
     w2.boot()
     w2.type(f"{_SMALL_DISK}; systemctl enable --now orchestr8-worker")
     assert f"worker w2: {new} needs" in wait_until_stopped()
-    w2.run("umount", "--lazy", str(FOLDER))
+    w2.run("umount", "--lazy", str(DIRECTORY))
 
     # From now on, the new version hangs on this host before it starts, without reporting an error.
-    w2.write(_DROP_IN, f"[Service]\nExecStartPre=/bin/sh -c '[ $$(readlink {FOLDER}/current) = {old} ] || sleep 999'\n")
+    w2.write(
+        _DROP_IN, f"[Service]\nExecStartPre=/bin/sh -c '[ $$(readlink {DIRECTORY}/current) = {old} ] || sleep 999'\n"
+    )
     w2.run("systemctl", "daemon-reload")
     cluster.upgrade("--resume", "--timeout=15m", "-o", "json")
     cluster.wait_until("w2", "systemctl show --property=SubState orchestr8-worker | grep start-pre")
-    w2.type(f"mv {FOLDER}/{new}/bin {FOLDER}/{new}/away; rm {_DROP_IN}")
+    w2.type(f"mv {DIRECTORY}/{new}/bin {DIRECTORY}/{new}/away; rm {_DROP_IN}")
     w2.power_off()
     w2.boot()
     assert f"the host went down before the new version was confirmed; rolled back to {old}" in wait_until_stopped()
     assert current_version() == old
 
-    w2.type(f"mv {FOLDER}/{new}/away {FOLDER}/{new}/bin")
+    w2.type(f"mv {DIRECTORY}/{new}/away {DIRECTORY}/{new}/bin")
     cluster.wait_until("m1", "orchestr8 get node w2 | grep -w Ready")
     assert f"done: every host runs {new}\n" in cluster.upgrade("--resume")
     assert cluster.versions() == dict.fromkeys(HOSTS, new)

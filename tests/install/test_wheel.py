@@ -23,10 +23,10 @@ main()
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("wheel")
+    directory = tmp_path_factory.mktemp("wheel")
     command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "wheel", "-q", "--no-deps"]
-    subprocess.run([*command, "--no-build-isolation", "-w", str(folder), str(ROOT)], check=True, timeout=300)
-    (path,) = folder.glob("orchestr8-*.whl")
+    subprocess.run([*command, "--no-build-isolation", "-w", str(directory), str(ROOT)], check=True, timeout=300)
+    (path,) = directory.glob("orchestr8-*.whl")
     return path
 
 
@@ -69,7 +69,7 @@ def test_install_from_the_wheel_finds_its_unit_files(wheel: Path, tmp_path: Path
 def test_example_runs_on_the_newest_libraries_without_installing_units(wheel: Path) -> None:
     """The host does not run systemd, and the virtual environment is in a directory that a master could not read."""
     with Lab(hosts=["h1"]) as lab:
-        host, environment = lab["h1"], lab.folder / "closed" / "venv"
+        host, environment = lab["h1"], lab.directory / "closed" / "venv"
         environment.parent.mkdir(mode=0o700)
         subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(environment)], check=True)
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", f"--python={environment}/bin/python"]

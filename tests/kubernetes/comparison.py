@@ -67,7 +67,7 @@ async def ask_ours(api: Api, method: str, path: str, body: Any = None, content_t
 
 
 @dataclass(frozen=True)
-class Yardstick:
+class ServerPair:
     kubernetes: Kubernetes
     api: Api
 

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.kubernetes.comparison import Kubernetes, Yardstick
+from tests.kubernetes.comparison import Kubernetes, ServerPair
 from tests.kubernetes.server import Server
 from tests.support.apiserver.local_api import Api
 
@@ -17,5 +17,5 @@ def kubernetes(kubernetes_server: Server) -> Iterator[Kubernetes]:
 
 
 @pytest.fixture
-async def both(kubernetes: Kubernetes) -> Yardstick:
-    return Yardstick(kubernetes, Api())
+async def both(kubernetes: Kubernetes) -> ServerPair:
+    return ServerPair(kubernetes, Api())

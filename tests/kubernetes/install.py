@@ -10,13 +10,13 @@ from pathlib import Path
 from rattler import Gateway, VirtualPackage, install, solve
 
 
-async def main(package: str, folder: Path) -> None:
-    with tempfile.TemporaryDirectory(dir=folder.parent) as cache:
+async def main(package: str, directory: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=directory.parent) as cache:
         gateway = Gateway(cache_dir=Path(cache))
         records = await solve(["conda-forge"], [package], gateway=gateway, virtual_packages=VirtualPackage.detect())
         # Skip the dependencies: Go programs need no library that the host lacks.
         wanted = [record for record in records if record.name.normalized == package]
-        await install(wanted, folder, cache_dir=Path(cache), show_progress=False)
+        await install(wanted, directory, cache_dir=Path(cache), show_progress=False)
 
 
 if __name__ == "__main__":

@@ -28,7 +28,7 @@ Get = Callable[[Manifest], Manifest]  # returns the current state of an object
 Outcome = Callable[[Get, Manifest], Any]  # returns the scheduling decision for a pod, or None if there is none yet
 
 
-def of_case(case: str, written: list[Manifest]) -> list[Manifest]:
+def for_case(case: str, written: list[Manifest]) -> list[Manifest]:
     """Return the objects with CASE replaced by the case's name, so that cases do not compete for resources."""
     return json.loads(json.dumps(written).replace("CASE", case))
 
@@ -41,7 +41,7 @@ def reason(pod: Manifest) -> str | None:
 
 
 @contextmanager
-def kube_scheduler(server: Server, folder: Path, namespace: str, objects: list[Manifest]) -> Iterator[Api]:
+def kube_scheduler(server: Server, directory: Path, namespace: str, objects: list[Manifest]) -> Iterator[Api]:
     """Run kube-scheduler with one node, for the pods of a new namespace.
 
     It starts after ``objects`` are created, so that it knows all of them.
@@ -61,10 +61,10 @@ def kube_scheduler(server: Server, folder: Path, namespace: str, objects: list[M
         "leaderElection": {"leaderElect": False},
         "profiles": [{"schedulerName": namespace}],
     }
-    (folder / "config.yaml").write_text(yaml.safe_dump(config))
-    program = [str(PROGRAM.with_name("kube-scheduler")), "--secure-port=0", f"--config={folder}/config.yaml"]
+    (directory / "config.yaml").write_text(yaml.safe_dump(config))
+    program = [str(PROGRAM.with_name("kube-scheduler")), "--secure-port=0", f"--config={directory}/config.yaml"]
     with (
-        (folder / "log").open("wb") as log,
+        (directory / "log").open("wb") as log,
         subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *program], stdout=log, stderr=log) as process,
     ):
         try:

@@ -31,14 +31,14 @@ _END_SECONDS = 10
 class Server:
     """The kube-apiserver and etcd processes.
 
-    ``folder`` is created for certificates, data and logs. ``kubeconfig`` belongs to the administrator, who can also
+    ``directory`` is created for certificates, data and logs. ``kubeconfig`` belongs to the administrator, who can also
     authenticate with ``TOKEN``.
     """
 
-    def __init__(self, folder: Path, address: str = "127.0.0.1") -> None:
-        self.kubeconfig = folder / "admin.kubeconfig"
+    def __init__(self, directory: Path, address: str = "127.0.0.1") -> None:
+        self.kubeconfig = directory / "admin.kubeconfig"
         self.url = ""
-        self._folder = folder
+        self._directory = directory
         self._address = address
         self._processes: list[subprocess.Popen[bytes]] = []
 
@@ -78,7 +78,7 @@ class Server:
         etcd, peer = f"http://{self._address}:{etcd_port}", f"http://{self._address}:{peer_port}"
         self._run(
             "etcd",
-            f"--data-dir={self._folder}/etcd",
+            f"--data-dir={self._directory}/etcd",
             *(f"--listen-client-urls={etcd}", f"--advertise-client-urls={etcd}"),
             *(
                 f"--listen-peer-urls={peer}",
@@ -95,11 +95,11 @@ class Server:
             "--authorization-mode=Node,RBAC",
             "--allow-privileged",
             "--feature-gates=StrictIPCIDRValidation=true",  # the default from 1.36 on, and we announce a later version
-            *(f"--tls-cert-file={self._folder}/tls.crt", f"--tls-private-key-file={self._folder}/tls.key"),
-            *(f"--client-ca-file={self._folder}/ca.crt", f"--token-auth-file={self._folder}/tokens.csv"),
+            *(f"--tls-cert-file={self._directory}/tls.crt", f"--tls-private-key-file={self._directory}/tls.key"),
+            *(f"--client-ca-file={self._directory}/ca.crt", f"--token-auth-file={self._directory}/tokens.csv"),
             f"--service-account-issuer={self.url}",
-            f"--service-account-key-file={self._folder}/ca.crt",
-            f"--service-account-signing-key-file={self._folder}/ca.key",
+            f"--service-account-key-file={self._directory}/ca.crt",
+            f"--service-account-signing-key-file={self._directory}/ca.key",
         )
         api = self.api()
         until("kube-apiserver is ready", lambda: self._is_ready(api), holds=bool, seconds=120, step=0.1)
@@ -111,7 +111,7 @@ class Server:
         """
         for program, process in zip(("etcd", PROGRAM.name), self._processes, strict=True):
             if process.poll() is not None:
-                log = (self._folder / f"{program}.log").read_text(errors="replace")[-2000:]
+                log = (self._directory / f"{program}.log").read_text(errors="replace")[-2000:]
                 raise AssertionError(f"{program} exited with {process.returncode}: {log}")
         accounts = "/api/v1/namespaces/default/serviceaccounts"
         if not api.items(accounts):
@@ -131,18 +131,20 @@ class Server:
         certificate = certificates.issue(
             authority, key.public_key(), certificates.master("kubernetes", [self._address]), now
         )
-        self._folder.mkdir(parents=True, exist_ok=True)
-        files.save_authority(self._folder, authority)
-        files.save_identity(self._folder, files.TlsIdentity(authority.certificate_pem, certificate, ca.key_to_pem(key)))
+        self._directory.mkdir(parents=True, exist_ok=True)
+        files.save_authority(self._directory, authority)
+        files.save_identity(
+            self._directory, files.TlsIdentity(authority.certificate_pem, certificate, ca.key_to_pem(key))
+        )
         self.kubeconfig.write_text(kubeconfig.render(authority, certificates.admin(), [self.url], now))
-        (self._folder / "tokens.csv").write_text(f"{TOKEN},kubernetes-admin,1,{certificates.ADMINS}\n")
+        (self._directory / "tokens.csv").write_text(f"{TOKEN},kubernetes-admin,1,{certificates.ADMINS}\n")
 
     def _run(self, program: str, *arguments: str) -> None:
         """Start a program that is killed at the latest when this thread exits."""
         command = ["setpriv", "--pdeathsig", "KILL", program, *arguments]
-        with (self._folder / f"{Path(program).name}.log").open("wb") as log:
+        with (self._directory / f"{Path(program).name}.log").open("wb") as log:
             self._processes.append(
-                subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self._folder)
+                subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self._directory)
             )
 
     def _stop(self) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.kubernetes.comparison import Answer, Yardstick
+from tests.kubernetes.comparison import Answer, ServerPair
 
 MERGE = "application/merge-patch+json"
 GPU = {"name": "gpu", "resourceClaimName": "a"}
@@ -34,7 +34,7 @@ def refused_fields(answer: Answer) -> list[str]:
     ],
 )
 async def test_both_servers_reject_the_same_pod_claim_fields(
-    both: Yardstick, claims: Any, uses: Any, is_taken: bool
+    both: ServerPair, claims: Any, uses: Any, is_taken: bool
 ) -> None:
     container = {"name": "main", "image": "web", "resources": {"claims": uses}}
     pod = {"metadata": {"name": "claiming"}, "spec": {"containers": [container], "resourceClaims": claims}}
@@ -42,7 +42,7 @@ async def test_both_servers_reject_the_same_pod_claim_fields(
     assert (ours.is_success, refused_fields(ours), ours.warnings) == (is_taken, refused_fields(theirs), ())
 
 
-async def test_attributes_class_changes_only_when_bound_and_cannot_be_removed(both: Yardstick) -> None:
+async def test_attributes_class_changes_only_when_bound_and_cannot_be_removed(both: ServerPair) -> None:
     claims = "/api/v1/namespaces/default/persistentvolumeclaims"
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, "storageClassName": ""}
     await both.ask("POST", claims, {"metadata": {"name": "tuned"}, "spec": spec})
@@ -57,7 +57,7 @@ async def test_attributes_class_changes_only_when_bound_and_cannot_be_removed(bo
         assert [each.status for each in answers] == [status, status], patch
 
 
-async def test_attributes_class_gets_its_finalizer_on_creation(both: Yardstick) -> None:
+async def test_attributes_class_gets_its_finalizer_on_creation(both: ServerPair) -> None:
     fast = {"metadata": {"name": "fast"}, "driverName": "disks.example", "parameters": {"iops": "500"}}
     theirs, ours = await both.ask("POST", "/apis/storage.k8s.io/v1/volumeattributesclasses?dryRun=All", fast)
     assert ours.value["metadata"]["finalizers"] == theirs.value["metadata"]["finalizers"]

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.api import kinds
-from tests.kubernetes.comparison import Yardstick, collection_path
+from tests.kubernetes.comparison import ServerPair, collection_path
 from tests.support.compose.samples import SAMPLES, converted
 
 
 @pytest.mark.parametrize("node", ["", "w1"], ids=["copies", "bind-node"])
 @pytest.mark.parametrize("name", SAMPLES)
-async def test_both_servers_accept_every_object_without_warnings(both: Yardstick, name: str, node: str) -> None:
+async def test_both_servers_accept_every_object_without_warnings(both: ServerPair, name: str, node: str) -> None:
     for each in converted(SAMPLES[name], node).objects:
         path = f"{collection_path(kinds.by_name(each['kind']))}?dryRun=All&fieldValidation=Strict"
         for answer in await both.ask("POST", path, each):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.cluster.api import until
-from tests.kubernetes.comparison import Kubernetes, Yardstick, unknown_differences
+from tests.kubernetes.comparison import Kubernetes, ServerPair, unknown_differences
 from tests.support.apiserver.versions.crontabs import DEFINITIONS, GROUP, define, definition, version
 
 KIND = "CustomResourceDefinition"
@@ -22,14 +22,14 @@ def _is_served(kubernetes: Kubernetes, path: str) -> bool:
         return False
 
 
-async def test_unknown_formats_cause_warnings(both: Yardstick) -> None:
+async def test_unknown_formats_cause_warnings(both: ServerPair) -> None:
     texts = {name: {"type": "string", "format": name} for name in ("binary", "date-time", "int64", "uuid4")}
     body = with_fields(**texts, count={"type": "integer", "format": "int32"})
     theirs, ours = await both.ask("POST", f"{DEFINITIONS}?dryRun=All", body)
     assert len(theirs.warnings) == 2 and not unknown_differences(KIND, theirs, ours)
 
 
-async def test_new_object_gets_the_default_status(both: Yardstick) -> None:
+async def test_new_object_gets_the_default_status(both: ServerPair) -> None:
     either = {"type": "string", "x-kubernetes-int-or-string": True}
     only = version(spec={"type": "object", "properties": {"port": either}}, subresources={"status": {}})
     only["schema"]["openAPIV3Schema"]["properties"]["status"]["default"] = {"phase": "Waiting"}

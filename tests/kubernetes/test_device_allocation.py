@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from tests.cluster.api import Api
-from tests.kubernetes.scheduler import NODE, Get, kube_scheduler, of_case, ours, reason, theirs
+from tests.kubernetes.scheduler import NODE, Get, for_case, kube_scheduler, ours, reason, theirs
 from tests.kubernetes.server import Server
 from tests.support.scheduler.devices import (
     Manifest,
@@ -117,7 +117,7 @@ def pods_and_claims(case: str) -> tuple[list[Manifest], list[Manifest]]:
 
 
 def objects(case: str) -> list[Manifest]:
-    return of_case(case, [*CLUSTER, *pods_and_claims(case)[1]])
+    return for_case(case, [*CLUSTER, *pods_and_claims(case)[1]])
 
 
 def outcome(get: Get, pod: Manifest) -> Any:

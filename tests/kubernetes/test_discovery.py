@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.cluster.api import until
-from tests.kubernetes.comparison import Answer, Yardstick
+from tests.kubernetes.comparison import Answer, ServerPair
 from tests.support.apiserver.samples import PODS, pod
 
 API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
@@ -17,11 +17,11 @@ def resources(answer: Answer) -> dict[str, dict[str, Any]]:
     return {each["name"]: each for each in answer.value.get("resources", ())}
 
 
-def built_in(both: Yardstick) -> list[dict[str, Any]]:
+def built_in(both: ServerPair) -> list[dict[str, Any]]:
     return [each["spec"] for each in both.kubernetes.ask("GET", f"{API_SERVICES}?{BUILT_IN}").value["items"]]
 
 
-async def test_every_stable_resource_is_served(both: Yardstick) -> None:
+async def test_every_stable_resource_is_served(both: ServerPair) -> None:
     specs = until(
         "kube-apiserver has registered its groups", lambda: built_in(both), holds=lambda specs: len(specs) > 20
     )
@@ -37,7 +37,7 @@ async def test_every_stable_resource_is_served(both: Yardstick) -> None:
     assert not missing, "\n".join(missing)
 
 
-async def test_a_scheduler_may_post_to_bindings(both: Yardstick) -> None:
+async def test_a_scheduler_may_post_to_bindings(both: ServerPair) -> None:
     await both.ask("POST", PODS, pod("placed", schedulerName="own"))
     binding = {"metadata": {"name": "placed"}, "target": {"kind": "Node", "name": "w1"}}
     for status in (201, 409):
@@ -47,8 +47,8 @@ async def test_a_scheduler_may_post_to_bindings(both: Yardstick) -> None:
     await both.ask("DELETE", f"{PODS}/placed?gracePeriodSeconds=0")
 
 
-async def test_store_health_is_reported_as_a_component_status(both: Yardstick) -> None:
+async def test_store_health_is_reported_as_a_component_status(both: ServerPair) -> None:
     theirs, ours = await both.ask("GET", "/api/v1/componentstatuses/etcd-0")
     assert ours.warnings == theirs.warnings
     assert ours.value["conditions"] == [{"type": "Healthy", "status": "True", "message": "ok"}]
-    assert len((await both.api.made("GET", "/api/v1/componentstatuses"))["items"]) == 3
+    assert len((await both.api.request("GET", "/api/v1/componentstatuses"))["items"]) == 3

@@ -56,10 +56,10 @@ async def cluster(nursery, tmp_path):
     """Return a function that starts an empty cluster and returns its API and CLI."""
 
     async def serve(name, task_status):
-        api, folder = HistoryApi(), tmp_path / name
-        folder.mkdir()
+        api, directory = HistoryApi(), tmp_path / name
+        directory.mkdir()
         api.write({"kind": "ClusterSettings", "metadata": {"name": "cluster", "uid": "u"}})
-        async with kubectl_for(api, folder) as served:
+        async with kubectl_for(api, directory) as served:
             task_status.started((api, partial(typed, kubeconfig=served.kubeconfig())))
             await establish_definitions(api)
 

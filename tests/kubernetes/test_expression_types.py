@@ -7,7 +7,7 @@ from typing import Any
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.validation.objects import validate_create, validate_update
-from tests.kubernetes.comparison import Yardstick
+from tests.kubernetes.comparison import ServerPair
 from tests.support.api.valid_objects import GOOD
 from tests.support.apiserver.versions.crontabs import DEFINITIONS, definition, version
 
@@ -61,11 +61,11 @@ def policy(expression: str, first: str = "1") -> dict[str, Any]:
     return {"metadata": {"name": "typed"}, "spec": {**spec, "validations": [{"expression": expression}]}}
 
 
-async def statuses(both: Yardstick, path: str, body: Any) -> set[int]:
+async def statuses(both: ServerPair, path: str, body: Any) -> set[int]:
     return {answer.status for answer in await both.ask("POST", f"{path}?dryRun=All", body)}
 
 
-async def test_rules_are_checked_against_their_schema(both: Yardstick) -> None:
+async def test_rules_are_checked_against_their_schema(both: ServerPair) -> None:
     expected = {each: {201} for each in RULES_THAT_FIT} | {each: {422} for each in RULES_THAT_DO_NOT}
     assert {rule: await statuses(both, DEFINITIONS, with_rule(rule=rule)) for rule in expected} == expected
     assert await statuses(both, DEFINITIONS, with_rule(rule="true", messageExpression="self.count")) == {422}
@@ -73,7 +73,7 @@ async def test_rules_are_checked_against_their_schema(both: Yardstick) -> None:
     assert await statuses(both, DEFINITIONS, optional) == {201}
 
 
-async def test_policies_can_read_only_declared_variables(both: Yardstick) -> None:
+async def test_policies_can_read_only_declared_variables(both: ServerPair) -> None:
     expected = {each: {201} for each in CHECKS_THAT_FIT} | {each: {422} for each in CHECKS_THAT_DO_NOT}
     assert {text: await statuses(both, POLICIES, policy(text)) for text in expected} == expected
     assert await statuses(both, POLICIES, policy("true", first="variables.second")) == {422}

@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from orchestr8.limits import KIB, MIB
-from tests.kubernetes.comparison import MERGE, Yardstick
+from tests.kubernetes.comparison import MERGE, ServerPair
 from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, deployment
 
 SECRETS = "/api/v1/namespaces/default/secrets"
 
 
 @pytest.mark.parametrize(("path", "field"), [(SECRETS, "data"), (CONFIG_MAPS, "binaryData"), (CONFIG_MAPS, "data")])
-async def test_decoded_data_is_limited_to_one_mebibyte(both: Yardstick, path: str, field: str) -> None:
+async def test_decoded_data_is_limited_to_one_mebibyte(both: ServerPair, path: str, field: str) -> None:
     def data(size_bytes: int) -> dict[str, Any]:
         text = "x" * size_bytes
         return {
@@ -34,7 +34,7 @@ async def test_decoded_data_is_limited_to_one_mebibyte(both: Yardstick, path: st
 
 @pytest.mark.parametrize(("size_bytes", "is_taken"), [(1_530 * KIB, True), (1_537 * KIB, False)])
 async def test_other_objects_are_limited_to_one_and_a_half_mebibytes(
-    both: Yardstick, size_bytes: int, is_taken: bool
+    both: ServerPair, size_bytes: int, is_taken: bool
 ) -> None:
     long = deployment(f"long-{size_bytes}")
     long["spec"]["template"]["spec"]["containers"][0]["args"] = ["x" * size_bytes]

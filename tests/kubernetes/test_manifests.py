@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api import kinds
-from tests.kubernetes.comparison import MERGE, Answer, Yardstick, collection_path, unknown_differences
+from tests.kubernetes.comparison import MERGE, Answer, ServerPair, collection_path, unknown_differences
 from tests.kubernetes.manifests import MANIFESTS, Manifest, good
 
 # Excludes kinds whose objects would affect other tests' requests. test_odd_objects.py covers those with dry runs.
@@ -20,7 +20,7 @@ ALL: dict[str, Manifest] = MANIFESTS | {f"plain-{kind.lower()}": good(kind) for 
 
 
 @pytest.mark.parametrize("name", ALL)
-async def test_object_lifecycle_matches_kubernetes(both: Yardstick, name: str) -> None:
+async def test_object_lifecycle_matches_kubernetes(both: ServerPair, name: str) -> None:
     manifest = ALL[name]
     path = collection_path(kinds.by_name(manifest.kind))
     body = {**manifest.body, "metadata": {**manifest.body["metadata"], "name": name}}
@@ -42,7 +42,7 @@ async def test_object_lifecycle_matches_kubernetes(both: Yardstick, name: str) -
 
 
 @pytest.mark.parametrize("name", ["old-class", "plain-endpoints"])
-async def test_deprecated_usage_is_accepted_with_a_warning(both: Yardstick, name: str) -> None:
+async def test_deprecated_usage_is_accepted_with_a_warning(both: ServerPair, name: str) -> None:
     manifest = ALL[name]
     body = {**manifest.body, "metadata": {**manifest.body["metadata"], "name": f"{name}-warned"}}
     theirs, ours = await both.ask("POST", f"{collection_path(kinds.by_name(manifest.kind))}?dryRun=All", body)

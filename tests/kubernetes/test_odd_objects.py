@@ -11,7 +11,7 @@ from itertools import islice
 import pytest
 
 from orchestr8.api import kinds
-from tests.kubernetes.comparison import Yardstick, collection_path, unknown_differences
+from tests.kubernetes.comparison import ServerPair, collection_path, unknown_differences
 from tests.kubernetes.odd_objects import Schemas
 from tests.support.api.valid_objects import GOOD
 from tests.support.kubernetes.odd_objects import KINDS
@@ -29,7 +29,7 @@ DROPPED_BY_KIND = {"Lease": (".strategy",), "StatefulSet": (".maxUnavailable",),
 
 
 @pytest.mark.parametrize("name", KINDS)
-async def test_objects_that_kubernetes_accepts_are_stored_identically(both: Yardstick, name: str) -> None:
+async def test_objects_that_kubernetes_accepts_are_stored_identically(both: ServerPair, name: str) -> None:
     kind = kinds.by_name(name)
     metadata = (".generation", ".resourceVersion") if name == "ConfigMap" else (".metadata",)
     skip = (*ELSEWHERE, *DROPPED, *DROPPED_BY_KIND.get(name, ()), *metadata)

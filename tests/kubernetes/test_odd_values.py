@@ -8,7 +8,7 @@ import pytest
 
 from orchestr8.api import kinds
 from orchestr8.api.encoding import codec
-from tests.kubernetes.comparison import MERGE, Yardstick, collection_path, unknown_differences
+from tests.kubernetes.comparison import MERGE, ServerPair, collection_path, unknown_differences
 from tests.support.api.valid_objects import changed_json
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import PODS, pod
@@ -44,7 +44,7 @@ def odd(kind: str, path: str, value: Any) -> tuple[str, Any]:
     return f"{collection_path(kinds.by_name(kind))}?dryRun=All", body
 
 
-async def test_odd_values_are_accepted_as_in_kubernetes(both: Yardstick) -> None:
+async def test_odd_values_are_accepted_as_in_kubernetes(both: ServerPair) -> None:
     for kind, path, value in (*HELD_BACK, *HARMLESS):
         theirs, ours = await both.ask("POST", *odd(kind, path, value))
         assert theirs.is_success, theirs.value
@@ -53,17 +53,17 @@ async def test_odd_values_are_accepted_as_in_kubernetes(both: Yardstick) -> None
 
 async def test_values_that_break_the_previous_version_are_rejected_while_it_runs() -> None:
     api = Api()
-    await api.made("POST", PODS, pod("stored", terminationGracePeriodSeconds=2**62))
+    await api.request("POST", PODS, pod("stored", terminationGracePeriodSeconds=2**62))
     api.store.put(node("v0.1.0"))
     for case in HELD_BACK:
         assert "until no host runs version 0.1.0" in (await api.call("POST", *odd(*case))).value["message"], case
     for case in HARMLESS:
-        await api.made("POST", *odd(*case))
-    await api.made("PATCH", f"{PODS}/stored", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+        await api.request("POST", *odd(*case))
+    await api.request("PATCH", f"{PODS}/stored", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
 
 
 @pytest.mark.parametrize("is_sidecar", [False, True])
-async def test_pod_level_requests_default_to_peak_container_requests(both: Yardstick, is_sidecar: bool) -> None:
+async def test_pod_level_requests_default_to_peak_container_requests(both: ServerPair, is_sidecar: bool) -> None:
     first, main = ({"name": name, "image": "a:1", "resources": {"requests": {"cpu": "200m"}}} for name in ("a", "b"))
     first |= {"restartPolicy": "Always"} if is_sidecar else {}
     body = pod(initContainers=[first], containers=[main], resources={"limits": {"memory": "1Gi"}})
@@ -74,13 +74,13 @@ async def test_pod_level_requests_default_to_peak_container_requests(both: Yards
 async def test_pod_stored_with_fewer_requests_can_be_labelled() -> None:
     api, whole = Api(), {"limits": {"memory": "1Gi"}, "requests": {"memory": "1Gi"}}
     main = {"name": "a", "image": "a:1", "resources": {"requests": {"cpu": "200m"}}}
-    made = await api.made("POST", f"{PODS}?dryRun=All", pod("stored", containers=[main], resources=whole))
+    made = await api.request("POST", f"{PODS}?dryRun=All", pod("stored", containers=[main], resources=whole))
     api.store.put(codec.from_builtins("Pod", made | {"spec": made["spec"] | {"resources": whole}}))
-    labelled = await api.made("PATCH", f"{PODS}/stored", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+    labelled = await api.request("PATCH", f"{PODS}/stored", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
     assert labelled["spec"]["resources"] == whole
 
 
-async def test_negative_grace_period_becomes_one_second(both: Yardstick) -> None:
+async def test_negative_grace_period_becomes_one_second(both: ServerPair) -> None:
     await both.ask("POST", PODS, pod("hurried", nodeName="w1"))
     answers = await both.ask("DELETE", f"{PODS}/hurried?gracePeriodSeconds=-1")
     await both.ask("DELETE", f"{PODS}/hurried?gracePeriodSeconds=0")
@@ -90,14 +90,14 @@ async def test_negative_grace_period_becomes_one_second(both: Yardstick) -> None
 @pytest.mark.parametrize("policy", ["SingleStack", "PreferDualStack", "RequireDualStack"])
 @pytest.mark.parametrize("family", ["IPv4", "IPv6"])
 async def test_a_headless_service_without_a_selector_may_have_any_family(
-    both: Yardstick, policy: str, family: str
+    both: ServerPair, policy: str, family: str
 ) -> None:
     spec = {"clusterIP": "None", "ipFamilyPolicy": policy, "ipFamilies": [family]}
     theirs, ours = await both.ask("POST", *odd("Service", "spec", spec))
     assert ours.is_success and ours.value["spec"] == theirs.value["spec"]
 
 
-async def test_duplicate_owner_reference_is_stored_once(both: Yardstick) -> None:
+async def test_duplicate_owner_reference_is_stored_once(both: ServerPair) -> None:
     path = collection_path(kinds.by_name("ConfigMap"))
     owner = {"apiVersion": "v1", "kind": "Secret", "name": "a", "uid": "1", "controller": True}
     other = {**owner, "controller": False}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.api.kinds import by_name
-from tests.kubernetes.comparison import Yardstick, collection_path
+from tests.kubernetes.comparison import ServerPair, collection_path
 from tests.support.apiserver.every_kind import example
 from tests.support.apiserver.samples import CONFIG_MAPS
 
@@ -14,7 +14,7 @@ TWICE = b"apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: twice\ndata:\n  a:
 
 
 @pytest.mark.parametrize("validation", ["Strict", "Warn", "Ignore"])
-async def test_duplicate_key_in_applied_yaml_is_reported_with_its_line(both: Yardstick, validation: str) -> None:
+async def test_duplicate_key_in_applied_yaml_is_reported_with_its_line(both: ServerPair, validation: str) -> None:
     path = f"{CONFIG_MAPS}/twice?fieldManager=me&dryRun=All&fieldValidation={validation}"
     theirs, ours = (
         (each.status, each.warnings, each.value.get("message"), each.value.get("data"))
@@ -24,7 +24,7 @@ async def test_duplicate_key_in_applied_yaml_is_reported_with_its_line(both: Yar
 
 
 @pytest.mark.conformance("ServiceAccount, create and review token")
-async def test_token_response_has_the_account_and_granted_spec(both: Yardstick) -> None:
+async def test_token_response_has_the_account_and_granted_spec(both: ServerPair) -> None:
     await both.ask("POST", ACCOUNTS, {"metadata": {"name": "asks"}})
     theirs, ours = (
         (
@@ -45,7 +45,7 @@ async def test_token_response_has_the_account_and_granted_spec(both: Yardstick) 
         *("ResourceClaim", "ResourceClaimTemplate", "ResourceSlice", "RuntimeClass", "VolumeAttachment", "IPAddress"),
     ],
 )
-async def test_delete_returns_the_object_or_a_status_as_in_kubernetes(both: Yardstick, kind: str) -> None:
+async def test_delete_returns_the_object_or_a_status_as_in_kubernetes(both: ServerPair, kind: str) -> None:
     name, path = "192.0.2.77" if kind == "IPAddress" else "answered", collection_path(by_name(kind))
     assert [each.status for each in await both.ask("POST", path, example(kind, name))] == [201, 201]
     theirs, ours = await both.ask("DELETE", f"{path}/{name}")

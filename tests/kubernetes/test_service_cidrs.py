@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from tests.cluster.api import until
 from tests.cluster.manifests import service
-from tests.kubernetes.comparison import MERGE, Yardstick, unknown_differences
+from tests.kubernetes.comparison import MERGE, ServerPair, unknown_differences
 
 _RANGES = "/apis/networking.k8s.io/v1/servicecidrs"
 _SERVICES = "/api/v1/namespaces/default/services"
 
 
-async def test_added_service_cidr_accepts_the_same_addresses_as_kubernetes(both: Yardstick) -> None:
+async def test_added_service_cidr_accepts_the_same_addresses_as_kubernetes(both: ServerPair) -> None:
     async def compare(method, path, body=None, *media_type):
         theirs, ours = await both.ask(method, path, body, *media_type)
         assert unknown_differences(path, theirs, ours) == []

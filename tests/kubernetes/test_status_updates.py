@@ -6,7 +6,7 @@ import pytest
 
 from orchestr8.api.kinds import by_name
 from orchestr8.master.apiserver.messages import ClientCertificate
-from tests.kubernetes.comparison import MERGE, Yardstick, collection_path
+from tests.kubernetes.comparison import MERGE, ServerPair, collection_path
 from tests.support.apiserver.every_kind import example
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import PODS, pod
@@ -31,7 +31,7 @@ NAMES = {"APIService": "v1.by-status.example.com", "CustomResourceDefinition": "
         param("Service", marks=conformance("Service, complete ServiceStatus lifecycle")),
     ],
 )
-async def test_status_update_handles_labels_and_annotations_like_kubernetes(both: Yardstick, kind: str) -> None:
+async def test_status_update_handles_labels_and_annotations_like_kubernetes(both: ServerPair, kind: str) -> None:
     name, path = NAMES.get(kind, "by-status"), collection_path(by_name(kind))
     body = example(kind, name)
     if kind in NAMES:
@@ -54,7 +54,7 @@ async def test_status_update_handles_labels_and_annotations_like_kubernetes(both
 
 async def test_a_node_cannot_label_its_pods_through_their_status() -> None:
     api, node = Api(), ClientCertificate("system:node:w1", ("system:nodes",))
-    await api.made("POST", PODS, pod("web", nodeName="w1"))
+    await api.request("POST", PODS, pod("web", nodeName="w1"))
     path = f"{PODS}/web/status"
     assert (await api.call("PATCH", path, {"status": {"message": "mine"}}, who=node, content_type=MERGE)).status == 200
     refused = await api.call("PATCH", path, MARKED, who=node, content_type=MERGE)

@@ -9,13 +9,13 @@ import trio
 
 from orchestr8.api.storage.volume import SELECTED_NODE
 from tests.cluster.api import Api
-from tests.kubernetes.scheduler import NODE, Get, kube_scheduler, of_case, ours, reason, theirs
+from tests.kubernetes.scheduler import NODE, Get, for_case, kube_scheduler, ours, reason, theirs
 from tests.kubernetes.server import Server
 from tests.support.kubernetes.storage_scheduling import CASES, DRIVER, PLACED, SPACE, objects, pod, storage, unbound
 from tests.support.scheduler.devices import Manifest
 
 DRIVERS = [
-    each for case in CASES for each in of_case(case, [{"name": DRIVER, "nodeID": "n", "allocatable": {"count": 2}}])
+    each for case in CASES for each in for_case(case, [{"name": DRIVER, "nodeID": "n", "allocatable": {"count": 2}}])
 ]
 CSI_NODE = storage("CSINode", NODE, spec={"drivers": DRIVERS})
 
@@ -41,5 +41,5 @@ async def test_both_schedulers_block_the_same_pods(
     scheduler_api: Api, case: str, autojump_clock: trio.abc.Clock
 ) -> None:
     _, claims, expected = CASES[case]
-    pods = of_case(case, [pod(str(number), each) for number, each in enumerate(claims)])
+    pods = for_case(case, [pod(str(number), each) for number, each in enumerate(claims)])
     assert await ours([CSI_NODE, *objects(case)], pods, outcome) == theirs(scheduler_api, pods, outcome) == expected

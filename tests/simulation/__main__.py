@@ -52,18 +52,18 @@ def many(level: str, seeds: range, processes: int) -> int:
 
     Print each failure with its replay command as it is found, followed by progress and throughput.
     """
-    began = said = time.monotonic()
+    started = output = time.monotonic()
     total = parallel.Found()
     for findings in parallel.run_many(level, seeds, processes):
         total.add(findings)
         for seed, what in findings.failed.items():
             print(f"\n{what}\n{level} {seed} failed: .venv/bin/python -m tests.simulation {level} {seed} --story")
         now = time.monotonic()
-        if now - said > 10:
-            said = now
-            left = (len(seeds) - total.seeds) * (now - began) / total.seeds
+        if now - output > 10:
+            output = now
+            left = (len(seeds) - total.seeds) * (now - started) / total.seeds
             print(f"  {level}: {total.seeds} of {len(seeds)} seeds, {left:.0f} s to go", flush=True)
-    seconds = time.monotonic() - began
+    seconds = time.monotonic() - started
     print(
         f"{level}: seeds {seeds.start} to {seeds.stop - 1} on {processes} processes in {seconds:.1f} s, "
         f"{len(seeds) / seconds:.1f} seeds/s, {len(total.failed)} failed{_list(total.failed)}\n"

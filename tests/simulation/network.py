@@ -55,7 +55,7 @@ class SimNetwork:
     def cut_one_way(self, sender: str, receiver: str) -> None:
         self._cut.setdefault((sender, receiver), trio.current_time())
 
-    def mend_one_way(self, sender: str, receiver: str) -> None:
+    def repair_one_way(self, sender: str, receiver: str) -> None:
         """Restore one direction and deliver the buffered bytes, or reset the connections if the cut was too long."""
         since = self._cut.pop((sender, receiver), None)
         if since is None:

@@ -17,21 +17,23 @@ from orchestr8.pki import ca, certificates
 class Repository:
     """A test repository. ``login`` is the required ``user:password``, and ``answer`` overrides Git's responses."""
 
-    def __init__(self, folder):
-        self.folder = folder / "shop.git"
+    def __init__(self, directory):
+        self.directory = directory / "shop.git"
         self.url, self.authority_pem, self.login, self.answer, self.requests = "", b"", "", None, []
-        self.environment = {"PATH": "/usr/bin:/bin", "HOME": str(folder), "GIT_CONFIG_NOSYSTEM": "1"}
-        self.folder.mkdir()
+        self.environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory), "GIT_CONFIG_NOSYSTEM": "1"}
+        self.directory.mkdir()
         self.git("init", "-q", "-b", "main")
 
     def git(self, *words):
         who = ("-c", "user.name=Ann", "-c", "user.email=ann@example.com")
-        return subprocess.check_output(["git", *who, *words], cwd=self.folder, env=self.environment, text=True).strip()
+        return subprocess.check_output(
+            ["git", *who, *words], cwd=self.directory, env=self.environment, text=True
+        ).strip()
 
     def commit(self, files, message="Change the shop"):
         """Commit objects or bytes by path, and return the commit ID. A value of None deletes the file."""
         for name, content in files.items():
-            path = self.folder / name
+            path = self.directory / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.unlink(missing_ok=True)
             if content is not None:
@@ -54,7 +56,7 @@ class _Handler(BaseHTTPRequestHandler):
             return
         path, _, query = self.path.partition("?")
         variables = {
-            "GIT_PROJECT_ROOT": str(repository.folder.parent),
+            "GIT_PROJECT_ROOT": str(repository.directory.parent),
             "GIT_HTTP_EXPORT_ALL": "1",
             "GIT_PROTOCOL": self.headers.get("git-protocol", ""),
             "REQUEST_METHOD": self.command,
@@ -82,14 +84,14 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def git_server(folder, *, tls=False, host="127.0.0.1", name="", inside=lambda make, *arguments: make(*arguments)):
+def git_server(directory, *, tls=False, host="127.0.0.1", name="", inside=lambda make, *arguments: make(*arguments)):
     """Yield an empty repository.
 
     ``inside`` opens the socket, and may do so in another network namespace. ``name`` replaces the address in the URL
     and in the certificate.
     """
     name = name or host
-    repository = Repository(folder)
+    repository = Repository(directory)
     with inside(ThreadingHTTPServer, (host, 0), _Handler) as server:
         server.repository = repository
         server.handle_error = lambda *_: None  # clients are killed on purpose
@@ -97,9 +99,9 @@ def git_server(folder, *, tls=False, host="127.0.0.1", name="", inside=lambda ma
             now = dt.datetime.now(dt.UTC)
             authority, key = ca.create(now), ca.new_key()
             certificate = certificates.issue(authority, key.public_key(), certificates.master("git", (name,)), now)
-            (folder / "server.pem").write_bytes(certificate + ca.key_to_pem(key))
+            (directory / "server.pem").write_bytes(certificate + ca.key_to_pem(key))
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(folder / "server.pem")
+            context.load_cert_chain(directory / "server.pem")
             server.socket = context.wrap_socket(server.socket, server_side=True)
             repository.authority_pem = authority.certificate_pem
         repository.url = f"http{'s' * tls}://{name}:{server.server_port}/shop.git"

@@ -58,11 +58,16 @@ class Proxy:
     next start on, in the format of ``denied_signals.py``.
     """
 
-    def __init__(self, folder: Path, run: Path, environment: Mapping[str, str]) -> None:
+    def __init__(self, directory: Path, run: Path, environment: Mapping[str, str]) -> None:
         number = free_port()  # unique among the test processes
         self.address = f"127.77.{number // 256}.{number % 256}"
         self.nameserver = f"{self.address}:{number}"
-        self._config, self._data, self._run, self._log = folder / "config", folder / "data", run, folder / "proxy.log"
+        self._config, self._data, self._run, self._log = (
+            directory / "config",
+            directory / "data",
+            run,
+            directory / "proxy.log",
+        )
         self._environment = {"LOOK_SECONDS": "0.01", "REST_SECONDS": "0.01", **environment}
         self._supervisor: subprocess.Popen[bytes] | None = None
         self._version, self._pids = "", set()
@@ -275,10 +280,10 @@ def _listens(pid: int) -> bool:
 
 
 @contextlib.contextmanager
-def running_proxy(folder: Path, **environment: str) -> Iterator[Proxy]:
+def running_proxy(directory: Path, **environment: str) -> Iterator[Proxy]:
     """Yield a proxy that starts when it gets its first routes. ``environment`` configures the supervisor."""
     with tempfile.TemporaryDirectory(prefix="o8-proxy-") as run:  # short enough for Unix socket paths
-        proxy = Proxy(folder, Path(run), environment)
+        proxy = Proxy(directory, Path(run), environment)
         try:
             yield proxy
         finally:

@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
-TOP_FOLDERS = ("orchestr8", "tests", "docs", "systemd", "distribution", ".ci")
+TOP_DIRECTORIES = ("orchestr8", "tests", "docs", "systemd", "distribution", ".ci")
 
 _FILE = re.compile(r"(?<![\w/.:*{}<>$=-])(?:[\w.-]+/)*[\w-]+\.(?:py|md)\b(?![/\w(-])")
-_FOLDER = re.compile(r"(?<![\w/.:*{}<>$=~-])(?:[a-z0-9_-]+/)+(?=[`\s),;:]|\.\s|$)")
+_DIRECTORY = re.compile(r"(?<![\w/.:*{}<>$=~-])(?:[a-z0-9_-]+/)+(?=[`\s),;:]|\.\s|$)")
 # orchestr8.io is our API group.
 _MODULE = re.compile(r"(?<![\w/.:@-])(?!orchestr8\.io\b)(?:orchestr8|tests)(?:\.[a-z_]\w*)+(?:\.\w+)*(?![\w/(-])")
 _TOP_MODULES = "|".join(sorted(path.stem for path in (ROOT / "orchestr8").iterdir() if path.stem[0] != "_"))
@@ -56,7 +56,7 @@ def dead_names(path: Path) -> list[DeadName]:
 
 
 def _dead_in(text: str) -> Iterator[tuple[int, int, str]]:
-    checks = ((_FILE, _is_path), (_FOLDER, _is_path), (_MODULE, _is_module), (_CLASS, _is_in_program))
+    checks = ((_FILE, _is_path), (_DIRECTORY, _is_path), (_MODULE, _is_module), (_CLASS, _is_in_program))
     for pattern, exists in checks:
         yield from (_place(match, 0) for match in pattern.finditer(text) if not exists(match[0].rstrip("/")))
 
@@ -95,7 +95,7 @@ def _comments_and_docstrings(source: str) -> dict[int, int]:
 @cache
 def _path_ends() -> frozenset[str]:
     """Return every path suffix of every file and directory."""
-    within = [each.relative_to(ROOT) for top in TOP_FOLDERS for each in (ROOT / top).rglob("*")]
+    within = [each.relative_to(ROOT) for top in TOP_DIRECTORIES for each in (ROOT / top).rglob("*")]
     paths = [each.parts for each in within if "__pycache__" not in each.parts]
     paths += [(each.name,) for each in ROOT.iterdir()]
     return frozenset("/".join(parts[start:]) for parts in paths for start in range(len(parts)))
@@ -125,7 +125,7 @@ def _is_in_program(name: str) -> bool:
 
 def main() -> int:
     """Print every dead reference, and return 1 if there are any."""
-    files = [path for top in TOP_FOLDERS for kind in ("*.py", "*.md") for path in (ROOT / top).rglob(kind)]
+    files = [path for top in TOP_DIRECTORIES for kind in ("*.py", "*.md") for path in (ROOT / top).rglob(kind)]
     dead = [each for path in sorted([ROOT / "README.md", *files]) for each in dead_names(path)]
     for each in dead:
         print(each)

@@ -41,8 +41,10 @@ def test_a_master_that_makes_progress_may_exceed_its_start_timeout(cluster: Clus
     def restart_seconds() -> float:
         cluster.vm.run("systemctl restart orchestr8-master")
         properties = "-p ExecMainStartTimestampMonotonic -p ActiveEnterTimestampMonotonic"
-        began, ready = sorted(map(int, cluster.vm.run(f"systemctl show --value {properties} orchestr8-master").split()))
-        return (ready - began) / 1e6
+        started, ready = sorted(
+            map(int, cluster.vm.run(f"systemctl show --value {properties} orchestr8-master").split())
+        )
+        return (ready - started) / 1e6
 
     # The quota stretches the start to about a minute, whether or not the CPU is emulated.
     percent = min(100, max(2, round(100 * restart_seconds() / 60)))

@@ -24,7 +24,7 @@ def install_binary() -> None:
     installed = versions.Versions()
     with reporting_errors(api_hints=False):
         version = file.read_manifest(source).version
-        if source.parent != installed.folder / version:
+        if source.parent != installed.directory / version:
             installed.place(file.load(source, keys.trusted_keys()), unpacked=source.parent)
         before = installed.current()
         installed.switch(version)

@@ -37,15 +37,15 @@ case $(readlink -f "$(command -v orchestr8)") in
   ?*) echo program=yes ;;
 esac
 for role in master worker; do
-  folder=$(setting $role data_dir)
-  folder=${folder:-$state/$role}
-  pki=$folder/pki
+  directory=$(setting $role data_dir)
+  directory=${directory:-$state/$role}
+  pki=$directory/pki
   test -e "$pki/ca.crt" || continue
   test -e "$pki/ca.key" || test -e "$pki/tls.crt" || continue
-  echo "$role.unfinished=$(cat "$folder/setup-unfinished" 2>/dev/null)"
+  echo "$role.unfinished=$(cat "$directory/setup-unfinished" 2>/dev/null)"
   echo "$role.ca=$(base64 <"$pki/ca.crt" | tr -d '\n')"
   name=$(setting $role name)
-  echo "$role.name=${name:-$(cat "${folder%/*}/master/raft/node-id" 2>/dev/null)}"
+  echo "$role.name=${name:-$(cat "${directory%/*}/master/raft/node-id" 2>/dev/null)}"
   echo "$role.unit=$(systemctl is-active orchestr8-$role)"
 done
 true"""

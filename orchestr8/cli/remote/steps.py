@@ -32,13 +32,14 @@ _POLL_SECONDS = 2.0
 
 _ORCHESTR8 = 'exec orchestr8 "$@"'
 # /var/tmp and /tmp are often mounted noexec.
-_WITH_INPUT = """folder=$(mktemp -d /var/cache/orchestr8.XXXXXX); trap 'rm -rf "$folder"' EXIT
-trap exit HUP INT PIPE TERM; cat >"$folder/input"
+_WITH_INPUT = """directory=$(mktemp -d /var/cache/orchestr8.XXXXXX); trap 'rm -rf "$directory"' EXIT
+trap exit HUP INT PIPE TERM; cat >"$directory/input"
 """
-_AS_ADMINISTRATOR = _WITH_INPUT + 'KUBECONFIG=$folder/input orchestr8 "$@"'
-_RUN_FILE = _WITH_INPUT + 'XDG_CACHE_HOME=$folder sh "$folder/input" "$@"'
+_AS_ADMINISTRATOR = _WITH_INPUT + 'KUBECONFIG=$directory/input orchestr8 "$@"'
+_RUN_FILE = _WITH_INPUT + 'XDG_CACHE_HOME=$directory sh "$directory/input" "$@"'
 _UPGRADE = (
-    _WITH_INPUT + 'orchestr8 kubeconfig >"$folder/access"; KUBECONFIG=$folder/access orchestr8 upgrade "$folder/input"'
+    _WITH_INPUT
+    + 'orchestr8 kubeconfig >"$directory/access"; KUBECONFIG=$directory/access orchestr8 upgrade "$directory/input"'
 )
 # On a slow host a start can time out, after which systemd retries. A crash ends the wait.
 _START = """unit=orchestr8-$1; systemctl enable --quiet "$unit"

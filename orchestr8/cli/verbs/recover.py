@@ -192,7 +192,7 @@ def _back_up(settings: MasterSettings, own: Authorities, copy: SurvivingCopy) ->
         )
     except OSError as error:
         raise Failure(
-            f"{targets.folder}: cannot write a backup ({error.strerror or error}): nothing was changed",
+            f"{targets.directory}: cannot write a backup ({error.strerror or error}): nothing was changed",
             "free some space and try again",
         ) from error
 

@@ -129,9 +129,9 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
 
 def _remove_program() -> None:
     """Remove all installed binaries. They may include the running one, so nothing can be imported afterwards."""
-    if versions.COMMAND.is_symlink() and versions.COMMAND.readlink().is_relative_to(versions.FOLDER):
+    if versions.COMMAND.is_symlink() and versions.COMMAND.readlink().is_relative_to(versions.DIRECTORY):
         _remove(versions.COMMAND)
-    for directory in filter(Path.exists, (versions.FOLDER, versions.ROOT_CACHE)):
+    for directory in filter(Path.exists, (versions.DIRECTORY, versions.ROOT_CACHE)):
         _remove(directory)
 
 

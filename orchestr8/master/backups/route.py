@@ -67,20 +67,20 @@ class BackupHandler:
                 reason = request.json(_BackupParams).reason
                 return _progress_response(lambda _report: self.keeper.create(reason))
             case "GET", [name]:
-                return _file_response(await trio.to_thread.run_sync(self.keeper.folder.find, name))
+                return _file_response(await trio.to_thread.run_sync(self.keeper.directory.find, name))
             case "PUT", ["uploads", upload]:
                 return await self._receive(request, upload)
             case "POST", ["uploads", upload, "verify"]:
-                path = await trio.to_thread.run_sync(self.keeper.folder.received, upload)
+                path = await trio.to_thread.run_sync(self.keeper.directory.received, upload)
                 keys = self._keys(request)
                 return _progress_response(lambda _report: trio.to_thread.run_sync(_verify, path, keys))
             case "POST", ["uploads", upload, "restore"]:
-                path = await trio.to_thread.run_sync(self.keeper.folder.received, upload)
+                path = await trio.to_thread.run_sync(self.keeper.directory.received, upload)
                 return self._restore(request, path, upload)
             case "POST", [name, "verify"]:
                 return _progress_response(lambda _report: self._verify(name))
             case "POST", [name, "restore"]:
-                return self._restore(request, await trio.to_thread.run_sync(self.keeper.folder.find, name))
+                return self._restore(request, await trio.to_thread.run_sync(self.keeper.directory.find, name))
         raise NotFound(NO_SUCH_RESOURCE)
 
     def metrics(self) -> str:
@@ -91,7 +91,7 @@ class BackupHandler:
         if offset is None:
             raise BadRequest("offset is missing: pass offset=N, the position of this part in the file")
         try:
-            length = await trio.to_thread.run_sync(self.keeper.folder.receive, upload, offset, request.body)
+            length = await trio.to_thread.run_sync(self.keeper.directory.receive, upload, offset, request.body)
         except OSError as error:
             raise _disk_error(error) from error
         return json_response({"bytes": length})
@@ -117,7 +117,7 @@ class BackupHandler:
             finally:
                 if upload:
                     with trio.CancelScope(shield=True):
-                        await trio.to_thread.run_sync(self.keeper.folder.drop, upload)
+                        await trio.to_thread.run_sync(self.keeper.directory.drop, upload)
 
         return _progress_response(run_restore)
 

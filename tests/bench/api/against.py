@@ -150,7 +150,7 @@ def measure(run: Run, rows: str, seconds: float, rounds: int) -> list[str]:
     """Measure the rows whose name contains ``rows``. Return any leaked resources."""
     lab = Lab(hosts=["m1", "m2", "m3", "k1", "s1"])
     with lab, Cluster(lab, ["m1", "m2", "m3"], []) as cluster, Inside(lab.segment) as inside, ExitStack() as stack:
-        server = Server(lab.folder / "kubernetes", lab["k1"].ip)
+        server = Server(lab.directory / "kubernetes", lab["k1"].ip)
         with entered(lab["k1"].netns):
             stack.enter_context(server)
         cluster.start_masters()
@@ -160,7 +160,7 @@ def measure(run: Run, rows: str, seconds: float, rounds: int) -> list[str]:
         ours = _Side(lab, inside, cluster.kubeconfig, f"https://{leader.ip}:{API_PORT}", pids)
         theirs = _Side(lab, inside, server.kubeconfig, server.url, [server.pid, server.etcd_pid])
         single = stack.enter_context(Cluster(lab, ["s1"], []))
-        single.kubeconfig = lab.folder / "single.kubeconfig"
+        single.kubeconfig = lab.directory / "single.kubeconfig"
         single.start_masters()
         one = _Side(lab, inside, single.kubeconfig, f"https://{lab['s1'].ip}:{API_PORT}", ())
         run.peers.append(f"{server.versions()} member; ours are three masters, of which the leader is asked")

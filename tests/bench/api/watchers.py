@@ -108,7 +108,7 @@ class Watchers:
         self._nursery = nursery
         self._writer = Client(context, servers[0])
         self._clients: list[Client] = []
-        self._heard = Heard(0)
+        self._received = Heard(0)
 
     async def make_objects(self) -> None:
         async def make(first: int) -> None:
@@ -129,11 +129,11 @@ class Watchers:
             await client.close()
         if not resume:
             self._clients = [Client(self._context, self._servers[n % len(self._servers)]) for n in range(self._count)]
-        limiter, began = trio.CapacityLimiter(at_once), trio.current_time()
+        limiter, started = trio.CapacityLimiter(at_once), trio.current_time()
         async with trio.open_nursery() as opening:
             for number, client in enumerate(self._clients):
                 opening.start_soon(self._open, number, client, limiter, together)
-        return trio.current_time() - began
+        return trio.current_time() - started
 
     async def _open(self, number: int, client: Client, limiter: trio.CapacityLimiter, together: bool) -> None:
         chosen = "" if together else f"&fieldSelector=metadata.name%3Dwatched-{number}"
@@ -154,24 +154,24 @@ class Watchers:
         with contextlib.suppress(trio.ClosedResourceError):  # closed by ``watch``, which then reconnects
             while data := await client.receive():
                 for sent in _MOMENT.findall(data):
-                    self._heard.add(trio.current_time() - float(sent))
+                    self._received.add(trio.current_time() - float(sent))
 
     async def change(self, number: int) -> float:
         """Change one object and return the duration of the write in seconds."""
-        began = trio.current_time()
-        body = json.dumps({"data": {"at": f"{began:.6f}"}})
+        started = trio.current_time()
+        body = json.dumps({"data": {"at": f"{started:.6f}"}})
         await self._writer.ask("PATCH", f"{_CONFIG_MAPS}/watched-{number}", body, "application/merge-patch+json")
-        return trio.current_time() - began
+        return trio.current_time() - started
 
     async def own(self, rate: float, seconds: float) -> dict[str, float]:
         writes: list[float] = []
-        count, began = int(rate * seconds), trio.current_time()
-        self._heard = Heard(count)
+        count, started = int(rate * seconds), trio.current_time()
+        self._received = Heard(count)
         for number in range(count):
-            await trio.sleep_until(began + number / rate)
+            await trio.sleep_until(started + number / rate)
             writes.append(await self.change(number * 7 % self._count))
-        delays = await self._heard.complete()
-        reached = count / (trio.current_time() - began)
+        delays = await self._received.complete()
+        reached = count / (trio.current_time() - started)
         return {
             "p50_ms": 1000 * statistics.median(delays),
             "p99_ms": 1000 * _p99(delays),
@@ -185,9 +185,9 @@ class Watchers:
     async def change_one(self, times: int) -> dict[str, float]:
         last = []
         for _ in range(times):
-            self._heard = Heard(self._count)
+            self._received = Heard(self._count)
             await self.change(0)
-            last.append(1000 * max(await self._heard.complete()))
+            last.append(1000 * max(await self._received.complete()))
         return {"last_ms": statistics.median(last), "worst_ms": max(last)}
 
     async def reconnect(self, *, resume: bool) -> dict[str, float]:
@@ -196,9 +196,9 @@ class Watchers:
         async def ask() -> None:
             with scope:
                 while True:
-                    began = trio.current_time()
+                    started = trio.current_time()
                     await self._writer.ask("GET", f"{_CONFIG_MAPS}/watched-0")
-                    others.append(trio.current_time() - began)
+                    others.append(trio.current_time() - started)
                     await trio.sleep(0.02)
 
         async with trio.open_nursery() as nursery:

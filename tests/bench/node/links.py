@@ -15,7 +15,7 @@ from tests.bench.figures import Figure, Series
 from tests.bench.objects import IMAGE
 from tests.cluster.lab import Host, Lab, registry
 from tests.cluster.network import agent
-from tests.cluster.network.conftest import STATE_FOLDER
+from tests.cluster.network.conftest import STATE_DIRECTORY
 
 _PODS = 20
 
@@ -43,19 +43,19 @@ def _attached(host: Host) -> tuple[list[float], list[float]]:
     """Return the milliseconds of each ``attach`` and ``detach`` on a node's real network, timed from outside."""
     pids = [host.popen(["unshare", "--net", "sleep", "300"]) for _ in range(_PODS)]
     driver = host.popen(
-        [sys.executable, "-m", agent.__name__, STATE_FOLDER], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        [sys.executable, "-m", agent.__name__, STATE_DIRECTORY], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     )
     assert driver.stdin is not None and driver.stdout is not None
 
     def ask(verb: str, *arguments: object) -> float:
         assert driver.stdin is not None and driver.stdout is not None
-        began = time.monotonic()
+        started = time.monotonic()
         driver.stdin.write(json.dumps([verb, arguments]).encode() + b"\n")
         driver.stdin.flush()
         outcome, value = json.loads(driver.stdout.readline())
         if outcome != "ok":
             raise AssertionError(f"{verb}: {value}")
-        return 1e3 * (time.monotonic() - began)
+        return 1e3 * (time.monotonic() - started)
 
     try:
         ask("open", [host.ip], ["10.70.1.0/24"], ["10.96.0.0/16"])

@@ -57,10 +57,10 @@ def _measure(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
     seconds = []
     for number in range(HOSTS, HOSTS + 3 * repetitions):
         time.sleep(_QUIET_SECONDS)
-        began = time.monotonic()
+        started = time.monotonic()
         api.request("POST", _INGRESSES, _ingress(number))
         wait_for(_host(number), 60)
-        seconds.append(time.monotonic() - began)
+        seconds.append(time.monotonic() - started)
     time.sleep(_QUIET_SECONDS)
     size = sum(len(base64.b64decode(each)) for each in api.get(_CONFIG)["data"].values())
     resident = _resident_bytes(worker.run(["pgrep", "-nx", "haproxy"]).stdout.strip(), worker)

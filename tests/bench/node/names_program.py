@@ -65,10 +65,10 @@ def one_by_one(questions: list[bytes], port: int) -> list[float]:
         sock.settimeout(5)
         sock.connect((ADDRESS, port))
         for wire in questions:
-            began = time.perf_counter()
+            started = time.perf_counter()
             sock.send(wire)
             sock.recv(4096)
-            taken.append(1e3 * (time.perf_counter() - began))
+            taken.append(1e3 * (time.perf_counter() - started))
     return taken
 
 
@@ -77,13 +77,13 @@ def rate(questions: list[bytes], port: int) -> float:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.settimeout(5)
         sock.connect((ADDRESS, port))
-        began, sent = time.perf_counter(), 0
+        started, sent = time.perf_counter(), 0
         for answered in range(len(questions)):
             while sent < len(questions) and sent - answered < _AT_ONCE:
                 sock.send(questions[sent])
                 sent += 1
             sock.recv(4096)
-    return len(questions) / (time.perf_counter() - began)
+    return len(questions) / (time.perf_counter() - started)
 
 
 def client(count: int) -> None:

@@ -17,7 +17,7 @@ from orchestr8.api.network.policy import PolicyPeer
 from tests.bench.figures import Figure
 from tests.cluster.lab import Host, Lab
 from tests.cluster.network import agent
-from tests.cluster.network.conftest import ROOT, STATE_FOLDER
+from tests.cluster.network.conftest import ROOT, STATE_DIRECTORY
 
 _PODS, _POLICIES, _PEERS = 110, 10, 1_000
 
@@ -48,20 +48,20 @@ def policies(pods: int, peers: int) -> PodPolicies:
 
 
 def _one(host: Host) -> dict[str, float]:
-    argv = [sys.executable, "-m", agent.__name__, STATE_FOLDER]
+    argv = [sys.executable, "-m", agent.__name__, STATE_DIRECTORY]
     driver = host.popen(argv, cwd=str(ROOT), stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert driver.stdin is not None and driver.stdout is not None
 
     def load(wanted: PodPolicies) -> float:
         assert driver.stdin is not None and driver.stdout is not None
         line = msgspec.json.encode(["sync_policies", [wanted]])
-        began = time.monotonic()
+        started = time.monotonic()
         driver.stdin.write(line + b"\n")
         driver.stdin.flush()
         outcome, value = json.loads(driver.stdout.readline())
         if outcome != "ok":
             raise AssertionError(value)
-        return 1e3 * (time.monotonic() - began)
+        return 1e3 * (time.monotonic() - started)
 
     try:
         return {

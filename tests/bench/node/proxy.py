@@ -46,7 +46,7 @@ class _Running(NamedTuple):
 
 
 def measure(repetitions: int, seconds: int) -> list[Figure]:
-    with tempfile.TemporaryDirectory() as folder, _proxies(Path(folder)) as proxies:
+    with tempfile.TemporaryDirectory() as directory, _proxies(Path(directory)) as proxies:
         runs: dict[str, list[dict[str, float]]] = {name: [] for name in proxies}
         for number in range(repetitions):
             for name in list(proxies)[:: -1 if number % 2 else 1]:
@@ -71,7 +71,7 @@ def measure(repetitions: int, seconds: int) -> list[Figure]:
 
 
 @contextmanager
-def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
+def _proxies(directory: Path) -> Iterator[dict[str, _Running]]:
     backend, port = free_port(), free_port()
     sites = [ingress(f"s{n}", (f"s{n}.lab", "Prefix", "/", f"s{n}:{backend}")) for n in range(HOSTS)]
     services = [service(f"s{n}", _BACKEND, ("http", backend)) for n in range(HOSTS)]
@@ -79,14 +79,18 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
     with ExitStack() as stack:
 
         def by_hand(name: str, address: str, head: str) -> _Running:
-            return start(name, (address, port), head + _by_hand(folder, address, port, backend), *_HAPROXY)
+            return start(name, (address, port), head + _by_hand(directory, address, port, backend), *_HAPROXY)
 
         def start(name: str, address: tuple[str, int], text: str, *command: str) -> _Running:
-            (folder / name).write_text(text)
-            log = stack.enter_context((folder / f"{name}.log").open("w"))
+            (directory / name).write_text(text)
+            log = stack.enter_context((directory / f"{name}.log").open("w"))
             # Start a new session, as our proxy does, because the kernel may share CPU time between sessions.
             process = subprocess.Popen(
-                [*command, folder / name], env={"HOME": str(folder)}, stdout=log, stderr=log, start_new_session=True
+                [*command, directory / name],
+                env={"HOME": str(directory)},
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
             )
             stack.enter_context(process)
             stack.callback(process.kill)
@@ -95,9 +99,9 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
 
         answering = f"frontend all\n  bind {_BACKEND}:{backend}\n  http-request return status 200\n"
         start("backend", (_BACKEND, backend), f"global\n  nbthread 1\n{_DEFAULTS}{answering}", *_HAPROXY)
-        ours = stack.enter_context(running_proxy(folder / "ours", LOOK_SECONDS="0.1"))
+        ours = stack.enter_context(running_proxy(directory / "ours", LOOK_SECONDS="0.1"))
         ours.serve(routes_of(view, routing.ingress_routes(view).listeners))
-        (folder / "hosts.map").write_text("".join(f"s{n}.lab s{n}\n" for n in range(HOSTS)))
+        (directory / "hosts.map").write_text("".join(f"s{n}.lab s{n}\n" for n in range(HOSTS)))
         config = caddy.config(view, beside_haproxy=False) | {"admin": {"disabled": True}}
         config["apps"]["http"]["servers"]["http"]["listen"] = [f"127.0.0.2:{port}"]
         yield {
@@ -108,7 +112,7 @@ def _proxies(folder: Path) -> Iterator[dict[str, _Running]]:
         }
 
 
-def _by_hand(folder: Path, address: str, port: int, backend: int) -> str:
+def _by_hand(directory: Path, address: str, port: int, backend: int) -> str:
     """Return a typical manual configuration for the same hosts: a host map and the same forwarding headers."""
     frontend = f"""frontend all
   bind {address}:{port}
@@ -116,7 +120,7 @@ def _by_hand(folder: Path, address: str, port: int, backend: int) -> str:
   http-request set-header x-real-ip %[src]
   http-request set-header x-forwarded-proto http
   http-request set-header x-forwarded-host %[req.hdr(host)]
-  use_backend %[req.hdr(host),field(1,:),lower,map_str({folder}/hosts.map)]
+  use_backend %[req.hdr(host),field(1,:),lower,map_str({directory}/hosts.map)]
 """
     return frontend + "".join(f"backend s{n}\n  server s {_BACKEND}:{backend}\n" for n in range(HOSTS))
 

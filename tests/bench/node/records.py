@@ -30,8 +30,8 @@ _ENTRY = '2026-01-01T00:00:00.123456789+00:00 stdout F level=info msg="GET /orde
 
 def measure(repetitions: int) -> list[Figure]:
     samples = [trio.run(_sample_ms) for _ in range(repetitions)]
-    with tempfile.TemporaryDirectory() as folder:
-        log = Path(folder) / "0.log"
+    with tempfile.TemporaryDirectory() as directory:
+        log = Path(directory) / "0.log"
         log.write_text("".join(map(_ENTRY.format, range(_LOG_MEGABYTES * 10**6 // len(_ENTRY)))))
         searches = [_LOG_MEGABYTES / trio.run(_search_seconds, log) for _ in range(repetitions)]
     return [
@@ -64,19 +64,19 @@ async def _sample_ms() -> float:
     assignments, rng = _assigned(limits.PODS_PER_NODE), random.Random(1)
     history = UsageHistory(FakeHost(), Clock(0.0), lambda: assignments)
     reports = [_report(assignments, limits.USAGE_SECONDS * number, rng) for number in range(600)]
-    began = time.process_time()
+    started = time.process_time()
     for report in reports:
         history.add(report, 1)
-    return 1000 * (time.process_time() - began) / len(reports)
+    return 1000 * (time.process_time() - started) / len(reports)
 
 
 async def _search_seconds(log: Path) -> float:
     reader = LineReader(LogSearch(namespace="", namespace_uid="", match="timeout"), "web", "main", None)
-    began = time.monotonic()
+    started = time.monotonic()
     async with contextlib.aclosing(read_log(str(log), LogOptions(timestamps=True), trio.sleep_forever)) as pieces:
         async for piece in pieces:
             reader.feed(piece)
-    return time.monotonic() - began
+    return time.monotonic() - started
 
 
 def _assigned(pods: int) -> Assignments:

@@ -197,11 +197,11 @@ def _moved(cluster: Cluster, here: Space) -> float:
     until("it answers", lambda: who(cluster, address), holds=bool)
     first = announcer(here.get("Service", "web"))
     cluster.lab[first].power_off()
-    began = time.monotonic()
+    started = time.monotonic()
     mode = ("--connect-timeout", "0.1")
     while not who(cluster, address, *mode):
-        if time.monotonic() > began + 20:
+        if time.monotonic() > started + 20:
             raise TimeoutError(f"{address} does not answer 20 s after {first} lost power")
-    taken = time.monotonic() - began
-    cluster.mend()
+    taken = time.monotonic() - started
+    cluster.repair()
     return taken

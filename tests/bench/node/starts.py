@@ -25,9 +25,9 @@ def measure(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             for number in range(repetitions):
                 name = f"starts-{count}-{number}"
                 with watching(way, server, PODS) as watch:
-                    began = time.monotonic()
+                    started = time.monotonic()
                     ask("POST", DEPLOYMENTS, deployment(name, count, nodeName=worker.name))
-                    rates.append(count / (until_running(watch, count, 180) - began))
+                    rates.append(count / (until_running(watch, count, 180) - started))
                 remove_deployment(ask, way, name, count)
                 podman.append(count / bare.run_at_once_seconds(worker, count, min(count, _IN_FLIGHT)))
             beside = [Series(f"podman run --net none, {_IN_FLIGHT} at a time", podman)]

@@ -28,12 +28,12 @@ _PARTS = ("writes", "mixes", "plain", "killed", "memory")
 _INSIDE = "--inside"
 
 
-def measured(folder: Path, only: list[str], rounds: int, seconds: float, kills: int, churns: int) -> dict[str, Any]:
+def measured(directory: Path, only: list[str], rounds: int, seconds: float, kills: int, churns: int) -> dict[str, Any]:
     results: dict[str, Any] = {"runs": [], "killed": {}, "memory": {}}
-    identities = Identities(folder / "identities")
+    identities = Identities(directory / "identities")
     with ExitStack() as stack:
-        masters, etcd = Masters(folder, identities), Etcd(folder, identities, tls=True)
-        plain, clear = Etcd(folder, identities, tls=False), Masters(folder, identities, encrypted=False)
+        masters, etcd = Masters(directory, identities), Etcd(directory, identities, tls=True)
+        plain, clear = Etcd(directory, identities, tls=False), Masters(directory, identities, encrypted=False)
         systems: dict[str, Masters | Etcd] = {each.name: each for each in (masters, etcd, plain, clear)}
         for system in (masters, etcd, *((plain, clear) if "plain" in only else ())):
             stack.callback(system.close)
@@ -112,12 +112,12 @@ def main() -> int:
         command = ["unshare", "--net", "sh", "-c", own, "sh", sys.executable, "-m", "tests.bench.store", _INSIDE]
         return subprocess.run([*command, *sys.argv[1:]], cwd=machine.ROOT, check=False).returncode
     rounds, seconds, kills, churns = (1, 1.0, 2, 1) if options.quick else (5, 2.0, 10, 3)
-    began, here = dt.datetime.now(dt.UTC), machine.describe()
-    with tempfile.TemporaryDirectory(dir=options.folder) as folder:
-        results = measured(Path(folder), only, options.rounds or rounds, options.seconds or seconds, kills, churns)
+    started, here = dt.datetime.now(dt.UTC), machine.describe()
+    with tempfile.TemporaryDirectory(dir=options.directory) as directory:
+        results = measured(Path(directory), only, options.rounds or rounds, options.seconds or seconds, kills, churns)
     document = {
-        "date": began.isoformat(timespec="seconds"),
-        "seconds": round((dt.datetime.now(dt.UTC) - began).total_seconds()),
+        "date": started.isoformat(timespec="seconds"),
+        "seconds": round((dt.datetime.now(dt.UTC) - started).total_seconds()),
         "command": shlex.join(
             ["python", "-m", "tests.bench.store", *(each for each in sys.argv[1:] if each != _INSIDE)]
         ),

@@ -43,18 +43,18 @@ def run(pipe: Pipe, order: dict[str, Any]) -> dict[str, Any]:
         pipe.watch(keys[: order["watchers"]])
     took: list[tuple[bool, float]] = []
     seen: list[float] = []
-    began: dict[int, tuple[bool, float]] = {}
+    started: dict[int, tuple[bool, float]] = {}
     written: list[float] = []
     ready = list(range(order["clients"]))
     start = now = time.perf_counter()
     end, issued, cpu = start + order["seconds"], 0, time.process_time()
     first = int(start * 1000) % 10**6 * 10**6  # keep sequence numbers distinct from those of earlier runs
-    while ready or began:
+    while ready or started:
         for client in ready:
             issued += 1
             name = keys[issued % KEYS]
             is_read = reads > 0 and issued % 10 < reads
-            began[client] = (is_read, now)
+            started[client] = (is_read, now)
             if is_read:
                 pipe.read(client, name)
             else:
@@ -64,7 +64,7 @@ def run(pipe: Pipe, order: dict[str, Any]) -> dict[str, Any]:
         done = pipe.receive()
         now = time.perf_counter()
         for client in done:
-            is_read, since = began.pop(client)
+            is_read, since = started.pop(client)
             took.append((is_read, now - since))
         if pipe.seen:
             seen += [now - written[sequence_of(value) - first] for value in pipe.seen]

@@ -30,7 +30,7 @@ from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.store.command import Txn, decode_batch
 from tests.bench.store.pipes import NAMESPACE
-from tests.cluster.raft.master import obey, tell
+from tests.cluster.raft.master import execute, tell
 
 
 class CountingDisk(DirectoryDisk):
@@ -80,15 +80,15 @@ class Desk:
                     await stream.send(documents)
 
 
-async def main(folder: Path, name: str, members: dict[str, str], encrypted: bool) -> None:
-    identity = files.load_identity(folder)
+async def main(directory: Path, name: str, members: dict[str, str], encrypted: bool) -> None:
+    identity = files.load_identity(directory)
     assert identity is not None
     network = TlsNetwork(
         client=tls_contexts.rpc_client(identity.ca_pem, identity), server=tls_contexts.rpc_server(identity)
     )
     service = RpcService()
-    disk, rng = CountingDisk(folder / "raft"), random.SystemRandom()
-    keys = EncryptionKeys(folder, rng)
+    disk, rng = CountingDisk(directory / "raft"), random.SystemRandom()
+    keys = EncryptionKeys(directory, rng)
     if encrypted:
         keys.ensure_generation(1)
     async with disk:
@@ -97,7 +97,7 @@ async def main(folder: Path, name: str, members: dict[str, str], encrypted: bool
             service.include(Desk(store).service())
 
             async def answer(order: dict[str, Any]) -> None:
-                tell(syncs=disk.syncs) if order["do"] == "syncs" else tell(**await obey(store, order))
+                tell(syncs=disk.syncs) if order["do"] == "syncs" else tell(**await execute(store, order))
 
             async with trio.open_nursery() as nursery:
                 await nursery.start(server.serve, network, members[name], service)

@@ -46,9 +46,9 @@ class Pipe(Protocol):
     def close(self) -> None: ...
 
 
-def dial(system: str, address: str, identity_folder: Path, timeout_seconds: float | None = None) -> Pipe:
+def dial(system: str, address: str, identity_directory: Path, timeout_seconds: float | None = None) -> Pipe:
     """Connect to ``system``: masters, etcd or etcd-plain (no TLS). Raise OSError on failure."""
-    identity = files.load_identity(identity_folder)
+    identity = files.load_identity(identity_directory)
     assert identity is not None
     host, _, port = address.rpartition(":")
     plain = socket.create_connection((host, int(port)), timeout_seconds or 5.0)

@@ -35,8 +35,8 @@ class System(Protocol):
 class Members:
     """Base class of both systems, which manages the member processes by name."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
     def cpu_seconds(self) -> float:
@@ -59,8 +59,8 @@ class Members:
 class Identities:
     """Issuer of certificates from one CA, for the members and the load generator."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self._authority = ca.create(dt.datetime.now(dt.UTC))
 
     def make(self, name: str, address: str) -> Path:
@@ -68,28 +68,28 @@ class Identities:
         subject = certificates.master(name, [address])
         certificate = certificates.issue(self._authority, key.public_key(), subject, dt.datetime.now(dt.UTC))
         identity = files.TlsIdentity(self._authority.certificate_pem, certificate, ca.key_to_pem(key))
-        files.save_identity(self.folder / name, identity)
-        return self.folder / name
+        files.save_identity(self.directory / name, identity)
+        return self.directory / name
 
 
 class Masters(Members):
     """Three store members, which encrypt their files only if ``encrypted`` is set."""
 
-    def __init__(self, folder: Path, identities: Identities, *, encrypted: bool = True) -> None:
-        super().__init__(folder)
+    def __init__(self, directory: Path, identities: Identities, *, encrypted: bool = True) -> None:
+        super().__init__(directory)
         self.name = "masters" if encrypted else "masters-clear"
         self._encrypted = encrypted
         net, letter = (0, "m") if encrypted else (3, "c")
         self.members = {f"{letter}{number}": f"127.0.{net}.{number}:7443" for number in (1, 2, 3)}
-        self._folders = {name: identities.make(name, at.partition(":")[0]) for name, at in self.members.items()}
+        self._directories = {name: identities.make(name, at.partition(":")[0]) for name, at in self.members.items()}
 
     def address(self, member: str) -> str:
         return self.members[member]
 
     def start(self, *members: str) -> None:
         for name in members or self.members:
-            arguments = [str(self._folders[name]), name, json.dumps(self.members), json.dumps(self._encrypted)]
-            with (self.folder / f"{name}.log").open("ab") as log:
+            arguments = [str(self._directories[name]), name, json.dumps(self.members), json.dumps(self._encrypted)]
+            with (self.directory / f"{name}.log").open("ab") as log:
                 self.processes[name] = subprocess.Popen(
                     [sys.executable, "-m", "tests.bench.store.member", *arguments],
                     stdin=subprocess.PIPE,
@@ -127,14 +127,14 @@ class Masters(Members):
         assert stdout is not None
         line = stdout.readline()
         if not line:
-            raise OSError(f"{member} has ended: see {self.folder / member}.log")
+            raise OSError(f"{member} has ended: see {self.directory / member}.log")
         answer: dict[str, Any] = json.loads(line)
         return answer
 
 
 class Etcd(Members):
-    def __init__(self, folder: Path, identities: Identities, *, tls: bool) -> None:
-        super().__init__(folder)
+    def __init__(self, directory: Path, identities: Identities, *, tls: bool) -> None:
+        super().__init__(directory)
         self.name = "etcd" if tls else "etcd-plain"
         self._scheme = "https" if tls else "http"
         net = 1 if tls else 2
@@ -147,7 +147,7 @@ class Etcd(Members):
 
     def start(self, *members: str) -> None:
         for name in members or self._hosts:
-            with (self.folder / f"{self.name}-{name}.log").open("ab") as log:
+            with (self.directory / f"{self.name}-{name}.log").open("ab") as log:
                 command = self._command(name)
                 self.processes[name] = subprocess.Popen(command, stdout=log, stderr=log)
         for name in members or self._hosts:
@@ -194,15 +194,20 @@ class Etcd(Members):
         def url(host: str, port: int) -> str:
             return f"{self._scheme}://{host}:{port}"
 
-        folder, host = self._identities[name], self._hosts[name]
+        directory, host = self._identities[name], self._hosts[name]
         cluster = ",".join(f"{each}={url(at, 2380)}" for each, at in self._hosts.items())
-        command = ["etcd", "--name", name, "--data-dir", str(folder / "data"), "--initial-cluster", cluster]
+        command = ["etcd", "--name", name, "--data-dir", str(directory / "data"), "--initial-cluster", cluster]
         command += ["--listen-peer-urls", url(host, 2380), "--initial-advertise-peer-urls", url(host, 2380)]
         command += ["--listen-client-urls", url(host, 2379), "--advertise-client-urls", url(host, 2379)]
         if self._scheme == "https":
             for prefix in ("--", "--peer-"):
-                command += [f"{prefix}cert-file", str(folder / "tls.crt"), f"{prefix}key-file", str(folder / "tls.key")]
-                command += [f"{prefix}trusted-ca-file", str(folder / "ca.crt"), f"{prefix}client-cert-auth"]
+                command += [
+                    f"{prefix}cert-file",
+                    str(directory / "tls.crt"),
+                    f"{prefix}key-file",
+                    str(directory / "tls.key"),
+                ]
+                command += [f"{prefix}trusted-ca-file", str(directory / "ca.crt"), f"{prefix}client-cert-auth"]
         return command
 
 

@@ -17,7 +17,7 @@ from tests.cluster.space import Space
 @pytest.fixture(scope="package")
 def viewer_kubeconfig(shared_cluster: Cluster) -> Path:
     """Return the kubeconfig of a user who can read everything except Secrets."""
-    file = shared_cluster.lab.folder / "viewer.kubeconfig"
+    file = shared_cluster.lab.directory / "viewer.kubeconfig"
     file.write_text(shared_cluster.masters[0].run([ORCHESTR8, "kubeconfig", "--viewer=vera"]).stdout)
     return file
 

@@ -15,7 +15,7 @@ SAYS = ("sh", "-c", "echo out; echo err >&2; exit 4")  # a command
 # Script fragment that blocks until the test runs LET_GO in the container. It also waits for LET_GO to exit, because
 # a container that exits first would kill that process.
 WAIT = "until [ -s /tmp/go ] && read pid </tmp/go && [ ! -e /proc/$pid ]; do sleep 0.1; done"
-LET_GO = ("sh", "-c", "echo $$ >/tmp/go")
+RELEASE = ("sh", "-c", "echo $$ >/tmp/go")
 # Prints the terminal size at start and on every resize, echoes one word, and exits with 7 on SIGINT.
 AT_TERMINAL = """
 trap 'stty size' WINCH

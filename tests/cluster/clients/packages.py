@@ -38,7 +38,7 @@ def helm() -> Path:
     return _taken(_HELM, "helm", _take_helm)
 
 
-def folder(package: Package, path: str) -> Path:
+def directory(package: Package, path: str) -> Path:
     """Return the unpacked directory ``path`` of the package."""
 
     def take(wheel: zipfile.ZipFile, into: Path) -> None:

@@ -17,9 +17,9 @@ from orchestr8.pki import ca
 from tests.cluster.clients.objects import (
     AT_TERMINAL,
     IMAGE,
-    LET_GO,
     NO_IMAGE,
     OTHER_IMAGE,
+    RELEASE,
     ROOT_CA,
     WAIT,
     Object,
@@ -310,7 +310,7 @@ def test_logs_follow_tail_and_previous(cli: Program, kubectl: Program) -> None:
     with cli.running("logs", "-f", "p") as follow:
         assert follow.stdout is not None
         assert [follow.stdout.readline() for _ in range(2)] == ["one\n", "two\n"]
-        kubectl("exec", "p", "--", *LET_GO)
+        kubectl("exec", "p", "--", *RELEASE)
         assert follow.communicate(timeout=30)[0] == "three\n"
         assert follow.returncode == 0
     cli.until(("get", "pod/p", "--no-headers"), lambda line: line.split()[3] == "1")

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.cluster.api import until
-from tests.cluster.clients.objects import LET_GO, WAIT, config_map, deployment, pod
+from tests.cluster.clients.objects import RELEASE, WAIT, config_map, deployment, pod
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import API_PORT, Cluster
 
@@ -19,7 +19,7 @@ from tests.cluster.cluster import API_PORT, Cluster
 def restart_masters(cluster: Cluster, namespace: str) -> Iterator[None]:
     """Restart all masters before the namespace is deleted, because deletion needs a quorum."""
     yield
-    cluster.mend()
+    cluster.repair()
 
 
 @pytest.fixture
@@ -79,7 +79,7 @@ def test_isolated_and_frozen_masters_are_skipped(cluster: Cluster, cli: Program)
     cluster.processes[f"{second.name}-master"].send_signal(signal.SIGSTOP)
     # Two of three masters are down. The third is tried last and reports its own view.
     assert "Cluster without a quorum: as seen by m3" in cli.out("status")
-    cluster.mend()
+    cluster.repair()
     # Warnings that the faults caused, such as a failed port probe or slow fsyncs, take up to a minute to expire.
     cli.until(("status",), lambda text: "Cluster healthy" in text, seconds=120)
 
@@ -89,7 +89,7 @@ def test_write_succeeds_right_after_the_leader_dies(cluster: Cluster, cli: Progr
         cluster.kill(cluster.leader(), "master")
         cli("apply", "-f", "-", stdin=json.dumps(config_map(f"c{number}")))
         assert f"configmap/c{number}" in cli.out("get", "cm", "-o", "name")
-        cluster.mend()
+        cluster.repair()
 
 
 def test_watch_resumes_on_another_master(cluster: Cluster, cli: Program) -> None:
@@ -125,7 +125,7 @@ def test_logs_follow_exits_with_its_master_and_can_be_rerun(cluster: Cluster, cl
     with cli.running("logs", "-f", "p") as follow:
         assert follow.stdout is not None
         assert follow.stdout.readline() == "one\n"
-        cli("exec", "p", "--", *LET_GO)
+        cli("exec", "p", "--", *RELEASE)
         assert follow.stdout.readline() == "two\n"
 
 
@@ -151,5 +151,5 @@ def test_status_works_and_writes_fail_without_quorum(cluster: Cluster, cli: Prog
     refused = cli("status", code=6)
     assert refused.stderr.count("Connection refused") == 3
     assert "next:  check on the masters: systemctl status orchestr8-master" in refused.stderr
-    cluster.mend()
+    cluster.repair()
     assert "1/1     Running   0" in cli.out("get", "pod/p"), "the rejected deletion must have no effect"

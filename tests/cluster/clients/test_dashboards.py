@@ -26,7 +26,7 @@ _WEB_VIEW = packages.Package(
 @pytest.fixture(scope="module")
 def web_view() -> Path:
     """Download Kubernetes Web View before the test enters the cluster's network."""
-    return packages.folder(_WEB_VIEW, "kube_web").parent
+    return packages.directory(_WEB_VIEW, "kube_web").parent
 
 
 def _rolled_out(kubectl: Program, image: str) -> None:

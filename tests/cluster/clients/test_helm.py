@@ -45,13 +45,13 @@ def program() -> Path:
 @pytest.fixture(scope="module")
 def third_party_charts() -> Path:
     """Return the directory of third-party networking, cloud and autoscaler charts."""
-    return packages.folder(_MAGNUM, "magnum_cluster_api/charts")
+    return packages.directory(_MAGNUM, "magnum_cluster_api/charts")
 
 
 @pytest.fixture(scope="module")
 def dask_chart() -> Path:
     """Return the chart of an operator with CustomResourceDefinitions of up to half a MiB."""
-    return packages.folder(_DASK, "dask_kubernetes/operator/deployment/helm/dask-kubernetes-operator")
+    return packages.directory(_DASK, "dask_kubernetes/operator/deployment/helm/dask-kubernetes-operator")
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ import pytest
 from tests.cluster.clients.objects import (
     AT_TERMINAL,
     IMAGE,
-    LET_GO,
     NO_IMAGE,
     OTHER_IMAGE,
+    RELEASE,
     ROOT_CA,
     WAIT,
     Object,
@@ -396,7 +396,7 @@ def test_logs_follow_tail_and_previous(kubectl: Program) -> None:
     with kubectl.running("logs", "-f", "p") as follow:
         assert follow.stdout is not None
         assert [follow.stdout.readline() for _ in range(2)] == ["one\n", "two\n"]
-        kubectl("exec", "p", "--", *LET_GO)
+        kubectl("exec", "p", "--", *RELEASE)
         assert follow.communicate(timeout=30)[0] == "three\n"
         assert follow.returncode == 0
     _until(kubectl, ("get", "pod", "p", "-o", "jsonpath={.status.containerStatuses[0].restartCount}"), "1")
@@ -410,7 +410,7 @@ def test_logs_since_time_and_duration(kubectl: Program) -> None:
     kubectl("wait", "--for=condition=Ready", "pod/p", "--timeout=30s")
     _until(kubectl, ("logs", "p"), "one")
     _until(kubectl, ("logs", "p", "--since=1s"), "")  # so the next line gets a timestamp in a later second
-    kubectl("exec", "p", "--", *LET_GO)
+    kubectl("exec", "p", "--", *RELEASE)
     _until(kubectl, ("logs", "p"), "one\ntwo")
     moment = kubectl.out("logs", "p", "--timestamps", "--tail=1").split()[0]
     assert kubectl.out("logs", "p", f"--since-time={moment.partition('.')[0]}Z") == "two"

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from tests.cluster.api import until
-from tests.cluster.clients.objects import AT_TERMINAL, LET_GO, WAIT, deployment, pod
+from tests.cluster.clients.objects import AT_TERMINAL, RELEASE, WAIT, deployment, pod
 from tests.cluster.clients.programs import Program
 
 kubernetes = pytest.importorskip("kubernetes")
@@ -200,7 +200,7 @@ def test_read_and_follow_logs(api: Any, kubectl: Program) -> None:
     kubectl("wait", "--for=condition=Ready", "pod/p", "--timeout=30s")
     with contextlib.closing(watch.Watch().stream(core.read_namespaced_pod_log, "p", here)) as lines:
         assert next(lines) == "one"
-        kubectl("exec", "p", "--", *LET_GO)
+        kubectl("exec", "p", "--", *RELEASE)
         assert list(lines) == ["two"]
     assert core.read_namespaced_pod_log("p", here) == "one\ntwo\n"
     assert core.read_namespaced_pod_log("p", here, tail_lines=1) == "two\n"

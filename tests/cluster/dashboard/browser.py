@@ -98,10 +98,10 @@ class Tab:
 
     def go(self, page: str) -> None:
         """Navigate to a page, such as ``workloads/shop/deployment/web``, and wait until it has rendered."""
-        self.set_out(page)
+        self.start_navigation(page)
         self.wait_drawn()
 
-    def set_out(self, page: str) -> None:
+    def start_navigation(self, page: str) -> None:
         """Navigate to a page without waiting, so that several tabs can load concurrently."""
         self.page.evaluate(
             """(page) => {

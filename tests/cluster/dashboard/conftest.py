@@ -34,7 +34,7 @@ def people(shared_cluster, shop) -> dict[str, Api]:
     """Return a client for each user. Their kubeconfigs are NAME.kubeconfig in the lab's directory."""
     clients = {"admin": shared_cluster.api}
     for who in ("member", "viewer"):
-        file = shared_cluster.lab.folder / f"{who}.kubeconfig"
+        file = shared_cluster.lab.directory / f"{who}.kubeconfig"
         shared_cluster.masters[0].run([ORCHESTR8, "kubeconfig", *KUBECONFIG_OPTIONS[who], "-o", str(file)])
         clients[who] = Api(shared_cluster.inside, file)
     return clients

@@ -16,20 +16,20 @@ from tests.support.ports import free_port
 
 
 class LoneMaster:
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.pid = 0
         port, rpc_port = free_port(), free_port()
         self.rpc_address = f"127.0.0.1:{rpc_port}"
         self.server = f"https://127.0.0.1:{port}"
         self.environment = {
-            "HOME": str(folder),
-            "KUBECONFIG": str(folder / "admin"),
+            "HOME": str(directory),
+            "KUBECONFIG": str(directory / "admin"),
             "ORCHESTR8_MASTER_API_PORT": str(port),
             "ORCHESTR8_MASTER_RPC_PORT": str(rpc_port),
             "ORCHESTR8_MASTER_LISTEN": "127.0.0.1",
         }
-        self.config = f"--config={folder}/master.toml"
+        self.config = f"--config={directory}/master.toml"
 
     def cli(self, *arguments: str) -> str:
         return subprocess.run(
@@ -37,7 +37,7 @@ class LoneMaster:
         ).stdout
 
     def api(self, who: str = "admin") -> Api:
-        if not (file := self.folder / who).exists():
+        if not (file := self.directory / who).exists():
             self.cli("kubeconfig", self.config, *KUBECONFIG_OPTIONS[who], "-o", str(file))
         return Api(lambda function, *arguments: function(*arguments), file)
 
@@ -45,16 +45,16 @@ class LoneMaster:
 @contextmanager
 def lone_master() -> Iterator[LoneMaster]:
     """Yield a master that has the namespace "shop" and the role binding of "member"."""
-    with tempfile.TemporaryDirectory() as folder, (Path(folder) / "log").open("w") as log:
-        master = LoneMaster(Path(folder))
-        where = ("--name=m1", "--address=127.0.0.1", f"--data-dir={folder}/data", master.config)
+    with tempfile.TemporaryDirectory() as directory, (Path(directory) / "log").open("w") as log:
+        master = LoneMaster(Path(directory))
+        where = ("--name=m1", "--address=127.0.0.1", f"--data-dir={directory}/data", master.config)
         master.cli("master", "init", "--no-start", "--no-tokens", *where)
         with subprocess.Popen([ORCHESTR8, "master", master.config], env=master.environment, stderr=log) as process:
             try:
                 api = master.api()
                 until("the master is ready", lambda: api.get("/api/v1/namespaces/default"), holds=bool, seconds=90)
                 api.request("POST", "/api/v1/namespaces", {"metadata": {"name": SHOP}}, timeout_seconds=20)
-                Space(api, SHOP).create_through(MEMBER_BINDING)
+                Space(api, SHOP).create_with_retry(MEMBER_BINDING)
                 master.pid = process.pid
                 yield master
             finally:

@@ -69,7 +69,7 @@ def _open_the_shop(cluster: Cluster) -> None:
         deployment("mailer", replicas=1, containers=[container(_MAILER)]),
         deployment("search", replicas=2, containers=[web_container(resources={"requests": {"memory": "96Gi"}})]),
     ):
-        shop.create_through(each)
+        shop.create_with_retry(each)
     shop.live_pods("web", 3, seconds=120)
     cluster.cli("set", "env", "deployment/web", "SALE=autumn", "-n", SHOP)
     cluster.cli("rollout", "status", "deployment/web", "-n", SHOP, timeout_seconds=180)

@@ -25,7 +25,7 @@ def paste(tab, text):
 
 def on_a_terminal(cluster, *words):
     ours, theirs = pty.openpty()
-    environment = ["env", f"KUBECONFIG={cluster.kubeconfig}", f"HOME={cluster.lab.folder / 'client'}"]
+    environment = ["env", f"KUBECONFIG={cluster.kubeconfig}", f"HOME={cluster.lab.directory / 'client'}"]
     with open(ours, "rb", buffering=0) as screen, open(theirs, "wb") as terminal:
         subprocess.run(cluster.lab.outside_command([*environment, ORCHESTR8, *words]), stdout=terminal, check=True)
         shown = b""
@@ -69,7 +69,7 @@ def test_token_session_ends_with_its_account_and_logout_covers_all_tabs(cluster,
     expect(tab.page.locator("#user")).to_have_text("system:serviceaccount:shop:login")
     assert tab.page.evaluate("document.cookie") == ""
     shop.delete("ServiceAccount", "login")
-    tab.set_out("workloads")  # not a click: the live stream may already have opened the login dialog
+    tab.start_navigation("workloads")  # not a click: the live stream may already have opened the login dialog
     paste(tab, login_link(people["viewer"], visit.server()))
     expect(tab.page.locator("#user")).to_have_text("viewer")
 
@@ -86,7 +86,7 @@ def test_token_session_ends_with_its_account_and_logout_covers_all_tabs(cluster,
 
 
 def test_certificate_logs_in_automatically_but_not_cross_origin(cluster, people, visit):
-    user = yaml.safe_load((cluster.lab.folder / "member.kubeconfig").read_text())["users"][0]["user"]
+    user = yaml.safe_load((cluster.lab.directory / "member.kubeconfig").read_text())["users"][0]["user"]
     pem = {
         part: base64.b64decode(user[f"client-{name}-data"]) for part, name in (("cert", "certificate"), ("key", "key"))
     }

@@ -22,7 +22,7 @@ def _open_every_page(tabs, addresses, header):
     usable = set()
     for address in addresses:
         for tab in tabs:
-            tab.set_out(address)
+            tab.start_navigation(address)
         for tab in tabs:
             tab.wait_drawn()
             expect(tab.page.locator("main > .stack"), address).to_contain_text(re.compile(r"\w+ \w+"))

@@ -171,11 +171,11 @@ class Writer(threading.Thread):
 class Watcher(threading.Thread):
     """A thread that watches one master and, if that fails, resumes on the next from the same revision."""
 
-    def __init__(self, number: int, place: Place, revision: int, folder: Path) -> None:
+    def __init__(self, number: int, place: Place, revision: int, directory: Path) -> None:
         super().__init__(daemon=True)
         self._place = place
         self._revision = revision
-        self._lines = Lines(folder / f"watch-{number}.jsonl")
+        self._lines = Lines(directory / f"watch-{number}.jsonl")
 
     def run(self) -> None:
         while True:
@@ -252,10 +252,10 @@ class Observer(threading.Thread):
                 self._lines.add_json(master=seen[0], term=seen[1], leader=seen[2], claim=seen[3], at=time.monotonic())
 
 
-def main(kubeconfig: str, namespace: str, folder: Path) -> None:
+def main(kubeconfig: str, namespace: str, directory: Path) -> None:
     stop = threading.Event()
     credentials = access.load([Path(kubeconfig)])
-    ops, seen = Lines(folder / "ops.jsonl"), Lines(folder / "seen.jsonl")
+    ops, seen = Lines(directory / "ops.jsonl"), Lines(directory / "seen.jsonl")
     start = Place(credentials, namespace, 0)
     connection = start.connect(_START_SECONDS)
     connection.request("GET", start.path)
@@ -263,7 +263,7 @@ def main(kubeconfig: str, namespace: str, folder: Path) -> None:
     connection.close()
     masters = range(len(credentials.servers))
     threads: list[threading.Thread] = [
-        *(Watcher(number, Place(credentials, namespace, number), revision, folder) for number in masters),
+        *(Watcher(number, Place(credentials, namespace, number), revision, directory) for number in masters),
         *(Observer(Place(credentials, namespace, number), seen) for number in masters),
     ]
     writers = [Writer(number, Place(credentials, namespace, number), ops, stop) for number in range(WRITERS)]

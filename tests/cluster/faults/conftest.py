@@ -26,4 +26,4 @@ def masters(shared_masters: FaultyMasters, request: pytest.FixtureRequest) -> It
     yield shared_masters
     if request.node.stash.get(FAILED, False):
         print(f"what the processes said last:\n{shared_masters.logs()}", file=sys.stderr)
-    shared_masters.mend()
+    shared_masters.repair()

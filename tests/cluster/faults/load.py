@@ -64,11 +64,13 @@ class Result:
 class Load:
     """The clients of one test and their results."""
 
-    def __init__(self, cluster: Cluster, row: str, here: Space, folder: Path, clients: subprocess.Popen[Any]) -> None:
+    def __init__(
+        self, cluster: Cluster, row: str, here: Space, directory: Path, clients: subprocess.Popen[Any]
+    ) -> None:
         self.cluster = cluster
         self.here = here
         self._row = row
-        self._folder = folder
+        self._directory = directory
         self._clients = clients
         self._begun = self._ended = self._healed = self._floor = 0.0
         self._in_force = ""
@@ -122,11 +124,11 @@ class Load:
 
     def ops(self) -> list[Op]:
         """Return all calls that have finished so far."""
-        whole, _, _ = (self._folder / "ops.jsonl").read_bytes().rpartition(b"\n")
+        whole, _, _ = (self._directory / "ops.jsonl").read_bytes().rpartition(b"\n")
         return read_ops(whole)
 
     def seen(self) -> list[Seen]:
-        return [Seen(**fields) for fields in _lines(self._folder / "seen.jsonl")]
+        return [Seen(**fields) for fields in _lines(self._directory / "seen.jsonl")]
 
     def list_on(self, master: str, query: str = "") -> list[dict[str, Any]]:
         """List the clients' ConfigMaps on one master."""
@@ -164,12 +166,12 @@ class Load:
     def expect_line(self, expected: str) -> None:
         assert self._clients.stdout is not None
         line = self._clients.stdout.readline().decode().strip()
-        assert line == expected, f"the clients printed {line!r}: {(self._folder / 'clients.log').read_text()}"
+        assert line == expected, f"the clients printed {line!r}: {(self._directory / 'clients.log').read_text()}"
 
-    def judge(self, *, anew: bool = False) -> None:
+    def judge(self, *, history_reset: bool = False) -> None:
         """Raise AssertionError that lists every violation. Call this after repairing the cluster and stopping writes.
 
-        ``anew`` means that the history was reset on purpose, so watches must have expired.
+        ``history_reset`` means that the history was reset on purpose, so watches must have expired.
         """
         assert self._ended, "the test did not call fault_ends"
         self._wait_for_observers()
@@ -191,13 +193,13 @@ class Load:
             failed=sum(op.outcome == "failed" for op in ops),
             in_force=self._in_force,
         )
-        if anew:
+        if history_reset:
             self._wait_for_expired_watches()
         violations = [
             *verdicts.lost_or_moved(ops, stored),
             *verdicts.undead(ops, stored),
             *verdicts.not_linearizable(ops, stored, ended),
-            *([] if anew else verdicts.watched_wrongly(self._watched(stored), ops)),
+            *([] if history_reset else verdicts.watched_wrongly(self._watched(stored), ops)),
             *verdicts.led_at_once(seen),
             *verdicts.claimed_too_often(seen, self._begun),
             *self._differing(stored, newest),
@@ -216,11 +218,11 @@ class Load:
                 holds=lambda events: events and events[-1].get("revision", 0) >= last,
                 seconds=60,
             )
-            for file in sorted(self._folder.glob("watch-*.jsonl"))
+            for file in sorted(self._directory.glob("watch-*.jsonl"))
         }
 
     def _wait_for_expired_watches(self) -> None:
-        files = sorted(self._folder.glob("watch-*.jsonl"))
+        files = sorted(self._directory.glob("watch-*.jsonl"))
         until(
             "every watcher has received 410 Gone",
             lambda: [file.stem for file in files if b'"code": 410' not in file.read_bytes()],
@@ -245,30 +247,30 @@ class Load:
 
 
 @contextmanager
-def under_load(cluster: Cluster, row: str, *, anew: bool = False) -> Iterator[Load]:
+def under_load(cluster: Cluster, row: str, *, history_reset: bool = False) -> Iterator[Load]:
     """Write continuously in a new namespace. On exit, repair the cluster and run the checks of Load.judge."""
     name = f"row-{row.split()[0].lower()}-{time.monotonic_ns() // 1_000_000 % 1_000_000}"
     with space(Api(cluster.inside, cluster.kubeconfig), name) as here, working(cluster, row, here) as load:
         yield load
-        cluster.mend()
+        cluster.repair()
         load.has_healed()
         load.wait_for_writes()
         load.stop_writing()
-        load.judge(anew=anew)
+        load.judge(history_reset=history_reset)
 
 
 @contextmanager
 def working(cluster: Cluster, row: str, here: Space) -> Iterator[Load]:
     """Run the clients during the block, without repairs or checks."""
-    folder = cluster.lab.folder / f"clients-{here.name}"
-    folder.mkdir()
-    (folder / "ops.jsonl").write_bytes(dump(_create_register(here, number) for number in range(REGISTERS)))
-    program = [sys.executable, "-m", "tests.cluster.faults.clients", str(cluster.kubeconfig), here.name, str(folder)]
-    with (folder / "clients.log").open("wb") as log:
+    directory = cluster.lab.directory / f"clients-{here.name}"
+    directory.mkdir()
+    (directory / "ops.jsonl").write_bytes(dump(_create_register(here, number) for number in range(REGISTERS)))
+    program = [sys.executable, "-m", "tests.cluster.faults.clients", str(cluster.kubeconfig), here.name, str(directory)]
+    with (directory / "clients.log").open("wb") as log:
         process = cluster.lab.popen_outside(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
     assert process.stdin is not None and process.stdout is not None
     try:
-        load = Load(cluster, row, here, folder, process)
+        load = Load(cluster, row, here, directory, process)
         load.expect_line("started")
         yield load
     finally:
@@ -276,19 +278,19 @@ def working(cluster: Cluster, row: str, here: Space) -> Iterator[Load]:
         process.wait()
         for stream in (process.stdin, process.stdout):
             stream.close()
-    shutil.rmtree(folder)
+    shutil.rmtree(directory)
 
 
 def _create_register(here: Space, number: int) -> Op:
     """Create a register, and return the operation that starts its history."""
-    name, began = f"register-{number}", time.monotonic()
+    name, started = f"register-{number}", time.monotonic()
     register = {**config_map(name), "data": {"value": f"first of {name}"}}
     created = here.api.request("POST", here.path("ConfigMap"), register)
     return Op(
         client="setup",
         key=name,
         kind="cas",
-        started=began,
+        started=started,
         ended=time.monotonic(),
         outcome="ok",
         value=created["data"]["value"],

@@ -26,8 +26,8 @@ class FaultyMasters(Cluster):
 
     def __init__(self, lab: Lab, workers: Sequence[str] = WORKERS) -> None:
         super().__init__(lab, NAMES, workers)
-        self.shims = {name: Shim(lab.folder, name) for name in NAMES}
-        self.images = {name: Image(lab[name], lab.folder / f"{name}.img", _STATE) for name in NAMES}
+        self.shims = {name: Shim(lab.directory, name) for name in NAMES}
+        self.images = {name: Image(lab[name], lab.directory / f"{name}.img", _STATE) for name in NAMES}
         self._log_offsets = dict.fromkeys(NAMES, 0)
         for name, shim in self.shims.items():
             self.programs[name] = [*shim.prefix, ORCHESTR8]
@@ -57,7 +57,7 @@ class FaultyMasters(Cluster):
         return next(line for line in lines if line.startswith("State:")).removeprefix("State:").strip()
 
     def power_cut(self, names: Iterable[str] = NAMES) -> None:
-        """Cut the power of the named masters simultaneously. ``mend`` restarts them."""
+        """Cut the power of the named masters simultaneously. ``repair`` restarts them."""
         hit = list(names)
         for name in hit:
             self.signal(name, signal.SIGSTOP)
@@ -75,15 +75,15 @@ class FaultyMasters(Cluster):
         return self._log_path(name).read_bytes()[self._log_offsets[name] :].decode(errors="replace")
 
     def _log_path(self, name: str) -> Path:
-        return self.lab.folder / f"{name}-master.log"
+        return self.lab.directory / f"{name}-master.log"
 
     def log_files(self, name: str) -> bytes:
         """Return the current contents of the Raft log files on a master's disk."""
         script = "cat /var/lib/orchestr8/master/raft/wal-*"
         return subprocess.run(self.lab[name].command(["sh", "-c", script]), capture_output=True, check=True).stdout
 
-    def mend(self) -> None:
+    def repair(self) -> None:
         for name in NAMES:
             self.shims[name].calm()
             self.images[name].relieve()
-        super().mend()
+        super().repair()

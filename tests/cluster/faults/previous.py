@@ -29,12 +29,12 @@ def extract_source(directory: Path, source: Path = ARCHIVE) -> None:
         archive.extractall(directory)
 
 
-def unpacked(folder: Path) -> list[str]:
-    """Unpack the previous version into ``folder``, and return the command that runs its `orchestr8`."""
-    extract_source(folder)
+def unpacked(directory: Path) -> list[str]:
+    """Unpack the previous version into ``directory``, and return the command that runs its `orchestr8`."""
+    extract_source(directory)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
-    subprocess.run([*pip, f"--target={folder}", *LIBRARIES], check=True)
-    return _command(folder)
+    subprocess.run([*pip, f"--target={directory}", *LIBRARIES], check=True)
+    return _command(directory)
 
 
 def unpacked_latest(directory: Path) -> list[str]:
@@ -43,8 +43,8 @@ def unpacked_latest(directory: Path) -> list[str]:
     return _command(directory)
 
 
-def _command(folder: Path) -> list[str]:
-    program = ["env", f"PYTHONPATH={folder}", sys.executable]
+def _command(directory: Path) -> list[str]:
+    program = ["env", f"PYTHONPATH={directory}", sys.executable]
     where = subprocess.run(
         [*program, "-c", "import orchestr8; print(orchestr8.__file__)"],
         capture_output=True,
@@ -52,5 +52,5 @@ def _command(folder: Path) -> list[str]:
         check=True,
         cwd="/",
     ).stdout
-    assert Path(where.strip()).is_relative_to(folder), f"the previous version would not run, but {where.strip()}"
+    assert Path(where.strip()).is_relative_to(directory), f"the previous version would not run, but {where.strip()}"
     return [*program, "-m", "orchestr8"]

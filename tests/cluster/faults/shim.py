@@ -41,9 +41,9 @@ class Shim:
     Each fault stays active until the next call. Occurrences are counted from the last call to ``calm``.
     """
 
-    def __init__(self, folder: Path, name: str) -> None:
-        self._control = folder / f"{name}.faults"
-        self._log = folder / f"{name}.faults.happened"
+    def __init__(self, directory: Path, name: str) -> None:
+        self._control = directory / f"{name}.faults"
+        self._log = directory / f"{name}.faults.happened"
         self.calm()
 
     @property

@@ -44,7 +44,7 @@ def test_survivor_recovers_the_cluster_and_the_others_rejoin(
     with lab_of(*NAMES, *WORKERS) as lab, FaultyMasters(lab) as masters:
         masters.start_masters()
         masters.start_workers()
-        with under_load(masters, "31 two of three masters lost for good", anew=True) as load:
+        with under_load(masters, "31 two of three masters lost for good", history_reset=True) as load:
             load.fault_begins()
             survivor = masters.leader()
             wiped, returning = masters.others(survivor)

@@ -73,5 +73,5 @@ def test_power_cut_discards_only_unsynced_data(masters: FaultyMasters) -> None:
     sizes = host.run(["sh", "-c", "cd /var/lib/orchestr8; wc -c synced unsynced; rm -f synced unsynced"], check=False)
     assert sizes.stdout.split()[:2] == ["1000", "synced"]
     assert sizes.stdout.split()[2:4] != ["1000", "unsynced"]
-    masters.mend()
+    masters.repair()
     until("the cluster has a leader", masters.leader, holds=bool)

@@ -24,7 +24,7 @@ from tests.cluster.lab import Lab, cgroups, registry
 from tests.cluster.lab.inside import entered
 from tests.cluster.manifests import container, pod
 from tests.cluster.space import Space
-from tests.support.cluster.ingress.ingress import asked_until, ingress, proxy_on, without_haproxy
+from tests.support.cluster.ingress.ingress import ingress, proxy_on, wait_for_response, without_haproxy
 
 _ENCODED = "aHVudGVyMg=="
 _INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
@@ -111,7 +111,7 @@ def test_upgrade_from_the_latest_release_keeps_pods_running(
         for number, step in enumerate([*steps, ("w1", "worker", old), steps[0]]):
             _restart(cluster, *step)
             cluster.wait_nodes()
-            here.create_through(pod(f"step-{number}"))
+            here.create_with_retry(pod(f"step-{number}"))
             here.pod_when(f"step-{number}", "runs", is_live)
         assert containers.running(w1, before) == running
 
@@ -136,7 +136,7 @@ def test_upgrade_from_the_latest_release_keeps_pods_running(
 def _wait_served(lab: Lab, host: str) -> None:
     """Wait for the 503 of an Ingress without a Service. Without the Ingress, the status would be 404."""
     with entered(lab.segment):
-        asked_until(lab["w1"].ip, host, status=503)
+        wait_for_response(lab["w1"].ip, host, status=503)
 
 
 def _not_checked(cluster: Cluster, master: str) -> set[str]:
@@ -162,9 +162,9 @@ def _backup(cluster: Cluster) -> tuple[str, str]:
 
 def _restore(cluster: Cluster, master: str, backup: str) -> str:
     """Restore the backup through ``master``, and return the CLI's output."""
-    host, file = cluster.lab[master], cluster.lab.folder / "alone.kubeconfig"
+    host, file = cluster.lab[master], cluster.lab.directory / "alone.kubeconfig"
     file.write_text(host.run([ORCHESTR8, "kubeconfig", f"--server=https://{host.ip}:{API_PORT}"]).stdout)
-    command = f"KUBECONFIG={file} HOME={cluster.lab.folder} {ORCHESTR8} backup restore {backup} --yes 2>&1 || true"
+    command = f"KUBECONFIG={file} HOME={cluster.lab.directory} {ORCHESTR8} backup restore {backup} --yes 2>&1 || true"
     return cluster.lab.outside(["sh", "-c", command])
 
 

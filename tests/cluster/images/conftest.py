@@ -29,7 +29,7 @@ class Registry:
         self._host = host
         self.authority = authority
 
-    def mend(self, way: str) -> None:
+    def repair(self, way: str) -> None:
         self._ask("-X", "POST", f"http://{PLAIN}/control/mend/{way}")
 
     def spoil(self, way: str) -> None:
@@ -71,8 +71,8 @@ class Settings:
 @pytest.fixture(scope="package")
 def registry(shared_cluster: Cluster) -> Registry:
     host = shared_cluster.lab[REGISTRY_HOST]
-    folder = shared_cluster.lab.folder / "secure"
-    folder.mkdir()
+    directory = shared_cluster.lab.directory / "secure"
+    directory.mkdir()
     name = SECURE.partition(":")[0]
     subprocess.run(
         [
@@ -80,14 +80,14 @@ def registry(shared_cluster: Cluster) -> Registry:
             *("-keyout", "key.pem", "-out", "cert.pem", "-days", "2", "-subj", f"/CN={name}"),
             *("-addext", f"subjectAltName=DNS:{name}"),
         ],
-        cwd=folder,
+        cwd=directory,
         check=True,
         capture_output=True,
     )
-    certificate = [str(folder / "cert.pem"), str(folder / "key.pem")]
+    certificate = [str(directory / "cert.pem"), str(directory / "key.pem")]
     for address, arguments in ((PLAIN, []), (SECURE, certificate)):
         port = address.partition(":")[2]
-        with (host.folder / f"registry-{port}.log").open("wb") as log:
+        with (host.directory / f"registry-{port}.log").open("wb") as log:
             host.popen(
                 [sys.executable, "-m", "tests.cluster.images.server", port, *arguments],
                 cwd=str(_ROOT),
@@ -102,7 +102,7 @@ def registry(shared_cluster: Cluster) -> Registry:
         ],
         holds=lambda codes: codes == [0, 0],
     )
-    return Registry(host, (folder / "cert.pem").read_text())
+    return Registry(host, (directory / "cert.pem").read_text())
 
 
 @pytest.fixture

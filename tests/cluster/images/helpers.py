@@ -14,7 +14,9 @@ from tests.cluster.space import Space
 INSECURE = {"prefix": PLAIN, "insecure": True}
 
 
-def of_image(name: str, image: str, policy: str = "IfNotPresent", *, node: str = "w1", **spec: Any) -> dict[str, Any]:
+def pod_with_image(
+    name: str, image: str, policy: str = "IfNotPresent", *, node: str = "w1", **spec: Any
+) -> dict[str, Any]:
     """Return a pod that runs forever on ``node`` once its image is available."""
     main = {"name": "main", "image": image, "imagePullPolicy": policy, "command": ["sh", "-c", FOR_EVER]}
     return pod(name, main, nodeSelector={"kubernetes.io/hostname": node}, **spec)

@@ -7,7 +7,7 @@ import json
 from tests.cluster.api import is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.images import archives, server
-from tests.cluster.images.helpers import of_image
+from tests.cluster.images.helpers import pod_with_image
 from tests.cluster.lab.images import Image
 from tests.cluster.space import Space
 
@@ -30,20 +30,20 @@ def _layer_of(image: Image) -> str:
 
 
 def test_loaded_image_runs_on_every_node_and_blobs_are_sent_once(cluster: Cluster, here: Space) -> None:
-    file, image = cluster.lab.folder / "oci.tar", server.layered("loaded")
+    file, image = cluster.lab.directory / "oci.tar", server.layered("loaded")
     first, second = "by.hand/layers:1", "by.hand/docker:1"
     blob_bytes = archives.oci(file, image, first)
     output = cluster.cli("image", "load", str(file))
     assert received(cluster, first) == {"w1": blob_bytes, "w2": blob_bytes}, output
     for node in ("w1", "w2"):
-        here.create(of_image(f"loaded-{node}", first, "Never", node=node))
+        here.create(pod_with_image(f"loaded-{node}", first, "Never", node=node))
         running = here.pod_when(f"loaded-{node}", "runs", is_live)
         assert running["status"]["containerStatuses"][0]["imageID"] == f"by.hand/layers@{image.digest}"
     cluster.cli("image", "load", str(file))
     assert received(cluster, first) == {"w1": blob_bytes, "w2": blob_bytes}, "the blobs were sent again"
     archives.docker(file, server.busybox("loaded"), second)
     cluster.cli("image", "load", str(file))
-    here.create(of_image("docker-form", second, "Never", node="w2"))
+    here.create(pod_with_image("docker-form", second, "Never", node="w2"))
     here.pod_when("docker-form", "runs", is_live)
     assert "2/2" in cluster.cli("image", "list")
     for master in cluster.masters:
@@ -51,7 +51,7 @@ def test_loaded_image_runs_on_every_node_and_blobs_are_sent_once(cluster: Cluste
 
 
 def test_offline_node_gets_the_image_later_and_remove_clears_all_nodes(cluster: Cluster, here: Space) -> None:
-    file, name = cluster.lab.folder / "late.tar", "by.hand/late:1"
+    file, name = cluster.lab.directory / "late.tar", "by.hand/late:1"
     cluster.kill("w2", "worker")
     blob_bytes = archives.oci(file, server.layered("late"), name)
     cluster.cli("image", "load", str(file), "--no-wait")

@@ -7,7 +7,7 @@ import shlex
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.images.conftest import SECURE, Registry, Settings
-from tests.cluster.images.helpers import INSECURE, of_image, pull_secret
+from tests.cluster.images.helpers import INSECURE, pod_with_image, pull_secret
 from tests.cluster.images.server import digest_of
 from tests.cluster.lab import registry as real
 from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
@@ -34,9 +34,11 @@ def test_newer_image_is_reported_but_not_applied(
     move_tag("1")
     here.create(pull_secret("newer", SECURE))
     pods = {
-        "tag-moved": of_image("tag-moved", f"{REGISTRY}/web:moving"),
-        "tag-same": of_image("tag-same", real.WEB),
-        "tag-private": of_image("tag-private", f"{SECURE}/private/busybox:1", imagePullSecrets=[{"name": "newer"}]),
+        "tag-moved": pod_with_image("tag-moved", f"{REGISTRY}/web:moving"),
+        "tag-same": pod_with_image("tag-same", real.WEB),
+        "tag-private": pod_with_image(
+            "tag-private", f"{SECURE}/private/busybox:1", imagePullSecrets=[{"name": "newer"}]
+        ),
     }
     for each in pods.values():
         here.create(each)

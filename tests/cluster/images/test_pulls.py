@@ -11,7 +11,7 @@ from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.images import server
 from tests.cluster.images.conftest import PLAIN, SECURE, Registry, Settings
-from tests.cluster.images.helpers import INSECURE, events, fails_with, of_image, pull_secret, waiting
+from tests.cluster.images.helpers import INSECURE, events, fails_with, pod_with_image, pull_secret, waiting
 from tests.cluster.manifests import pod
 from tests.cluster.space import Space
 
@@ -28,8 +28,8 @@ def test_each_pull_failure_is_reported_while_other_pods_start(
         "stalled": ["sent nothing for 2 s", "layers"],
     }
     for way in ways:
-        here.create(of_image(f"pull-{way}", f"{PLAIN}/{way}/layers:1"))
-    here.create(of_image("meanwhile", f"{PLAIN}/public/busybox:1"))
+        here.create(pod_with_image(f"pull-{way}", f"{PLAIN}/{way}/layers:1"))
+    here.create(pod_with_image("meanwhile", f"{PLAIN}/public/busybox:1"))
     for way, words in ways.items():
         fails_with(here, f"pull-{way}", *words)
         until(
@@ -43,12 +43,12 @@ def test_each_pull_failure_is_reported_while_other_pods_start(
     failing = [f"pull-{way}" for way in ways if way != "broken"]
     for name in failing:  # otherwise they keep retrying, and the stalled pull occupies a slot during later tests
         here.delete("Pod", name)
-    registry.mend("broken")
+    registry.repair("broken")
     here.pod_when("pull-broken", "runs once the registry has recovered", is_live, seconds=120)
     registry.spoil("broken")
-    here.create(of_image("cached", f"{PLAIN}/broken/layers:1"))
+    here.create(pod_with_image("cached", f"{PLAIN}/broken/layers:1"))
     here.pod_when("cached", "runs from the cached image", is_live)
-    here.create(of_image("asks", f"{PLAIN}/broken/layers:1", "Always"))
+    here.create(pod_with_image("asks", f"{PLAIN}/broken/layers:1", "Always"))
     fails_with(here, "asks", "500 Internal Server Error")
 
 
@@ -56,14 +56,14 @@ def test_pull_fails_on_a_full_disk_and_succeeds_once_space_is_free(
     cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:
     settings.set(registries=[INSECURE])
-    host, folder = cluster.lab["w2"], "/var/lib/containers/tmp"
-    host.run(["mount", "-t", "tmpfs", "-o", "size=256k", "tmpfs", folder])
+    host, directory = cluster.lab["w2"], "/var/lib/containers/tmp"
+    host.run(["mount", "-t", "tmpfs", "-o", "size=256k", "tmpfs", directory])
     try:
-        here.create(of_image("no-room", f"{PLAIN}/public/layers:1", node="w2"))
+        here.create(pod_with_image("no-room", f"{PLAIN}/public/layers:1", node="w2"))
         fails_with(here, "no-room", "no space left on device")
     finally:
-        host.run(["umount", folder])
-    here.create(of_image("room", f"{PLAIN}/public/layers:1", node="w2"))
+        host.run(["umount", directory])
+    here.create(pod_with_image("room", f"{PLAIN}/public/layers:1", node="w2"))
     here.pod_when("room", "runs once space is free", is_live)
 
 
@@ -74,14 +74,14 @@ def test_pull_secret_applies_only_to_its_pods_and_is_not_stored_on_disk(
     image, secret = f"{PLAIN}/private/busybox:1", pull_secret("login")
     here.create(secret, {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "puller"}})
     here.patch("ServiceAccount", "puller", {"imagePullSecrets": [{"name": "login"}]})
-    here.create(of_image("with", image, "Always", imagePullSecrets=[{"name": "login"}]))
-    here.create(of_image("by-account", image, "Always", serviceAccountName="puller"))
+    here.create(pod_with_image("with", image, "Always", imagePullSecrets=[{"name": "login"}]))
+    here.create(pod_with_image("by-account", image, "Always", serviceAccountName="puller"))
     here.pod_when("with", "runs", is_live)
     here.pod_when("by-account", "runs with the secret of its account", is_live)
-    here.create(of_image("without", image, "Always"))
+    here.create(pod_with_image("without", image, "Always"))
     fails_with(here, "without", "unauthorized")
     node = here.get("Pod", "with")["spec"]["nodeName"]
-    here.create(of_image("from-the-node", image, "IfNotPresent", nodeName=node))
+    here.create(pod_with_image("from-the-node", image, "IfNotPresent", nodeName=node))
     fails_with(here, "from-the-node", "unauthorized")
     config = secret["stringData"][".dockerconfigjson"]
     auth = json.loads(config)["auths"][PLAIN]["auth"]
@@ -119,7 +119,7 @@ def test_image_volume_is_read_only_and_requires_pull_access(
 def test_cluster_settings_configure_and_remove_registries_on_nodes(
     cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:
-    here.create(of_image("untrusted", f"{SECURE}/public/busybox:1"))
+    here.create(pod_with_image("untrusted", f"{SECURE}/public/busybox:1"))
     fails_with(here, "untrusted", "x509")
     login = {
         "apiVersion": "v1",
@@ -137,11 +137,11 @@ def test_cluster_settings_configure_and_remove_registries_on_nodes(
             {"prefix": SECURE, "caBundle": registry.authority, "credentials": {"name": "mirror-login"}},
         ]
     )
-    here.create(of_image("mirrored", "nowhere.lab/busybox:1", node="w2"))
+    here.create(pod_with_image("mirrored", "nowhere.lab/busybox:1", node="w2"))
     pod = here.pod_when("mirrored", "runs from the second mirror", is_live)
     digest = server.digest_of("private", "busybox")
     assert pod["status"]["containerStatuses"][0]["imageID"] == f"nowhere.lab/busybox@{digest}"
-    here.create(of_image("trusted", f"{SECURE}/public/busybox:1"))
+    here.create(pod_with_image("trusted", f"{SECURE}/public/busybox:1"))
     here.pod_when("trusted", "runs now that its registry is trusted", is_live)
     files = ["find", "/etc/containers", "-name", "*orchestr8*"]
     assert cluster.lab["w2"].run(files).stdout.count("\n") == 2
@@ -157,8 +157,8 @@ def test_cluster_settings_configure_and_remove_registries_on_nodes(
 def test_pull_by_digest_with_or_without_a_tag(here: Space, registry: Registry, settings: Settings) -> None:
     settings.set(registries=[INSECURE])
     name, digest = f"{PLAIN}/digest/busybox", server.digest_of("digest", "busybox")
-    here.create(of_image("by-digest", f"{name}@{digest}"), of_image("by-both", f"{name}:other@{digest}"))
-    here.create(of_image("no-such", f"{name}@sha256:{'0' * 64}"), of_image("no-name", f"{name}:"))
+    here.create(pod_with_image("by-digest", f"{name}@{digest}"), pod_with_image("by-both", f"{name}:other@{digest}"))
+    here.create(pod_with_image("no-such", f"{name}@sha256:{'0' * 64}"), pod_with_image("no-name", f"{name}:"))
     for pod_name in ("by-digest", "by-both"):
         pod = here.pod_when(pod_name, "runs", is_live)
         assert pod["status"]["containerStatuses"][0]["imageID"] == f"{name}@{digest}"
@@ -172,7 +172,7 @@ def test_pods_share_one_pull_and_show_its_progress(
     settings.set(registries=[INSECURE])
     image = f"{PLAIN}/slow/layers:1"
     for number in range(3):
-        here.create(of_image(f"slow-{number}", image))
+        here.create(pod_with_image(f"slow-{number}", image))
     for number in range(3):
         here.pod_when(f"slow-{number}", "shows the pull's progress", lambda pod: "layers" in waiting(pod)[1])
     until(
@@ -181,7 +181,7 @@ def test_pods_share_one_pull_and_show_its_progress(
         holds=lambda out: "Pulling(" in out and "MB" in out,
         step=0.2,
     )
-    registry.mend("slow")
+    registry.repair("slow")
     for number in range(3):
         here.pod_when(f"slow-{number}", "runs", is_live)
         pulled = until(
@@ -206,7 +206,7 @@ def test_image_gc_keeps_used_and_manually_pulled_images(
         holds=lambda done: done.returncode == 0,
     )
     for name, image in (("unused", unused), ("used", used), ("hand", by_hand)):
-        here.create(of_image(name, image))
+        here.create(pod_with_image(name, image))
         here.pod_when(name, "runs", is_live)
     listed = f"{NODES}/w1"
     until(

@@ -56,7 +56,7 @@ def pebble(
     dns = ["pebble-challtestsrv", "-defaultIPv4", names_are, "-defaultIPv6", "", "-dns01", f"{host.ip}:{_DNS}"]
     dns += ["-http01", "", "-https01", "", "-tlsalpn01", "", "-management", f"{host.ip}:8055"]
     server = ["pebble", "-config", "/etc/pebble.json", "-dnsserver", f"{host.ip}:{_DNS}", "-strict"]
-    log = host.folder / "pebble.log"
+    log = host.directory / "pebble.log"
     with log.open("w") as out:
         processes = [
             host.popen(dns, stdout=out, stderr=out),

@@ -15,7 +15,7 @@ from tests.cluster.ingress.authority import pebble
 from tests.cluster.ingress.conftest import SETTINGS, apply
 from tests.cluster.manifests import service
 from tests.cluster.services.conftest import POOL, use_pools
-from tests.support.cluster.ingress.ingress import AUTHORITY, asked_until, ingress, web
+from tests.support.cluster.ingress.ingress import AUTHORITY, ingress, wait_for_response, web
 from tests.support.ingress.gateway.manifests import GROUP, backend, gateway, https, listener, route, rule
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -85,8 +85,8 @@ def test_host_moves_from_ingress_to_gateway_and_gets_a_certificate(gateways_on, 
     )
     assert addresses_of(kubectl, "main") == sorted(nodes)
     for node in nodes:
-        assert asked_until(node, "new.lab", WHO).startswith("b-")
-        assert asked_until(node, "moving.lab", WHO).startswith("a-")
+        assert wait_for_response(node, "new.lab", WHO).startswith("b-")
+        assert wait_for_response(node, "moving.lab", WHO).startswith("a-")
     with Asking(nodes[0], "moving.lab") as asking:
         kubectl("delete", "ingress", "old")
         until(
@@ -100,7 +100,7 @@ def test_host_moves_from_ingress_to_gateway_and_gets_a_certificate(gateways_on, 
     ) as authority:
         use_authority(gateways_on, authority)
         for node in nodes:
-            assert asked_until(node, "moving.lab", WHO, trust=authority.issuer).startswith("b-")
+            assert wait_for_response(node, "moving.lab", WHO, trust=authority.issuer).startswith("b-")
         configure(gateways_on, ingress={"acme": None})
     kubectl("delete", "gateway", "main")
 
@@ -124,13 +124,13 @@ def test_gateways_get_pool_addresses_and_reach_every_service_type(gateways_on, h
         here(part | {"metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}}})
     (address,) = addresses_of(kubectl, "main")
     for name in names:
-        assert asked_until(address, f"{name}.lab", WHO).startswith("a-")
+        assert wait_for_response(address, f"{name}.lab", WHO).startswith("a-")
     assert ask(address, "own.lab")[0] == 404
     assert [ask(worker.ip, "a.lab")[0] for worker in gateways_on.workers] == [404, 404]
     second = kubectl.out("get", "gateway", "second", "-o", "jsonpath={.status.addresses[0].value}").strip()
     assert second not in ("", address)
     with pebble(gateways_on, gateways_on.masters[2], AUTHORITY, dt.datetime.now(dt.UTC), names_are=second) as authority:
         use_authority(gateways_on, authority)
-        assert asked_until(second, "own.lab", WHO, trust=authority.issuer).startswith("a-")
+        assert wait_for_response(second, "own.lab", WHO, trust=authority.issuer).startswith("a-")
     kubectl.until(("describe", "gateway", "second"), lambda text: "CertificateObtained" in text)
     assert ask(second, "a.lab")[0] == 404

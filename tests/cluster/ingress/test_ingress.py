@@ -21,7 +21,7 @@ from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
 from tests.cluster.ingress.conftest import SETTINGS, apply
 from tests.cluster.lab.host import Host
-from tests.support.cluster.ingress.ingress import AUTHORITY, asked_until, ingress, proxy_on, web, without_haproxy
+from tests.support.cluster.ingress.ingress import AUTHORITY, ingress, proxy_on, wait_for_response, web, without_haproxy
 
 REFUSAL = 'reason="ProxyRefusedConfiguration"'
 
@@ -57,9 +57,9 @@ def test_hosts_and_paths_route_to_services_on_every_node(ingress_on: Cluster, ku
     kubectl("rollout", "status", "deployment/a", "--timeout=40s")
     kubectl("rollout", "status", "deployment/b", "--timeout=40s")
     for worker in ingress_on.workers:
-        asked_until(worker.ip, "a.lab", "/healthz")
-        assert asked_until(worker.ip, "a.lab", "/cgi-bin/who").startswith("b-")
-        assert asked_until(worker.ip, "x.w.lab", "/cgi-bin/who").startswith("a-")
+        wait_for_response(worker.ip, "a.lab", "/healthz")
+        assert wait_for_response(worker.ip, "a.lab", "/cgi-bin/who").startswith("b-")
+        assert wait_for_response(worker.ip, "x.w.lab", "/cgi-bin/who").startswith("a-")
         assert ask(worker.ip, "w.lab")[0] == 404
     shown = kubectl.out("get", "ingress", "web", "--no-headers").split()
     assert shown[:3] == ["web", "orchestr8", "a.lab,*.w.lab,a.lab"]
@@ -75,7 +75,7 @@ def test_certificates_are_selected_by_sni(ingress_on: Cluster, kubectl: Program)
     trust = AUTHORITY.certificate_pem.decode()
     for worker in ingress_on.workers:
         for host in ("one.lab", "two.lab"):
-            asked_until(worker.ip, host, "/healthz", trust=trust)
+            wait_for_response(worker.ip, host, "/healthz", trust=trust)
 
 
 def test_status_reports_a_proxy_that_rejects_its_configuration(ingress_on: Cluster, kubectl: Program) -> None:
@@ -95,11 +95,11 @@ def test_status_reports_a_proxy_that_rejects_its_configuration(ingress_on: Clust
         w1.power_off()
     w1.boot()
     with https_port_taken(w1):
-        ingress_on.mend()
-        asked_until(w1.ip, "rejected.lab", status=404)  # the last good configuration, which has no such host
+        ingress_on.repair()
+        wait_for_response(w1.ip, "rejected.lab", status=404)  # the last good configuration, which has no such host
     assert problem["hurts"] == "node w1" and "(Address already in use) for [0.0.0.0:443]" in problem["cause"]
     assert problem["remedy"] == "ss -ltnp  # stop the process that is using the port"
-    asked_until(w1.ip, "rejected.lab", status=503, trust=AUTHORITY.certificate_pem.decode())
+    wait_for_response(w1.ip, "rejected.lab", status=503, trust=AUTHORITY.certificate_pem.decode())
     until("the status no longer reports the rejection", refusals, holds=lambda found: not found, seconds=60)
 
 
@@ -107,13 +107,13 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
     apply(kubectl, *web("a", replicas=2), ingress("web", ("load.lab", "/healthz", "a"), ("load.lab", "/", "a")))
     kubectl("rollout", "status", "deployment/a", "--timeout=40s")
     address = ingress_on.workers[0].ip
-    asked_until(address, "load.lab", "/")
+    wait_for_response(address, "load.lab", "/")
     with Asking(address, "load.lab") as asking:
         with socket.create_connection((address, 80), 10) as slow:
             slow.sendall(b"GET /healthz HTTP/1.1\r\nHost: load.lab\r\n")
             for number in range(4):
                 apply(kubectl, ingress("other", (f"n{number}.lab", "/", "a")))
-                asked_until(address, f"n{number}.lab", "/healthz")
+                wait_for_response(address, f"n{number}.lab", "/healthz")
             slow.sendall(b"\r\n")
             assert slow.recv(12) == b"HTTP/1.1 200", "a request begun four reloads ago must complete"
         kubectl("rollout", "restart", "deployment/a")
@@ -129,7 +129,7 @@ def test_node_uses_caddy_until_haproxy_is_installed(ingress_on: Cluster, kubectl
             holds=lambda status: status.get("name") == program and status["ready"],
             seconds=90,
         )
-        asked_until(w1.ip, "a.lab", "/healthz")
+        wait_for_response(w1.ip, "a.lab", "/healthz")
         assert without_haproxy(ingress_on.api) == lacking
 
     w1 = ingress_on.lab["w1"]
@@ -157,7 +157,7 @@ def test_acme_certificate_is_stored_and_served_by_every_node(ingress_on: Cluster
         apply(kubectl, *web("a"), ingress("web", ("acme.lab", "/", "a"), ("www.acme.lab", "/", "a"), tls=tls))
         for worker in ingress_on.workers:
             for host in ("acme.lab", "www.acme.lab"):
-                asked_until(worker.ip, host, "/healthz", trust=authority.issuer)
+                wait_for_response(worker.ip, host, "/healthz", trust=authority.issuer)
     secret = json.loads(kubectl.out("get", "secret", "acme-tls", "-o", "json"))
     assert secret["type"] == "kubernetes.io/tls" and secret["metadata"]["annotations"]["orchestr8.io/acme"]
     kubectl.until(("get", "events"), lambda text: "CertificateObtained" in text)

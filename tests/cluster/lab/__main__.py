@@ -35,8 +35,8 @@ def main(arguments: list[str]) -> int:
                 record.take_down(lab_id)
             print("taken down:", *lab_ids)
         case ["enter", lab_id, host, *command]:
-            folders = cgroups.settle(lab_id, host)
-            argv = entering(host, _init_pid(lab_id, host), folders, command or ["sh"])
+            directories = cgroups.settle(lab_id, host)
+            argv = entering(host, _init_pid(lab_id, host), directories, command or ["sh"])
             os.execvp(argv[0], argv)
         case _:
             print(__doc__, file=sys.stderr)

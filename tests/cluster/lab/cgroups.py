@@ -27,7 +27,7 @@ def create(lab_id: str, host: str) -> list[Path]:
     """Create and return the host's cgroups. The process that unshares the cgroup namespace must be in them."""
     if is_unified():
         return [_create_unified(lab_id, host)]
-    folders = []
+    directories = []
     for hierarchy in _hierarchies():
         lab = hierarchy / f"{_PREFIX}{lab_id}"
         lab.mkdir(exist_ok=True)
@@ -36,8 +36,8 @@ def create(lab_id: str, host: str) -> list[Path]:
                 (lab / name).write_text((hierarchy / name).read_text())
             (lab / "cgroup.clone_children").write_text("1")
         (lab / host).mkdir(exist_ok=True)
-        folders.append(lab / host)
-    return folders
+        directories.append(lab / host)
+    return directories
 
 
 def settle(lab_id: str, host: str) -> list[Path]:
@@ -47,13 +47,13 @@ def settle(lab_id: str, host: str) -> list[Path]:
     """
     if not is_unified():
         return [hierarchy / f"{_PREFIX}{lab_id}" / host for hierarchy in _hierarchies()]
-    folder = ROOT / f"{_PREFIX}{lab_id}" / host
-    leaf = folder / "init"
+    directory = ROOT / f"{_PREFIX}{lab_id}" / host
+    leaf = directory / "init"
     leaf.mkdir(exist_ok=True)
-    while pids := _read(folder / "cgroup.procs").split():
+    while pids := _read(directory / "cgroup.procs").split():
         for pid in pids:
             (leaf / "cgroup.procs").write_text(pid)
-    _enable_controllers(folder)
+    _enable_controllers(directory)
     return [leaf]
 
 
@@ -70,7 +70,7 @@ def mount_script(lab_id: str, host: str) -> str:
 
 def processes(lab_id: str, host: str | None = None) -> set[int]:
     """Return the outside pids of all processes in the host, or in the whole lab."""
-    pids = {int(pid) for folder in _folders(lab_id, host) for pid in _read(folder / "cgroup.procs").split()}
+    pids = {int(pid) for directory in _directories(lab_id, host) for pid in _read(directory / "cgroup.procs").split()}
     return pids - {0}  # 0 is a process in a pid namespace that is not visible from here
 
 
@@ -91,10 +91,10 @@ def kill(lab_id: str, host: str | None = None) -> None:
 def remove(lab_id: str, host: str | None = None) -> None:
     """Remove the cgroups of the host, or of the lab, in every hierarchy, if they exist."""
     deadline = time.monotonic() + _REMOVE_SECONDS
-    for folder in _folders(lab_id, host):
-        while folder.exists():
+    for directory in _directories(lab_id, host):
+        while directory.exists():
             try:
-                folder.rmdir()
+                directory.rmdir()
             except FileNotFoundError:
                 break
             except OSError:
@@ -104,9 +104,9 @@ def remove(lab_id: str, host: str | None = None) -> None:
                 time.sleep(0.005)
 
 
-def folders_of(lab_id: str) -> list[Path]:
+def directories_of(lab_id: str) -> list[Path]:
     """Return all cgroup directories of the lab, deepest first."""
-    return _folders(lab_id, None)
+    return _directories(lab_id, None)
 
 
 def _hierarchies() -> list[Path]:
@@ -121,26 +121,26 @@ def _hierarchies() -> list[Path]:
 
 
 def _create_unified(lab_id: str, host: str) -> Path:
-    folder = ROOT / f"{_PREFIX}{lab_id}" / host
-    folder.mkdir(parents=True, exist_ok=True)
-    for parent in (ROOT, folder.parent):
+    directory = ROOT / f"{_PREFIX}{lab_id}" / host
+    directory.mkdir(parents=True, exist_ok=True)
+    for parent in (ROOT, directory.parent):
         _enable_controllers(parent)
-    return folder
+    return directory
 
 
-def _enable_controllers(folder: Path) -> None:
-    available = (folder / "cgroup.controllers").read_text().split()
+def _enable_controllers(directory: Path) -> None:
+    available = (directory / "cgroup.controllers").read_text().split()
     wanted = " ".join(f"+{name}" for name in available if name in _CONTROLLERS)
-    (folder / "cgroup.subtree_control").write_text(wanted)
+    (directory / "cgroup.subtree_control").write_text(wanted)
 
 
-def _folders(lab_id: str, host: str | None) -> list[Path]:
-    folders: list[Path] = []
+def _directories(lab_id: str, host: str | None) -> list[Path]:
+    directories: list[Path] = []
     for top in [ROOT] if is_unified() else _hierarchies():
         base = top / f"{_PREFIX}{lab_id}" / (host or "")
         if base.is_dir():
-            folders += [Path(folder) for folder, _, _ in os.walk(base, topdown=False)]
-    return folders
+            directories += [Path(directory) for directory, _, _ in os.walk(base, topdown=False)]
+    return directories
 
 
 def _read(path: Path) -> str:

@@ -108,14 +108,14 @@ class HostProcess(subprocess.Popen[Any]):
 class Host:
     """A host, as returned by ``lab[name]``.
 
-    ``ip`` is its address on the lab's segment, and ``folder`` is its disk as seen from outside. ``netns`` is the name
-    of its network namespace, for ``nsenter --net=/run/netns/NAME``.
+    ``ip`` is its address on the lab's segment, and ``directory`` is its disk as seen from outside. ``netns`` is the
+    name of its network namespace, for ``nsenter --net=/run/netns/NAME``.
     """
 
-    def __init__(self, lab_id: str, name: str, ip: str, folder: Path, segment: Segment) -> None:
+    def __init__(self, lab_id: str, name: str, ip: str, directory: Path, segment: Segment) -> None:
         self.name = name
         self.ip = ip
-        self.folder = folder
+        self.directory = directory
         self.netns = f"o8lab-{lab_id}-{name}"
         self._lab_id = lab_id
         self._segment = segment
@@ -202,12 +202,12 @@ class Host:
         if self.is_on:
             raise LabFailed(f"{self.name} is on already")
         self._segment.connect(self.name, self.netns, self.ip)
-        folders = cgroups.create(self._lab_id, self.name)
-        script = self.folder / "init.sh"
+        directories = cgroups.create(self._lab_id, self.name)
+        script = self.directory / "init.sh"
         script.write_text(self._init_script())
-        (self.folder / "boot_id").write_text(f"{uuid.uuid4()}\n")
-        enter = f"{_join(folders)}exec nsenter --net=/run/netns/{self.netns}"
-        log = self.folder / "boot.log"
+        (self.directory / "boot_id").write_text(f"{uuid.uuid4()}\n")
+        enter = f"{_join(directories)}exec nsenter --net=/run/netns/{self.netns}"
+        log = self.directory / "boot.log"
         with log.open("wb") as errors:
             starter = subprocess.Popen(
                 [
@@ -253,18 +253,18 @@ class Host:
         """Return the path of the host's own copy of a file."""
         for part in _OVERLAYS:
             if path.startswith(f"/{part}/"):
-                return self.folder / part / "upper" / Path(path).relative_to(f"/{part}")
+                return self.directory / part / "upper" / Path(path).relative_to(f"/{part}")
         raise ValueError(f"{path}: only /etc, /root, /var/lib and /var/log belong to the host alone")
 
     def prepare_disk(self, hosts_file: str, registry: str) -> None:
         for part in _OVERLAYS:
             for layer in ("upper", "work"):
-                (self.folder / part / layer).mkdir(parents=True)
+                (self.directory / part / layer).mkdir(parents=True)
         for path in _HIDDEN:
             whiteout = self._in_upper(path)  # Linux, overlayfs.rst
             whiteout.parent.mkdir(parents=True, exist_ok=True)
             os.mknod(whiteout, stat.S_IFCHR, os.makedev(0, 0))
-        (self.folder / "containers").mkdir()
+        (self.directory / "containers").mkdir()
         self.write("/etc/hostname", f"{self.name}\n")
         self.write("/etc/hosts", hosts_file)
         self.write("/etc/machine-id", f"{uuid.uuid4().hex}\n")
@@ -275,8 +275,8 @@ class Host:
 
     def _init_script(self) -> str:
         overlays = "\n".join(
-            f"mount -t overlay -o lowerdir=/{part},upperdir={self.folder}/{part}/upper,"
-            f"workdir={self.folder}/{part}/work overlay /{part}"
+            f"mount -t overlay -o lowerdir=/{part},upperdir={self.directory}/{part}/upper,"
+            f"workdir={self.directory}/{part}/work overlay /{part}"
             for part in _OVERLAYS
         )
         return f"""set -e
@@ -288,18 +288,18 @@ mkdir -p /run/lock /run/netns
 mount -t tmpfs tmpfs /dev/shm
 {overlays}
 mkdir -p /var/lib/containers
-mount --bind {self.folder}/containers /var/lib/containers
+mount --bind {self.directory}/containers /var/lib/containers
 mkdir -p /var/lib/containers/tmp
-mount --bind {self.folder}/boot_id /proc/sys/kernel/random/boot_id
+mount --bind {self.directory}/boot_id /proc/sys/kernel/random/boot_id
 echo ready
 exec catatonit -P >/dev/null
 """
 
 
-def entering(name: str, init_pid: int, folders: Sequence[Path], argv: Sequence[str]) -> list[str]:
-    """Return the command line that runs ``argv`` in the host of this init, in the cgroups ``folders``."""
+def entering(name: str, init_pid: int, directories: Sequence[Path], argv: Sequence[str]) -> list[str]:
+    """Return the command line that runs ``argv`` in the host of this init, in the cgroups ``directories``."""
     enter = f"nsenter --target {init_pid} --mount --uts --ipc --net --pid --cgroup"
-    start = ("sh", "-c", f'{_join(folders)}exec {enter} -- "$@"', f"in-{name}")
+    start = ("sh", "-c", f'{_join(directories)}exec {enter} -- "$@"', f"in-{name}")
     return [*start, "setpriv", "--pdeathsig", "KILL", *argv]
 
 
@@ -308,5 +308,5 @@ def _environment(more: Mapping[str, str] | None) -> dict[str, str]:
     return {**_BASE_ENVIRONMENT, "GOGC": os.environ.get("GOGC", "100"), **(more or {})}
 
 
-def _join(folders: Sequence[Path]) -> str:
-    return "".join(f"echo $$ >{folder}/cgroup.procs && " for folder in folders)
+def _join(directories: Sequence[Path]) -> str:
+    return "".join(f"echo $$ >{directory}/cgroup.procs && " for directory in directories)

@@ -161,9 +161,9 @@ def _applet_links() -> dict[str, str]:
 def _tar(files: Mapping[str, tuple[bytes, int]], links: Mapping[str, str]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.USTAR_FORMAT) as archive:
-        for folder in sorted({str(p) for path in [*files, *links] for p in Path(path).parents if str(p) != "."}):
-            entry = tarfile.TarInfo(folder)
-            entry.type, entry.mode = tarfile.DIRTYPE, 0o1777 if folder == "tmp" else 0o755
+        for directory in sorted({str(p) for path in [*files, *links] for p in Path(path).parents if str(p) != "."}):
+            entry = tarfile.TarInfo(directory)
+            entry.type, entry.mode = tarfile.DIRTYPE, 0o1777 if directory == "tmp" else 0o755
             archive.addfile(entry)
         for path, (content, mode) in sorted(files.items()):
             entry = tarfile.TarInfo(path)

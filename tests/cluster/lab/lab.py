@@ -75,9 +75,9 @@ class Lab:
         return self._record.id
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         """Return the lab's temporary directory, which is on a real disk and has the same path in every host."""
-        return self._record.folder
+        return self._record.directory
 
     @property
     def hosts(self) -> list[Host]:
@@ -100,7 +100,7 @@ class Lab:
 
         ``options`` are passed to ``subprocess.Popen``. The standard streams default to /dev/null.
         """
-        join = "".join(f"echo $$ >{folder}/cgroup.procs && " for folder in cgroups.create(self.id, _OUTSIDE))
+        join = "".join(f"echo $$ >{directory}/cgroup.procs && " for directory in cgroups.create(self.id, _OUTSIDE))
         for stream in ("stdin", "stdout", "stderr"):
             options.setdefault(stream, subprocess.DEVNULL)
         command = ["sh", "-c", f'{join}exec "$@"', "outside", *self.outside_command(argv)]
@@ -181,7 +181,7 @@ class Lab:
         named = {REGISTRY.partition(":")[0] if name == REGISTRY_HOST else name: ip for name, ip in addresses.items()}
         hosts_file = "127.0.0.1 localhost\n" + "".join(f"{ip} {name}\n" for name, ip in named.items())
         for name, ip in addresses.items():
-            host = Host(self.id, name, ip, self.folder / name, self._segment)
+            host = Host(self.id, name, ip, self.directory / name, self._segment)
             host.prepare_disk(hosts_file, REGISTRY)
             self._hosts[name] = host
         with ThreadPoolExecutor(max_workers=4) as pool:

@@ -35,11 +35,11 @@ def _traces(lab_id: str) -> Iterator[str]:
             yield f"mount {line.split()[4]}"
     for name in record.netns_names(lab_id):
         yield f"network namespace {name}"
-    for folder in cgroups.folders_of(lab_id):
-        yield f"control group {folder}"
-    folder = record.BASE / f"o8lab-{lab_id}"
-    if folder.exists():
-        yield f"folder {folder}"
+    for directory in cgroups.directories_of(lab_id):
+        yield f"control group {directory}"
+    directory = record.BASE / f"o8lab-{lab_id}"
+    if directory.exists():
+        yield f"folder {directory}"
 
 
 def _processes_naming(lab_id: str) -> set[int]:

@@ -39,21 +39,21 @@ class Record:
     hosts: tuple[str, ...] = ()
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         return BASE / f"{_PREFIX}{self.id}"
 
     def save(self) -> None:
         """Save the record. A new directory appears atomically with it, since one without a record may be swept."""
         text = json.dumps(asdict(self), indent=1)
-        if self.folder.exists():
-            temporary = self.folder / "record.json.new"
+        if self.directory.exists():
+            temporary = self.directory / "record.json.new"
             temporary.write_text(text)
-            temporary.replace(self.folder / "record.json")
+            temporary.replace(self.directory / "record.json")
         else:
             unborn = Path(tempfile.mkdtemp(prefix=".new-", dir=BASE))
             unborn.chmod(0o755)
             (unborn / "record.json").write_text(text)
-            unborn.rename(self.folder)
+            unborn.rename(self.directory)
 
     def owner_lives(self) -> bool:
         return start_time(self.owner_pid) == self.owner_start
@@ -106,10 +106,10 @@ def take_down(lab_id: str) -> None:
     for name in netns_names(lab_id):
         subprocess.run(["ip", "netns", "delete", name], check=False, capture_output=True)
     cgroups.remove(lab_id)
-    folder = BASE / f"{_PREFIX}{lab_id}"
+    directory = BASE / f"{_PREFIX}{lab_id}"
     deadline = time.monotonic() + 5
-    while folder.exists():
-        shutil.rmtree(folder, ignore_errors=time.monotonic() < deadline)
+    while directory.exists():
+        shutil.rmtree(directory, ignore_errors=time.monotonic() < deadline)
 
 
 def sweep(*, kept_too: bool = False) -> list[str]:

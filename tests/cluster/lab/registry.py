@@ -28,15 +28,15 @@ _START_SECONDS = 60.0
 def start(lab: Lab) -> HostProcess:
     """Start the registry, then build and push BUSYBOX, WEB and WEB2. The registry stops with the lab."""
     host = lab[REGISTRY_HOST]
-    (host.folder / "images").mkdir(exist_ok=True)
-    host.write("/etc/registry.yml", _CONFIG.format(folder=host.folder / "images"))
-    log = (host.folder / "registry.log").open("wb")
+    (host.directory / "images").mkdir(exist_ok=True)
+    host.write("/etc/registry.yml", _CONFIG.format(directory=host.directory / "images"))
+    log = (host.directory / "registry.log").open("wb")
     with log:
         process = host.popen(["docker-registry", "serve", "/etc/registry.yml"], stdout=log, stderr=log)
     deadline = time.monotonic() + _START_SECONDS
     while host.run(["curl", "-sf", f"http://{REGISTRY}/v2/"], check=False).returncode != 0:
         if process.poll() is not None or time.monotonic() > deadline:
-            raise LabFailed(f"the registry did not start: {(host.folder / 'registry.log').read_text()[-2000:]}")
+            raise LabFailed(f"the registry did not start: {(host.directory / 'registry.log').read_text()[-2000:]}")
         time.sleep(0.02)
     source = Path(__file__).resolve().parents[3]
     host.run([sys.executable, "-m", "tests.cluster.lab.images", REGISTRY], cwd=str(source))

@@ -36,7 +36,7 @@ def test_collects_pod_logs_with_labels(cluster: Cluster, here: Space, tmp_path: 
     assert UNPACKED.exists(), "`make test-packages` unpacks it"
     (modules,) = UNPACKED.glob("lib/*/rsyslog")
     url, records = f"https://{cluster.masters[0].ip}:{API_PORT}", tmp_path / "records"
-    (tmp_path / "conf").write_text(CONFIGURATION.format(folder=tmp_path, url=url, namespace=here.name))
+    (tmp_path / "conf").write_text(CONFIGURATION.format(directory=tmp_path, url=url, namespace=here.name))
     (tmp_path / "ca.crt").write_text(here.get("ConfigMap", "kube-root-ca.crt")["data"]["ca.crt"])
     records.touch()
     command = [str(UNPACKED / "sbin" / "rsyslogd"), "-n", "-iNONE", f"-f{tmp_path}/conf", f"-M{modules}"]

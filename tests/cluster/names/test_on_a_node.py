@@ -88,7 +88,7 @@ class Node:
         self.network.sync_policies(PodPolicies())
         self.w2.run(["ip", "addr", "add", "10.77.0.200/16", "dev", "eth0"])
         self.w2.run(["ip", "route", "add", POD_CIDR, "via", self.w1.ip])
-        file = lab.folder / "resolv.conf"
+        file = lab.directory / "resolv.conf"
         pod = Pod(metadata=ObjectMeta(name="web", namespace="default"), spec=PodSpec())
         file.write_bytes(resolv_conf(pod, "", ClusterDns(ADDRESS, OWN_DOMAIN)))
         inside = f'mount --bind {file} /etc/resolv.conf && exec "$0" "$@"'

@@ -37,11 +37,11 @@ async def main() -> None:
         outside = ExternalTraffic()
         nursery.start_soon(network.serve_external_traffic, outside)
         nursery.start_soon(network.follow_addresses, lambda: None)
-        await _obey(network, outside)
+        await _execute(network, outside)
         nursery.cancel_scope.cancel()
 
 
-async def _obey(network: KernelNetwork, outside: ExternalTraffic) -> None:
+async def _execute(network: KernelNetwork, outside: ExternalTraffic) -> None:
     while line := await trio.to_thread.run_sync(sys.stdin.buffer.readline):
         verb, arguments = msgspec.json.decode(line)
         if verb in _SHAPES:

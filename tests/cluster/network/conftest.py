@@ -21,7 +21,7 @@ from tests.cluster.lab import Host, HostProcess, Lab
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 SERVICE_CIDR = "10.96.0.0/16"
-STATE_FOLDER = "/var/lib/orchestr8/worker"
+STATE_DIRECTORY = "/var/lib/orchestr8/worker"
 _PATIENT: Question = {"reply_seconds": 20}  # a request that must succeed is sent only once
 
 
@@ -61,7 +61,7 @@ class Pod:
         return self.host.run([*inside, *asking(address, port, **_PATIENT | question)]).stdout.splitlines()
 
     @contextmanager
-    def asking_all_along(self, address: str, port: int) -> Iterator[Answers]:
+    def continuous_requests(self, address: str, port: int) -> Iterator[Answers]:
         inside = ["nsenter", "--target", str(self.pid), "--net", "--"]
         command = [*inside, *asking(address, port, count=1_000_000)]
         answers = Answers(self.host.popen(command, stdout=subprocess.PIPE))
@@ -100,7 +100,7 @@ class Network:
 
     def __init__(self, host: Host, node_ip: str, wireguard_program: str = "") -> None:
         self.host, self.node_ip = host, node_ip
-        options = [STATE_FOLDER, *filter(None, (wireguard_program,))]
+        options = [STATE_DIRECTORY, *filter(None, (wireguard_program,))]
         self._process: HostProcess = host.popen(
             [sys.executable, "-m", "tests.cluster.network.agent", *options],
             cwd=str(ROOT), stdin=subprocess.PIPE, stdout=subprocess.PIPE,

@@ -300,7 +300,7 @@ def test_old_table_is_upgraded_without_failed_requests_or_lost_affinity(
     host = nodes.lab["w1"]
     nodes.w1.end()
     host.run(["nft", "-f", "-"], input=f"table ip o8\ndelete table ip o8\n{OLD_TABLE}")
-    with nodes.a.asking_all_along(WEB, 80) as answers:
+    with nodes.a.continuous_requests(WEB, 80) as answers:
         answers.wait(20)
         nodes.w1 = type(nodes.w2)(host, nodes.w1.node_ip)
         nodes.networks[0] = nodes.w1

@@ -21,7 +21,7 @@ def test_a_collector_that_mounts_only_var_log_reads_every_container(cluster: Clu
     talker = here.pod_when("talker", "runs", is_live)
     container_id = talker["status"]["containerStatuses"][0]["containerID"].partition("://")[2]
     link = f"/var/log/containers/talker_{here.name}_main-{container_id}.log"
-    folder = f"/var/log/pods/{here.name}_talker_{talker['metadata']['uid']}"
+    directory = f"/var/log/pods/{here.name}_talker_{talker['metadata']['uid']}"
     until(
         "both lines are written",
         lambda: cluster.kubectl("logs", "-n", here.name, "talker"),
@@ -33,14 +33,14 @@ def test_a_collector_that_mounts_only_var_log_reads_every_container(cluster: Clu
     reads = container(f"readlink {link}; cat {link}", volumeMounts=mounts)
     here.create(pod("collector", reads, volumes=volumes, nodeName=host.name, restartPolicy="Never"))
     target, *lines = output(cluster, here, "collector").splitlines()
-    assert target == f"{folder}/main/0.log"
+    assert target == f"{directory}/main/0.log"
     entries = [entry for line in lines if (entry := CRI_LINE.fullmatch(line))]
     assert sorted(each.group("stream", "tag", "message") for each in entries) == [
         ("stderr", "F", "failed"),
         ("stdout", "F", "said"),
     ]
     assert all(dt.datetime.fromisoformat(each["time"]).tzinfo for each in entries)
-    assert not Path(folder).exists(), "the host's /var/log is not the machine's"
+    assert not Path(directory).exists(), "the host's /var/log is not the machine's"
 
     here.delete("Pod", "talker")
     until(

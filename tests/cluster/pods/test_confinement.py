@@ -160,12 +160,12 @@ def test_hardened_defaults_restrict_a_default_pod(cluster: Cluster, here: Space)
 
 def test_setuid_and_ping_work_unless_privilege_escalation_is_disabled(cluster: Cluster, here: Space) -> None:
     """Use a setuid copy of the machine's setpriv, because busybox drops setuid privileges."""
-    folders = [name for name in ("usr", "lib", "lib64") if Path(f"/{name}").exists()]
+    directories = [name for name in ("usr", "lib", "lib64") if Path(f"/{name}").exists()]
     volumes = [
         {"name": "tools", "emptyDir": {}},
-        *({"name": name, "hostPath": {"path": f"/{name}"}} for name in folders),
+        *({"name": name, "hostPath": {"path": f"/{name}"}} for name in directories),
     ]
-    mounts = [{"name": name, "mountPath": f"/{name}", "readOnly": name != "tools"} for name in ("tools", *folders)]
+    mounts = [{"name": name, "mountPath": f"/{name}", "readOnly": name != "tools"} for name in ("tools", *directories)]
     copy = container("cp /usr/bin/setpriv /tools && chmod 4755 /tools/setpriv", name="copy", volumeMounts=mounts)
     script = "/tools/setpriv --reuid=0 sh -c 'id -u; ping -c 1 127.0.0.1' 2>&1 || echo refused"
     users = [

@@ -29,14 +29,14 @@ def writes(name: str, **fields: Any) -> dict[str, Any]:
 
 def book(cluster: Cluster, name: str) -> tuple[Path, dict[str, Any]]:
     """Create a directory that outlives the pod, and return it with a volume that mounts it."""
-    folder = cluster.lab.folder / name
-    folder.mkdir()
-    return folder, {"name": "book", "hostPath": {"path": str(folder)}}
+    directory = cluster.lab.directory / name
+    directory.mkdir()
+    return directory, {"name": "book", "hostPath": {"path": str(directory)}}
 
 
 @pytest.mark.conformance("init-container-starts-app-restartnever-pod")
 def test_sidecars_start_before_the_job_and_stop_in_reverse_order(cluster: Cluster, here: Space) -> None:
-    folder, volume = book(cluster, "ordered")
+    directory, volume = book(cluster, "ordered")
     started = {"exec": {"command": ["test", "-e", "/book/ready"]}, **PATIENT}
     prepare = "until [ -s /book/starts ]; do sleep 0.1; done; sleep 1; touch /book/ready"
     hook = {"postStart": {"exec": {"command": ["sh", "-c", prepare]}}}
@@ -48,25 +48,25 @@ def test_sidecars_start_before_the_job_and_stop_in_reverse_order(cluster: Cluste
     spec = {"volumes": [volume], "restartPolicy": "Never", "terminationGracePeriodSeconds": 20}
     here.create(pod("ordered", job, initContainers=sidecars, **spec))
     output(cluster, here, "ordered")
-    assert (folder / "starts").read_text().split() == ["first", "init", "second", "job"]
-    assert (folder / "stops").read_text().split() == ["job", "second", "first"]
+    assert (directory / "starts").read_text().split() == ["first", "init", "second", "job"]
+    assert (directory / "stops").read_text().split() == ["job", "second", "first"]
     done = here.get("Pod", "ordered")
     assert [state_of(done, name)["terminated"]["exitCode"] for name in ("first", "second")] == [0, 0]
 
 
 def test_deletion_runs_sidecar_hooks_first_and_stops_sidecars_last(cluster: Cluster, here: Space) -> None:
-    folder, volume = book(cluster, "deleted")
+    directory, volume = book(cluster, "deleted")
     hook = {"preStop": {"exec": {"command": ["sh", "-c", "echo hook >>/book/stops"]}}}
     # If the hook did not run while main is stopping, main would be killed without logging its stop.
     stop = "until [ -s /book/stops ]; do sleep 0.1; done; sleep 1; echo main >>/book/stops; exit 0"
     main = container(f"trap '{stop}' TERM; echo main >>/book/starts; {IDLE}", volumeMounts=AT_BOOK)
-    (folder / "starts").touch()
+    (directory / "starts").touch()
     proxy = writes("proxy", restartPolicy="Always", lifecycle=hook)
     here.create(pod("deleted", main, initContainers=[proxy], volumes=[volume], terminationGracePeriodSeconds=20))
     here.pod_when("deleted", "is ready", is_ready)
-    until("both containers handle SIGTERM", (folder / "starts").read_text, holds=lambda text: len(text.split()) == 2)
+    until("both containers handle SIGTERM", (directory / "starts").read_text, holds=lambda text: len(text.split()) == 2)
     cluster.kubectl("delete", "pod", "-n", here.name, "deleted", "--timeout=50s")
-    assert (folder / "stops").read_text().split() == ["hook", "main", "proxy"]
+    assert (directory / "stops").read_text().split() == ["hook", "main", "proxy"]
 
 
 def test_crashed_sidecar_restarts_and_gates_pod_readiness(cluster: Cluster, here: Space) -> None:

@@ -81,7 +81,7 @@ class Nine:
         for each in self.probers:
             addresses = [ip.ip for ip in each.pod.status.pod_ips]
             self.networks[each.pod.spec.node_name or ""].attach(each.pod.metadata.uid, each.pid, addresses)
-        self.told = TwoNodes(*(namespace(space, ns=space) for space in SPACES), *self.pods)
+        self.reported = TwoNodes(*(namespace(space, ns=space) for space in SPACES), *self.pods)
 
     def open(self, name: str) -> None:
         """Set up the node's network as an agent does at startup."""
@@ -92,16 +92,16 @@ class Nine:
 
     def apply(self, *policies: NetworkPolicy) -> None:
         """Replace all policies with these, and enforce them on both nodes before returning."""
-        for each in self.told.world.view.list(NetworkPolicy):
-            self.told.world.remove(each)
+        for each in self.reported.world.view.list(NetworkPolicy):
+            self.reported.world.remove(each)
         for each in policies:
-            self.told.world.put(each)
-        self.told.record()
+            self.reported.world.put(each)
+        self.reported.record()
         self.load()
 
     def load(self) -> None:
         for name, network in self.networks.items():
-            network.sync_policies(self.told.policies(name))
+            network.sync_policies(self.reported.policies(name))
 
     def mismatches(self) -> list[str]:
         """Probe from every pod to every pod concurrently, and return each unexpected result."""
@@ -110,7 +110,7 @@ class Nine:
         for number, prober in enumerate(self.probers):
             targets = [(t, v, *probe) for v in (4, 6) for t in self.pods for probe in PROBES]
             passing = [
-                self.told.cluster(version).allows(prober.pod, target, protocol, port)
+                self.reported.cluster(version).allows(prober.pod, target, protocol, port)
                 for target, version, protocol, port in targets
             ]
             expected[number] = passing

@@ -51,7 +51,7 @@ def answer_all(chosen: selectors.DefaultSelector) -> None:
 
 
 def ask(targets: list[list[object]], expected: int) -> list[int]:
-    chosen, answered, began = selectors.DefaultSelector(), set[int](), time.monotonic()
+    chosen, answered, started = selectors.DefaultSelector(), set[int](), time.monotonic()
     for index, (address, port, protocol) in enumerate(targets):
         kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
         sock = socket.socket(socket.AF_INET6 if ":" in str(address) else socket.AF_INET, kind)
@@ -59,7 +59,7 @@ def ask(targets: list[list[object]], expected: int) -> list[int]:
         sock.bind(("::" if ":" in str(address) else "0.0.0.0", next(_source_ports)))
         sock.connect_ex((str(address), int(str(port))))
         chosen.register(sock, selectors.EVENT_WRITE if protocol == "tcp" else selectors.EVENT_READ, index)
-    last, sent, until = began, 0.0, began + _LONGEST_SECONDS
+    last, sent, until = started, 0.0, started + _LONGEST_SECONDS
     while (now := time.monotonic()) < until:
         if now - sent > _AGAIN_SECONDS:
             sent = now
@@ -67,7 +67,7 @@ def ask(targets: list[list[object]], expected: int) -> list[int]:
                 if targets[key.data][2] == "udp" and key.data not in answered:
                     _quietly(lambda sock=key.fileobj: sock.send(b"x"))  # type: ignore[misc]
         if len(answered) >= expected:
-            until = min(until, max(last, began) + max(_LINGER_SECONDS, 2 * (last - began)))
+            until = min(until, max(last, started) + max(_LINGER_SECONDS, 2 * (last - started)))
         for key, _ in chosen.select(max(0.0, min(until - now, _AGAIN_SECONDS))):
             sock = key.fileobj
             assert isinstance(sock, socket.socket)

@@ -153,9 +153,9 @@ def test_no_traffic_leaks_during_repeated_rule_reloads(nine: Nine, what: str) ->
     """Send continuously from both an allowed and a denied pod."""
     only_y = at(ingress=(come(spaces(labels(ns="y"))),))
     nine.apply(only_y, at(name="q", ingress=(come(block("192.0.2.0/24")),)))
-    both = policy_table(nine.told.policies("w1"))
+    both = policy_table(nine.reported.policies("w1"))
     nine.apply(only_y)
-    one = policy_table(nine.told.policies("w1"))
+    one = policy_table(nine.reported.policies("w1"))
     texts = there_and_back(what, one, both)
     target = address(nine, "x/a")
     with loading(nine, "w1", texts) as wait_for_round:
@@ -173,7 +173,7 @@ def test_no_packet_of_a_flood_gets_through_while_a_policy_changes(nine: Nine, wh
     tables = []
     for space in "xy":
         nine.apply(at(ingress=(come(spaces(labels(ns=space))),)))
-        tables.append(policy_table(nine.told.policies("w1")))
+        tables.append(policy_table(nine.reported.policies("w1")))
     texts = there_and_back(what, tables[1], tables[0])
     with flooding(nine, "z/c", "x/a", source_port) as was_answered:
         with loading(nine, "w1", texts) as wait_for_round:
@@ -220,10 +220,10 @@ def loading(nine: Nine, node: str, texts: list[str]) -> Iterator[Callable[[], No
 
     The yielded function waits for one more complete round, however slow the machine is.
     """
-    files = [nine.lab.folder / f"rules{number}" for number in range(len(texts))]
+    files = [nine.lab.directory / f"rules{number}" for number in range(len(texts))]
     for file, text in zip(files, texts, strict=True):
         file.write_text(text)
-    stop = nine.lab.folder / "rules-stop"
+    stop = nine.lab.directory / "rules-stop"
     loads = "; ".join(f"nft -f {file} || exit 1" for file in files)
     process = nine.lab[node].popen(
         ["sh", "-c", f"while ! test -e {stop}; do {loads}; echo; done"], stdout=subprocess.PIPE
@@ -262,9 +262,9 @@ def test_a_new_pod_has_its_rules_before_its_network(nine: Nine) -> None:
     old, link = prober(nine, "x/a"), nine.networks["w1"]
     new = pod("x", "a", "w1", pod="new")
     link.detach(old.pod.metadata.uid)
-    nine.told.world.put(new)
+    nine.reported.world.put(new)
     nine.apply(at(labels(pod="new")))
-    assert [each.pod_uid for each in nine.told.policies("w1").pods] == [new.metadata.uid]
+    assert [each.pod_uid for each in nine.reported.policies("w1").pods] == [new.metadata.uid]
     ips = [ip.ip for ip in new.status.pod_ips]
     fresh = Prober(nine.lab["w1"], new)
     link.attach(new.metadata.uid, fresh.pid, ips)
@@ -274,7 +274,7 @@ def test_a_new_pod_has_its_rules_before_its_network(nine: Nine) -> None:
     fresh.end()
     link.detach(new.metadata.uid)
     link.attach(new.metadata.uid, old.pid, ips)
-    nine.told.world.put(old.pod)
+    nine.reported.world.put(old.pod)
     nine.apply()
     assert nine.mismatches() == []
 

@@ -12,14 +12,14 @@ from tests.cluster.lab.cgroups import is_unified
 ROOT = Path("/sys/fs/cgroup")
 
 
-def folder(lab: Lab, host: Host) -> Path:
+def directory(lab: Lab, host: Host) -> Path:
     name = f"o8lab-{lab.id}/{host.name}"
     return ROOT / name if is_unified() else ROOT / "memory" / name
 
 
 def used(lab: Lab, host: Host) -> int:
     """Return the working set of all processes in the host, in bytes."""
-    own = folder(lab, host)
+    own = directory(lab, host)
     total = int((own / ("memory.current" if is_unified() else "memory.usage_in_bytes")).read_text())
     stat = dict(line.split() for line in (own / "memory.stat").read_text().splitlines())
     return total - int(stat["inactive_file" if is_unified() else "total_inactive_file"])
@@ -27,7 +27,7 @@ def used(lab: Lab, host: Host) -> int:
 
 @contextmanager
 def memory_limit(lab: Lab, host: Host, limit_bytes: int) -> Iterator[None]:
-    file = folder(lab, host) / ("memory.max" if is_unified() else "memory.limit_in_bytes")
+    file = directory(lab, host) / ("memory.max" if is_unified() else "memory.limit_in_bytes")
     file.write_text(str(limit_bytes))
     try:
         yield

@@ -87,8 +87,8 @@ def _pids_cgroup(host: Host, pod: Object) -> str:
 
 def _log_kilobytes(cluster: Cluster, host: str, pod: Object) -> int:
     """Return the disk usage of the pod's logs in KiB. Hard-linked files count once."""
-    folders = f"/var/log/pods/*_{pod['metadata']['uid']}/*/*.log*"
-    listed = cluster.lab[host].run(["sh", "-c", f"du -kc {folders} | tail -n 1"]).stdout
+    directories = f"/var/log/pods/*_{pod['metadata']['uid']}/*/*.log*"
+    listed = cluster.lab[host].run(["sh", "-c", f"du -kc {directories} | tail -n 1"]).stdout
     return int(listed.split()[0])
 
 

@@ -49,7 +49,7 @@ from orchestr8.rpc.network import Network, TlsNetwork
 from orchestr8.rpc.service import RpcService
 from orchestr8.store.command import Key, Put, Txn
 from tests.cluster.raft import strain
-from tests.cluster.raft.misbehaving_network import Mischief
+from tests.cluster.raft.misbehaving_network import FaultyNetwork
 from tests.simulation.faultpoints import arm_process
 
 _WRITE_SECONDS = 20.0
@@ -82,23 +82,23 @@ async def load(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
             # With "tell", each write creates a new object. Otherwise each writer overwrites one object.
             name = f"{order['prefix']}-{number}" + (f"-{run:x}-{sequence}" if order.get("tell") else "")
             put = Put(Key("ConfigMap", "bench", name), config_map(name, order["bytes"]))
-            began = trio.current_time()
+            started = trio.current_time()
             try:
                 with trio.fail_after(_WRITE_SECONDS):
                     result = await store.propose(Txn(f"{run:x}/{number}/{sequence}", (), (put,)))
             except (OutcomeUnknown, Unavailable, TooManyRequests, trio.TooSlowError):
                 unknown += 1
                 continue
-            latencies.append(trio.current_time() - began)
+            latencies.append(trio.current_time() - started)
             if order.get("tell"):
                 tell(ack=name, revision=result.revision, at=time.monotonic())
 
-    began = trio.current_time()
-    end = began + order["seconds"]
+    started = trio.current_time()
+    end = started + order["seconds"]
     async with trio.open_nursery() as nursery:
         for number in range(order["writers"]):
             nursery.start_soon(writer, number)
-    seconds = trio.current_time() - began
+    seconds = trio.current_time() - started
     latencies.sort()
     return {
         "writes": len(latencies),
@@ -109,7 +109,7 @@ async def load(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-async def obey(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
+async def execute(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
     match order["do"]:
         case "load":
             return await load(store, order)
@@ -125,8 +125,8 @@ async def obey(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]:
         case "status":
             return asdict(store.status())
         case "transfer":
-            began = trio.current_time()
-            return {"handed_over": await store.transfer_leadership(), "seconds": trio.current_time() - began}
+            started = trio.current_time()
+            return {"handed_over": await store.transfer_leadership(), "seconds": trio.current_time() - started}
         case "churn":
             return await strain.churn(store, order)
         case "stalls":
@@ -163,22 +163,22 @@ def hold_snapshots(directory: Path) -> None:
     faultpoints.arm(None, hold)
 
 
-async def main(folder: Path, name: str, members: dict[str, str], seed: str) -> None:
-    identity = files.load_identity(folder)
+async def main(directory: Path, name: str, members: dict[str, str], seed: str) -> None:
+    identity = files.load_identity(directory)
     assert identity is not None
     network: Network = TlsNetwork(
         client=tls_contexts.rpc_client(identity.ca_pem, identity), server=tls_contexts.rpc_server(identity)
     )
     if seed:
-        network = mischief = Mischief(network, random.Random(seed))
+        network = mischief = FaultyNetwork(network, random.Random(seed))
 
     async def answer(store: ReplicatedStore, order: dict[str, Any]) -> None:
-        tell(answer=order.get("id"), **await obey(store, order))
+        tell(answer=order.get("id"), **await execute(store, order))
 
     async def live() -> None:
         settings, service = RaftSettings(name, members), RpcService()
         async with (
-            DirectoryDisk(folder / "raft") as disk,
+            DirectoryDisk(directory / "raft") as disk,
             open_store(settings, network, disk, random.SystemRandom(), service) as store,
         ):
             async with trio.open_nursery() as nursery:
@@ -195,7 +195,7 @@ async def main(folder: Path, name: str, members: dict[str, str], seed: str) -> N
                             if order["do"] == "mischief":
                                 tell(answer=order.get("id"), **mischief.done)
                             elif order["do"] == "hold_snapshots":
-                                hold_snapshots(folder / "raft")
+                                hold_snapshots(directory / "raft")
                                 tell(answer=order.get("id"))
                             elif order["do"] == "tick":
                                 nursery.start_soon(_ticker.run)

@@ -26,16 +26,16 @@ _numbers = itertools.count()
 class Master:
     """One master process. A thread drains its output, so that the process never blocks on the test."""
 
-    def __init__(self, namespace: str, folder: Path, name: str, members: dict[str, str], seed: str = "") -> None:
+    def __init__(self, namespace: str, directory: Path, name: str, members: dict[str, str], seed: str = "") -> None:
         self.name = name
         self.acks: list[dict[str, Any]] = []
         self.lives = 0  # how often its store was opened; rejoining as a new member reopens it
         self.is_voting = False  # whether it has become a voter and learnt of a leader
         self._answers: SimpleQueue[dict[str, Any]] = SimpleQueue()
-        self._log = (folder / "stderr.log").open("ab")
+        self._log = (directory / "stderr.log").open("ab")
         program = (sys.executable, "-m", "tests.cluster.raft.master")
         self.process = subprocess.Popen(
-            [*("ip", "netns", "exec", namespace), *program, str(folder), name, json.dumps(members), seed],
+            [*("ip", "netns", "exec", namespace), *program, str(directory), name, json.dumps(members), seed],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=self._log,
@@ -103,9 +103,9 @@ class Master:
 class Masters:
     """A group of master processes. ``seed`` seeds the message faults, and "" disables them."""
 
-    def __init__(self, namespace: str, folder: Path, size: int, seed: str = "") -> None:
+    def __init__(self, namespace: str, directory: Path, size: int, seed: str = "") -> None:
         self.namespace = namespace
-        self.folder = folder
+        self.directory = directory
         self.seed = seed
         self.members = {f"m{number}": f"127.0.0.{number}:7443" for number in range(1, size + 1)}
         self.running: dict[str, Master] = {}
@@ -116,7 +116,7 @@ class Masters:
             subject = certificates.master(name, [address.partition(":")[0]])
             certificate = certificates.issue(authority, key.public_key(), subject, now)
             identity = files.TlsIdentity(authority.certificate_pem, certificate, ca.key_to_pem(key))
-            files.save_identity(folder / name, identity)
+            files.save_identity(directory / name, identity)
 
     def start(self, *names: str) -> None:
         """Start the named masters, or all of them, and wait until they accept commands.
@@ -125,7 +125,7 @@ class Masters:
         has lost its data. It then reopens its store, which cancels commands, and rejoins as a learner.
         """
         started = list(names or self.members)
-        is_new = not names and not any((self.folder / name / "raft").exists() for name in started)
+        is_new = not names and not any((self.directory / name / "raft").exists() for name in started)
         for name in started:
             self.begin(name)
         for name in started:
@@ -136,7 +136,7 @@ class Masters:
     def begin(self, name: str) -> Master:
         """Start a master without waiting for it to be ready."""
         seed = f"{self.seed} of {name}" if self.seed else ""
-        self.running[name] = Master(self.namespace, self.folder / name, name, self.members, seed)
+        self.running[name] = Master(self.namespace, self.directory / name, name, self.members, seed)
         return self.running[name]
 
     def kill(self, *names: str) -> list[Master]:
@@ -195,12 +195,12 @@ class Masters:
 
 
 @contextmanager
-def masters(folder: Path, size: int = 3, seed: str = "") -> Iterator[Masters]:
+def masters(directory: Path, size: int = 3, seed: str = "") -> Iterator[Masters]:
     namespace = f"o8raft-{os.getpid()}-{next(_numbers)}"
     _ip("netns", "add", namespace)
     try:
         _ip("-n", namespace, "link", "set", "lo", "up")
-        cluster = Masters(namespace, folder, size, seed)
+        cluster = Masters(namespace, directory, size, seed)
         try:
             yield cluster
         finally:

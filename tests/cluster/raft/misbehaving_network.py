@@ -21,7 +21,7 @@ _REPEATED, _REPLAYED, _SWAPPED = 0.2, 0.1, 0.2  # probabilities per message, fra
 _REMEMBERED = 500
 
 
-class Mischief:
+class FaultyNetwork:
     """A network wrapper that injects message faults. ``done`` counts each kind of fault."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
@@ -59,7 +59,7 @@ class Mischief:
 
 
 class _Stream(trio.abc.Stream):
-    def __init__(self, stream: trio.abc.Stream, mischief: Mischief, address: str) -> None:
+    def __init__(self, stream: trio.abc.Stream, mischief: FaultyNetwork, address: str) -> None:
         self._stream = stream
         self._mischief = mischief
         self._address = address

@@ -99,11 +99,11 @@ def add(state: State, kind: str, objects: int) -> None:
         assert not result.error, result
 
 
-def plant(folder: Path, name: str, members: Mapping[str, str], state: State, index: int) -> None:
+def plant(directory: Path, name: str, members: Mapping[str, str], state: State, index: int) -> None:
     """Write a master's directory with ``state`` as a snapshot at ``index`` in term 1."""
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     head = snapshot.SnapshotHead(index, 1, founding_members(members))
-    with (folder / head.name).open("wb") as file:
+    with (directory / head.name).open("wb") as file:
         for piece in snapshot.encode(head, state.dump()):
             file.write(piece)
     journal = Journal()
@@ -111,8 +111,8 @@ def plant(folder: Path, name: str, members: Mapping[str, str], state: State, ind
     journal.restart_at(index, 1)
     segment, opening = journal.next_segment()
     journal.segment_created(len(opening))
-    (folder / segment).write_bytes(opening + journal.take_block().data)
-    (folder / IDENTITY).write_text(name + "\n")
+    (directory / segment).write_bytes(opening + journal.take_block().data)
+    (directory / IDENTITY).write_text(name + "\n")
 
 
 class Ticker:
@@ -161,9 +161,9 @@ async def churn(store: ReplicatedStore, order: dict[str, Any]) -> dict[str, Any]
                 await store.propose(Txn(f"{run:x}/{number}/{sequence}", (), puts))
             written += len(puts)
 
-    began = trio.current_time()
-    end = began + order["seconds"]
+    started = trio.current_time()
+    end = started + order["seconds"]
     async with trio.open_nursery() as nursery:
         for number in range(order["writers"]):
             nursery.start_soon(writer, number)
-    return {"puts": written, "per_second": round(written / (trio.current_time() - began), 1)}
+    return {"puts": written, "per_second": round(written / (trio.current_time() - started), 1)}

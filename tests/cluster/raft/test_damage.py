@@ -29,8 +29,8 @@ _FOUNDERS = {name: f"127.0.0.{number}:7443" for number, name in enumerate(("m1",
 @pytest.fixture(scope="module")
 def written(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the Raft directory of a master that was killed under load. Its last block is one small write."""
-    folder = tmp_path_factory.mktemp("written")
-    with masters(folder) as cluster:
+    directory = tmp_path_factory.mktemp("written")
+    with masters(directory) as cluster:
         cluster.start()
         leader = cluster.leader()
         leader.order("load", tell=True, writers=4, seconds=600, bytes=200, prefix="a")
@@ -42,14 +42,14 @@ def written(tmp_path_factory: pytest.TempPathFactory) -> Path:
         cluster.leader().ask("put", request="last", name="last")
         cluster.wait_durable()
         cluster.kill()
-    return folder / "m1" / "raft"
+    return directory / "m1" / "raft"
 
 
-def _recover(folder: Path) -> tuple[RecoveredMaster, list[str]]:
+def _recover(directory: Path) -> tuple[RecoveredMaster, list[str]]:
     """Recover the directory as a starting master does, and return the result and the log messages."""
 
     async def start() -> RecoveredMaster:
-        async with DirectoryDisk(folder) as disk:
+        async with DirectoryDisk(directory) as disk:
             return await recover(disk, "m1", members.founding_members(_FOUNDERS))
 
     with structlog.testing.capture_logs() as logs:
@@ -74,11 +74,11 @@ def _zeroed(content: bytes, place: int) -> bytes:
 
 @pytest.mark.parametrize("harm", [_torn, _flipped, _zeroed])
 def test_damage_to_the_last_record_truncates_only_that_record(written: Path, tmp_path: Path, harm: Harm) -> None:
-    folder = shutil.copytree(written, tmp_path / "raft")
-    file = max(folder.glob(f"{journal.PREFIX}*"))
+    directory = shutil.copytree(written, tmp_path / "raft")
+    file = max(directory.glob(f"{journal.PREFIX}*"))
     content = file.read_bytes()
     file.write_bytes(content[:-1])
-    whole, _ = _recover(folder)
+    whole, _ = _recover(directory)
     begin = file.stat().st_size  # recovery truncated the file to the start of the last record
     assert 0 < len(content) - begin < 2_000, "the last record is not the small write that it should be"
     for place in range(begin, len(content)):
@@ -86,56 +86,56 @@ def test_damage_to_the_last_record_truncates_only_that_record(written: Path, tmp
         if harmed == content:
             continue
         file.write_bytes(harmed)
-        recovered, logged = _recover(folder)
+        recovered, logged = _recover(directory)
         assert recovered.journal.last_index == whole.journal.last_index
         assert file.read_bytes() == content[:begin]
         assert logged == ([_CUT] if len(harmed) > begin else [])
 
 
 def test_damage_before_the_last_record_is_never_truncated(written: Path, tmp_path: Path) -> None:
-    folder = shutil.copytree(written, tmp_path / "raft")
-    file = max(folder.glob(f"{journal.PREFIX}*"))
+    directory = shutil.copytree(written, tmp_path / "raft")
+    file = max(directory.glob(f"{journal.PREFIX}*"))
     content = file.read_bytes()
     file.write_bytes(content[:-1])
-    _recover(folder)
+    _recover(directory)
     begin = file.stat().st_size
     for place in range(begin - 300, begin):
         file.write_bytes(_flipped(content, place))
         with pytest.raises(CorruptState, match=file.name):
-            _recover(folder)
+            _recover(directory)
     assert file.read_bytes() == _flipped(content, begin - 1), "recovery changed the damaged file"
 
 
 def test_damaged_snapshot_is_rejected(written: Path, tmp_path: Path) -> None:
-    folder = shutil.copytree(written, tmp_path / "raft")
-    name = _write_snapshot(folder)
-    file = folder / name
+    directory = shutil.copytree(written, tmp_path / "raft")
+    name = _write_snapshot(directory)
+    file = directory / name
     content = file.read_bytes()
-    _recover(folder)
+    _recover(directory)
     for harm in (_torn, _flipped):
         for place in [*range(64), *range(len(content) - 300, len(content))]:
             file.write_bytes(harm(content, place))
             with pytest.raises(CorruptState, match=name):
-                _recover(folder)
+                _recover(directory)
     file.write_bytes(content)
-    (folder / f"{name}.new").write_bytes(content[: len(content) // 2])  # a half-written next snapshot
-    _recover(folder)
-    assert not (folder / f"{name}.new").exists()
+    (directory / f"{name}.new").write_bytes(content[: len(content) // 2])  # a half-written next snapshot
+    _recover(directory)
+    assert not (directory / f"{name}.new").exists()
 
 
 def test_damaged_identity_file_is_rejected(written: Path, tmp_path: Path) -> None:
-    folder = shutil.copytree(written, tmp_path / "raft")
-    content = (folder / IDENTITY).read_bytes()
+    directory = shutil.copytree(written, tmp_path / "raft")
+    content = (directory / IDENTITY).read_bytes()
     for harm in (_torn, _flipped, _zeroed):
         for place in range(len(content) - 1):  # the trailing newline does not matter
-            (folder / IDENTITY).write_bytes(harm(content, place))
+            (directory / IDENTITY).write_bytes(harm(content, place))
             with pytest.raises((ConfigError, CorruptState)):
-                _recover(folder)
+                _recover(directory)
 
 
-def _write_snapshot(folder: Path) -> str:
+def _write_snapshot(directory: Path) -> str:
     """Write a snapshot of the state that results from replaying the journal."""
-    recovered, _ = _recover(folder)
+    recovered, _ = _recover(directory)
     log = recovered.journal
     for place in range(log.base_index + 1, log.last_index + 1):
         command = log[place - log.base_index][0]
@@ -146,7 +146,7 @@ def _write_snapshot(folder: Path) -> str:
     head = snapshot.SnapshotHead(log.last_index, term, recovered.founding.members)
 
     async def write() -> None:
-        async with DirectoryDisk(folder) as disk:
+        async with DirectoryDisk(directory) as disk:
             await disk.replace(head.name, snapshot.encode(head, recovered.state.dump()))
 
     trio.run(write)
@@ -176,10 +176,10 @@ def _damage_and_restart_follower(cluster: Masters, harm: Callable[[Path], None],
     gone = cluster.followers()[0].name
     term = leader.ask("status")["term"]
     cluster.kill(gone)
-    harm(cluster.folder / gone / "raft")
+    harm(cluster.directory / gone / "raft")
     again = f"{name}-again"
     acknowledged[again] = leader.ask("put", request=again, name=again)["revision"]
-    log = cluster.folder / gone / "stderr.log"
+    log = cluster.directory / gone / "stderr.log"
     begin = log.stat().st_size
     cluster.start(gone)
     wait_for(lambda: cluster.running[gone].lives == lives and cluster.running[gone].is_voting)
@@ -190,8 +190,8 @@ def _damage_and_restart_follower(cluster: Masters, harm: Callable[[Path], None],
     return log.read_text()[begin:]
 
 
-def _last_segment(folder: Path) -> Path:
-    return max(folder.glob(f"{journal.PREFIX}*"))
+def _last_segment(directory: Path) -> Path:
+    return max(directory.glob(f"{journal.PREFIX}*"))
 
 
 def _edit(file: Path, change: Callable[[bytes], bytes]) -> None:
@@ -209,15 +209,19 @@ TAILS: list[tuple[str, Callable[[bytes], bytes]]] = [
 
 @pytest.mark.parametrize("change", [change for _, change in TAILS], ids=[name for name, _ in TAILS])
 def test_a_follower_with_a_torn_tail_is_caught_up(cluster: Masters, change: Callable[[bytes], bytes]) -> None:
-    log = _damage_and_restart_follower(cluster, lambda folder: _edit(_last_segment(folder), change))
+    log = _damage_and_restart_follower(cluster, lambda directory: _edit(_last_segment(directory), change))
     assert log.count(_CUT) == 1
 
 
 DAMAGES: list[tuple[str, int, Callable[[Path], None]]] = [
-    ("journal", 1, lambda folder: _edit(_last_segment(folder), lambda content: _flipped(content, len(content) // 3))),
-    ("journal gone", 1, lambda folder: _last_segment(folder).unlink()),
-    ("name gone", 1, lambda folder: (folder / IDENTITY).unlink()),
-    ("all gone", 2, lambda folder: shutil.rmtree(folder)),
+    (
+        "journal",
+        1,
+        lambda directory: _edit(_last_segment(directory), lambda content: _flipped(content, len(content) // 3)),
+    ),
+    ("journal gone", 1, lambda directory: _last_segment(directory).unlink()),
+    ("name gone", 1, lambda directory: (directory / IDENTITY).unlink()),
+    ("all gone", 2, lambda directory: shutil.rmtree(directory)),
 ]
 
 

@@ -16,10 +16,10 @@ def test_diverged_master_resyncs_to_the_majority_state(tmp_path: Path, monkeypat
     monkeypatch.setenv("O8_TEST_AUDIT_SOON_SECONDS", "1")
     with masters(tmp_path) as cluster:
         for name, objects in (("m1", 50), ("m2", 50), ("m3", 51)):  # valid files, but m3 has a different state
-            plant(cluster.folder / name / "raft", name, cluster.members, state_of("ConfigMap", objects), _INDEX)
+            plant(cluster.directory / name / "raft", name, cluster.members, state_of("ConfigMap", objects), _INDEX)
         cluster.start()
         diverged = cluster.running["m3"]
-        log = cluster.folder / "m3" / "stderr.log"
+        log = cluster.directory / "m3" / "stderr.log"
         wait_for(lambda: diverged.lives > 1)
         assert "the state of m3 differs from the majority's" in log.read_text()
 

@@ -17,7 +17,7 @@ _WRITES_BEFORE_SNAPSHOT = limits.LOG_BYTES_BEFORE_SNAPSHOT_MIN // _VALUE_BYTES
 
 def _snapshots(cluster: Masters, name: str) -> list[Path]:
     """Return the complete snapshots and those being written."""
-    return sorted((cluster.folder / name / "raft").glob(f"{snapshot.PREFIX}*"))
+    return sorted((cluster.directory / name / "raft").glob(f"{snapshot.PREFIX}*"))
 
 
 def _is_being_written(cluster: Masters, name: str) -> bool:

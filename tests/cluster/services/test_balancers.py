@@ -39,7 +39,7 @@ def test_address_fails_over_when_its_node_loses_power(cluster: Cluster, web: Spa
     assert _announced_by(web, "web", {second}) == second
     until("the other node serves the address", lambda: who(cluster, address), holds=bool)
     assert neighbour(cluster, address) == mac(cluster, second)
-    cluster.mend()
+    cluster.repair()
     web.live_pods("web", 2)
     assert announcer(web.get("Service", "web")) == second, "the address must not move back"
 
@@ -48,7 +48,7 @@ def test_node_cut_off_from_the_masters_yields_its_address(cluster: Cluster, web:
     address = outside_address(web, "web")
     first = announcer(web.get("Service", "web"))
     (second,) = {"w1", "w2"} - {first}
-    log = cluster.lab.folder / f"{first}-worker.log"
+    log = cluster.lab.directory / f"{first}-worker.log"
     log_offset = log.stat().st_size
     for master in cluster.masters:
         cluster.lab.cut(first, master.name)

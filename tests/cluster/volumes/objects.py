@@ -93,7 +93,7 @@ def host(cluster: Cluster, name: str) -> Host:
     return next(each for each in cluster.workers if each.name == name)
 
 
-def folder_on(host_: Host, volume: Object) -> bool:
+def directory_on(host_: Host, volume: Object) -> bool:
     """Return whether the volume's directory exists on the host."""
     path = Path(volume["spec"]["local"]["path"]).parent
     return host_.run(["test", "-d", str(path)], check=False).returncode == 0

@@ -8,9 +8,9 @@ from tests.cluster.manifests import FOR_EVER, container, pod
 from tests.cluster.space import Object, Space
 from tests.cluster.volumes.objects import (
     claim,
+    directory_on,
     ended,
     event_when,
-    folder_on,
     gone,
     has_ended,
     host,
@@ -31,7 +31,7 @@ def test_data_outlives_its_pod_and_the_next_pod_runs_on_that_node(cluster: Clust
     assert output(cluster, here, "writer")[0].startswith("drwxrwxrwx")
     volume = volume_of(here, "kept")
     home = here.get("Pod", "writer")["spec"]["nodeName"]
-    assert node_of(volume) == home and folder_on(host(cluster, home), volume)
+    assert node_of(volume) == home and directory_on(host(cluster, home), volume)
     ended(here, "writer")
     other = next(each.name for each in cluster.workers if each.name != home)
     spread = {
@@ -54,7 +54,7 @@ def test_data_outlives_its_pod_and_the_next_pod_runs_on_that_node(cluster: Clust
     gone(here, "PersistentVolumeClaim", "kept")
     until(
         "the directory and the volume are deleted",
-        lambda: (folder_on(host(cluster, home), volume), _names(cluster)),
+        lambda: (directory_on(host(cluster, home), volume), _names(cluster)),
         holds=lambda left: not left[0] and volume["metadata"]["name"] not in left[1],
     )
 
@@ -116,7 +116,7 @@ def test_a_claim_in_use_is_kept_and_one_with_retain_keeps_its_data(cluster: Clus
     ended(here, "holds")
     gone(here, "PersistentVolumeClaim", "retained")
     until("the volume is released", lambda: here.api.get(path), holds=lambda v: v["status"]["phase"] == "Released")
-    assert folder_on(host(cluster, node_of(volume)), volume)
+    assert directory_on(host(cluster, node_of(volume)), volume)
     here.api.request("DELETE", path)
     until("the volume is gone", lambda: _names(cluster), holds=lambda left: volume["metadata"]["name"] not in left)
     here.api.request("DELETE", "/apis/storage.k8s.io/v1/storageclasses/retaining")
@@ -207,8 +207,8 @@ def test_lost_directory_is_never_replaced_by_an_empty_one(cluster: Cluster, here
         holds=lambda v: "orchestr8.io/made" in v["metadata"]["annotations"],
     )
     ended(here, "before")
-    folder = volume["spec"]["local"]["path"].removesuffix("/data")
-    host(cluster, node_of(volume)).run(["rm", "-rf", folder])
+    directory = volume["spec"]["local"]["path"].removesuffix("/data")
+    host(cluster, node_of(volume)).run(["rm", "-rf", directory])
     here.create(user("after", "lost"))
     event_when(here, "after", "FailedMount", "is missing from this node's disk")
     ended(here, "after")

@@ -13,8 +13,8 @@ from tests.cluster.lab import CommandFailed, LabFailed
 from tests.cluster.space import Space
 from tests.cluster.volumes.objects import (
     claim,
+    directory_on,
     ended,
-    folder_on,
     gone,
     host,
     inside,
@@ -38,7 +38,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
     here.create(claim("data"), user("holds", "data"))
     runs(here, "holds")
     inside(cluster, here, "holds", "echo one > /data/f; mkdir /data/d; chown 7:8 /data/d; chmod 2750 /data/d; sync")
-    file = cluster.lab.folder / "data.tar"
+    file = cluster.lab.directory / "data.tar"
     printed = volume(cluster, here, "backup", "data", "-o", str(file))
     assert f"wrote {file}" in printed
     assert "./f" in subprocess.run(["tar", "-tf", str(file)], capture_output=True, text=True, check=True).stdout
@@ -58,7 +58,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
     here.create(user("sees", "data", "cat /data/f; ls /data; stat -c '%u %g %a' /data/d", restartPolicy="Never"))
     assert output(cluster, here, "sees") == ["one", "d", "f", "7 8 2750"]
 
-    broken = cluster.lab.folder / "broken.tar"
+    broken = cluster.lab.directory / "broken.tar"
     broken.write_bytes(file.read_bytes()[:-700])
     with pytest.raises((LabFailed, CommandFailed), match="not a complete volume backup"):
         volume(cluster, here, "restore", "data", str(broken), "--yes")
@@ -71,7 +71,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
     assert node_of(after) == target and after["metadata"]["uid"] == before["metadata"]["uid"]
     until(
         "the old directory is removed from the source",
-        lambda: (folder_on(host(cluster, source), before), volume_of(here, "data")["metadata"]["annotations"]),
+        lambda: (directory_on(host(cluster, source), before), volume_of(here, "data")["metadata"]["annotations"]),
         holds=lambda state: not state[0] and "orchestr8.io/left-on" not in state[1],
     )
     here.create(user("moved", "data", "cat /data/f; stat -c '%u %g %a' /data/d", restartPolicy="Never"))
@@ -128,7 +128,7 @@ def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, clust
             host(cluster, source).run(["tc", "qdisc", "delete", "dev", "eth0", "root"])
     printed, _ = moving.communicate(timeout=60)
     assert moving.returncode != 0, printed
-    cluster.mend()
+    cluster.repair()
     after = volume_of(here, name)
     assert node_of(after) == source
     assert "orchestr8.io/busy" not in after["metadata"]["annotations"]

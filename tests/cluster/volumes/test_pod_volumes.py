@@ -270,7 +270,7 @@ def test_nfs_is_mounted_by_the_host_helper_and_unmounted_with_the_pod(cluster: C
 def test_unsupported_volume_or_sysctl_is_reported_and_blocks_the_pod(cluster: Cluster, here: Space) -> None:
     disk = {"name": "v", "fc": {"wwids": ["1"]}}
     wanted = {"metadata": {"name": "refused"}, "spec": {"containers": [container()], "volumes": [disk]}}
-    file = cluster.lab.folder / "refused.json"
+    file = cluster.lab.directory / "refused.json"
     file.write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", **wanted}))
     output = cluster.lab.outside(
         ["env", f"KUBECONFIG={cluster.kubeconfig}", "sh", "-c", f"kubectl create -n {here.name} -f {file} 2>&1; true"]

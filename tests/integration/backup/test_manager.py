@@ -57,7 +57,7 @@ async def test_first_backup_is_automatic_and_its_key_is_stored_in_the_cluster(tm
     assert entry.header is not None and (entry.header.reason, entry.header.master) == ("first", "m1")
     (own,) = recovery_keys.load(tmp_path / "m1" / "pki")
     assert recovery_keys.shared_key(store.view()) == own and entry.header.key_id == own.id
-    verified = archive.verify(mine.folder.find("latest"), [own])
+    verified = archive.verify(mine.directory.find("latest"), [own])
     assert verified.contents.members == {"m1": "m1:7443"}
     assert verified.contents.network["service_cidr"] == "10.96.0.0/16"
     assert verified.contents.ca_key_pem == build.authority().key_pem
@@ -151,9 +151,9 @@ async def test_retention_keeps_the_newest_and_the_spared_backup(tmp_path: Path) 
         for _ in range(5):
             names.append((await mine.create("by hand")).name)
             clock.time += dt.timedelta(minutes=1)
-        assert mine.folder.names() == names[-3:]
+        assert mine.directory.names() == names[-3:]
         await mine.create("before restore", spare=names[-3])
-        assert names[-3] in mine.folder.names()
+        assert names[-3] in mine.directory.names()
         same_second = [(await mine.create("by hand")).name for _ in range(2)]
         assert len(set(same_second)) == 2
         nursery.cancel_scope.cancel()
@@ -169,7 +169,7 @@ async def test_future_dated_backup_does_not_evict_or_replace_new_ones(tmp_path: 
         await mine.create("by hand")
         clock.time = build.NOW
         entry = await mine.create("by hand")
-        assert entry.name in mine.folder.names()
+        assert entry.name in mine.directory.names()
         assert mine.status.newest == entry
         await mine._run_due_tasks()
         assert mine.status.newest == entry, "every check would create another backup"
@@ -179,8 +179,8 @@ async def test_future_dated_backup_does_not_evict_or_replace_new_ones(tmp_path: 
 async def test_next_backup_removes_a_partial_file_left_by_a_crash(tmp_path: Path) -> None:
     mine = keeper(tmp_path, LocalStore())
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
-    mine.folder.path.mkdir(parents=True)
-    half = mine.folder.path / ".orchestr8-20261123T120000Z-r7.o8b.new"
+    mine.directory.path.mkdir(parents=True)
+    half = mine.directory.path / ".orchestr8-20261123T120000Z-r7.o8b.new"
     half.write_bytes(b"half")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(mine.key_sync.run)
@@ -192,7 +192,7 @@ async def test_next_backup_removes_a_partial_file_left_by_a_crash(tmp_path: Path
 async def test_backup_with_a_missing_key_fails_verification(tmp_path: Path) -> None:
     mine = keeper(tmp_path, LocalStore())
     recovery_keys.save(tmp_path / "m1" / "pki", [OTHER_KEY])
-    build.backup(mine.folder.path)
+    build.backup(mine.directory.path)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(mine.key_sync.run)
         with pytest.raises(BadRequest):
@@ -208,7 +208,7 @@ async def test_backup_fails_without_a_quorum(tmp_path: Path) -> None:
     mine = keeper(tmp_path, store)
     with pytest.raises(Unavailable):
         await mine.create("by hand")
-    assert mine.folder.names() == []
+    assert mine.directory.names() == []
 
 
 async def test_full_disk_warns_until_the_next_successful_backup(
@@ -247,7 +247,7 @@ async def test_backup_never_uses_the_space_reserved_for_the_log(
             await mine.create("by hand")
         (warning,) = warnings(mine.status, build.NOW)
         assert "m1 cannot create a backup" in warning
-        assert [each.name for each in mine.folder.path.iterdir()] == mine.folder.names(), (
+        assert [each.name for each in mine.directory.path.iterdir()] == mine.directory.names(), (
             "a partial file was left behind"
         )
         free[0] += 1
@@ -264,7 +264,7 @@ async def test_verification_warns_about_a_corrupt_backup(tmp_path: Path) -> None
         await mine.create("by hand")
         assert (await mine.verify("latest")).objects == store.state.count
         assert mine.status.verified is not None and not mine.status.verified.problem
-        path = mine.folder.find("latest")
+        path = mine.directory.find("latest")
         content = bytearray(path.read_bytes())
         content[-100] ^= 1
         path.write_bytes(content)
@@ -297,7 +297,7 @@ async def test_disabled_backups_cause_a_warning(tmp_path: Path) -> None:
     async with running(mine):
         await until(lambda: mine.key_sync.keys)
         await trio.testing.wait_all_tasks_blocked()
-    assert mine.folder.names() == []
+    assert mine.directory.names() == []
     assert "backups are disabled" in warnings(mine.status, build.NOW)[0]
 
 

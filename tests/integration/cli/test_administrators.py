@@ -22,11 +22,13 @@ async def run(*words: str) -> Result:
     return await trio.to_thread.run_sync(partial(CliRunner().invoke, main, words, env={"HOME": "/nowhere"}))
 
 
-def settings_of(kubectl: Kubectl, folder: Path, port: int) -> str:
+def settings_of(kubectl: Kubectl, directory: Path, port: int) -> str:
     """Write the configuration file of the master that ``kubectl`` connects to."""
-    files.save_authority(folder / "m1" / "pki", kubectl.authority)
-    file = folder / "master.toml"
-    file.write_text(f'[master]\nname = "m1"\naddress = "127.0.0.1"\napi_port = {port}\ndata_dir = "{folder / "m1"}"\n')
+    files.save_authority(directory / "m1" / "pki", kubectl.authority)
+    file = directory / "master.toml"
+    file.write_text(
+        f'[master]\nname = "m1"\naddress = "127.0.0.1"\napi_port = {port}\ndata_dir = "{directory / "m1"}"\n'
+    )
     return str(file)
 
 
@@ -48,7 +50,7 @@ async def test_admin_certificate_is_revoked_individually_and_permanently(tmp_pat
         for name, file in (("jo", "first"), ("jo", "second"), ("ann", "ann")):
             assert (await new(name, file))["users"][0]["name"] == f"{name}@orchestr8"
         assert [await may(file) for file in ("first", "second", "ann")] == [True, True, True]
-        await api.made("DELETE", f"{BINDINGS}/orchestr8:admin:jo")
+        await api.request("DELETE", f"{BINDINGS}/orchestr8:admin:jo")
         assert [await may(file) for file in ("first", "second", "ann")] == [False, False, True]
         await new("jo", "third")
         assert [await may(file) for file in ("first", "second", "third")] == [False, False, True]

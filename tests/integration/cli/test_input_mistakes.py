@@ -15,7 +15,7 @@ from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.rpc.network import listen
 from orchestr8.worker import requirements
 from tests.support.cli import api_server
-from tests.support.cli.host_verbs import desk_of, first, run
+from tests.support.cli.host_verbs import certificate_service_of, first, run
 from tests.support.pki.identities import identity, today
 from tests.support.ports import free_port
 
@@ -82,7 +82,7 @@ def test_expired_token_error_says_how_to_create_a_new_one(first, tmp_path):
     token = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
         "m2", source=random.SystemRandom(), ca_sha256=ca.spki_sha256(authority.certificate_pem), now=today() - DAY
     )
-    with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}) as address:
+    with certificate_service_of(tmp_path / "m1", {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}) as address:
         result = joined(address, token.text(), tmp_path, "--master", "--name", "m2")
     assert result.exit_code == 5
     assert result.stderr == "error: this token has expired: create a new one on the first master\n"
@@ -122,7 +122,7 @@ def test_clock_skew_error_shows_both_times(api, tmp_path, monkeypatch):
     token = BootstrapTokens(tmp_path / "m1" / "bootstrap-tokens").create(
         "m2", source=random.SystemRandom(), ca_sha256=ca.spki_sha256(authority.certificate_pem), now=today()
     )
-    with desk_of(tmp_path / "m1", {"m1": "127.0.0.1:7443"}, now=tomorrow) as address:
+    with certificate_service_of(tmp_path / "m1", {"m1": "127.0.0.1:7443"}, now=tomorrow) as address:
         joining = joined(address, token.text(), tmp_path, "--master", "--name", "m2")
     monkeypatch.setattr(api_server, "MASTER", identity(authority, certificates.master("m1", ["127.0.0.1"]), tomorrow))
     with api_server.serving(api) as url:
@@ -160,7 +160,7 @@ def test_a_token_comes_from_a_file_or_standard_input(first, tmp_path):
     (tmp_path / "token").write_text(token + "\r\n", encoding="utf-16")
     members = {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}
     words = ("--master", "--name", "m2", "--force")
-    with desk_of(tmp_path / "m1", members) as address:
+    with certificate_service_of(tmp_path / "m1", members) as address:
         assert joined(address, "", tmp_path, *words, "--token-file", tmp_path / "token").exit_code == 0
         for again in ({"stdin": token}, {"stdin": f"{token}\n", "more": ("--token-file", "-")}):
             result = joined(address, "", tmp_path, *words, *again.get("more", ()), stdin=again["stdin"])

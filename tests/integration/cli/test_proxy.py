@@ -94,7 +94,7 @@ def test_requests_streams_and_websockets_use_the_proxy(proxied: Cli) -> None:
     assert "web-1" in proxied.ok("get pods")
     proxied.api.canned[("GET", f"{PODS}/web-1/log")] = (200, b"a line\n")
     assert proxied.ok("logs -f web-1") == "a line\n"
-    proxied.api.shell = lambda heard: [b"\x01out\n", ended()]
+    proxied.api.shell = lambda received: [b"\x01out\n", ended()]
     assert proxied.ok("exec web-1 -- true") == "out\n"
 
 
@@ -158,7 +158,7 @@ def test_the_certificate_is_verified_against_tls_server_name(cli: Cli) -> None:
     configure(cli.kubeconfig, {"server": server.replace("127.0.0.1", "127.1"), "extensions": []})
     assert cli("get pods").exit_code == 5
     configure(cli.kubeconfig, {"tls-server-name": "localhost"})
-    cli.api.shell = lambda heard: [b"\x01out\n", ended()]
+    cli.api.shell = lambda received: [b"\x01out\n", ended()]
     assert cli.ok("exec web-1 -- true") == "out\n"
     assert anyio.run(get_pod).metadata.name == "web-1"
 

@@ -50,25 +50,25 @@ FILES = {"docker-compose.yml": TWO, "docker-compose.override.yml": "services: {b
         ("V=1", {"env_files": ["sub/other.env"]}, ()),
         ("V=1", {"files": ["docker-compose.yml", "sub/o.yml"]}, ()),
         ("V=1", {"files": ["sub/o.yml", "docker-compose.yml"], "name": "given"}, ()),
-        ("V=1", {"files": ["sub/o.yml"], "folder": "."}, ()),
+        ("V=1", {"files": ["sub/o.yml"], "directory": "."}, ()),
         ("COMPOSE_FILE=docker-compose.yml:sub/o.yml\nCOMPOSE_PROJECT_NAME=named\nCOMPOSE_PROFILES=q,p", {}, ()),
         ("", {"profiles": ["*"]}, ()),
         ("", {}, ("a",)),
         ("", {}, ("c",)),
     ],
 )
-def test_files_variables_and_services_are_chosen_as_by_docker(folder, env_file, options, chosen) -> None:
+def test_files_variables_and_services_are_chosen_as_by_docker(directory, env_file, options, chosen) -> None:
     write({**FILES, ".env": env_file, "sub/other.env": "V=3"})
     assert_read_alike(replace(PLAIN, **options), *chosen)
 
 
-def test_file_is_found_from_a_subdirectory(folder, monkeypatch) -> None:
+def test_file_is_found_from_a_subdirectory(directory, monkeypatch) -> None:
     write({**FILES, ".env": "V=1"})
     monkeypatch.chdir("sub")
     assert assert_read_alike(PLAIN)["name"] == "shop"
 
 
-def test_commands_are_split_as_by_docker(folder) -> None:
+def test_commands_are_split_as_by_docker(directory) -> None:
     lines = [r'a "b \" \c" "" x"y"z', "a && b", "a 2>&1 | b", "a #b", "a#b", "a $$(b c) `d e`", r"a 'b\c' d\ e", " "]
     lines += [r'printf "a\nb\tc" d\ne', "a \\\n b"]
     services = "".join(
@@ -114,7 +114,7 @@ def test_commands_are_split_as_by_docker(folder) -> None:
         ("include: [compose.yaml]", "includes itself"),
     ],
 )
-def test_files_that_docker_rejects_are_rejected_with_the_key(folder, text: str, message: str) -> None:
+def test_files_that_docker_rejects_are_rejected_with_the_key(directory, text: str, message: str) -> None:
     write({"compose.yaml": text, "bad.env": "A=1\nPASSWORD='s3cret\n"})
     with pytest.raises(ManifestError, match=message):
         load(PLAIN)
@@ -122,7 +122,7 @@ def test_files_that_docker_rejects_are_rejected_with_the_key(folder, text: str, 
         docker.config(PLAIN)
 
 
-def test_exponential_expansion_is_rejected(folder) -> None:
+def test_exponential_expansion_is_rejected(directory) -> None:
     aliases = "x-0: &a0 [a, a]\n" + "".join(f"x-{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
     write({"compose.yaml": aliases, "big.env": "A=a\n" + "A=$A$A\n" * 60})
     with pytest.raises(ManifestError, match="aliases"):
@@ -132,10 +132,10 @@ def test_exponential_expansion_is_rejected(folder) -> None:
 
 
 @pytest.mark.parametrize(("mark", "encoding"), [(codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le")])
-def test_files_saved_on_windows_parse_identically(folder, mark: bytes, encoding: str) -> None:
-    shutil.copytree(EVERYTHING, folder, dirs_exist_ok=True)
+def test_files_saved_on_windows_parse_identically(directory, mark: bytes, encoding: str) -> None:
+    shutil.copytree(EVERYTHING, directory, dirs_exist_ok=True)
     before = load(PLAIN)
-    for file in (*folder.rglob("*.yaml"), *folder.rglob("*.env")):
+    for file in (*directory.rglob("*.yaml"), *directory.rglob("*.env")):
         file.write_bytes(mark + file.read_text().replace("\n", "\r\n").encode(encoding))
     assert load(PLAIN) == before
 
@@ -174,7 +174,7 @@ def test_every_key_of_dockers_schema_is_supported_or_reported() -> None:
     assert set(OURS) - theirs == {""}
 
 
-def test_legacy_external_name_syntax_is_supported(folder) -> None:
+def test_legacy_external_name_syntax_is_supported(directory) -> None:
     write({"compose.yaml": one_service("volumes: ['data:/data']", "volumes: {data: {external: {name: old}}}")})
     assert assert_read_alike(PLAIN)["volumes"] == {"data": {"name": "old", "external": True}}
 

@@ -143,11 +143,11 @@ async def test_proposals_above_the_limit_are_rejected_immediately(autojump_clock
             except OutcomeUnknown:
                 pass
 
-        began = trio.current_time()
+        started = trio.current_time()
         async with trio.open_nursery() as nursery:
             for number in range(limits.PROPOSALS_IN_FLIGHT + 5):
                 nursery.start_soon(propose, number)
-        assert refused == [began] * 5
+        assert refused == [started] * 5
 
 
 async def test_oversized_transaction_is_rejected_before_sending(autojump_clock: MockClock) -> None:
@@ -345,9 +345,9 @@ async def test_writes_resume_within_a_second_of_a_leader_crash(autojump_clock: M
             survivor = followers(cluster)[0]
             await cluster.propose(survivor, put("before"))
             await cluster.kill(leader)
-            began = trio.current_time()
+            started = trio.current_time()
             await cluster.propose(survivor, put("after"))
-            assert trio.current_time() - began < 1.0
+            assert trio.current_time() - started < 1.0
 
 
 async def test_leadership_transfer_fails_without_a_live_follower(autojump_clock: MockClock) -> None:

@@ -27,12 +27,12 @@ def test_release_has_a_manifest_and_unpacks_with_a_copy_of_itself(release, tmp_p
     loaded = file.load(release, [keys.SigningKey.generate().public_key(), *TRUSTED])
     assert loaded.manifest == file.read_manifest(release)
     assert (loaded.manifest.version, loaded.manifest.upgrades_from) == ("0.2.0", "0.1.0")
-    (folder := tmp_path / "tree").mkdir()
+    (directory := tmp_path / "tree").mkdir()
     signed = release.read_bytes()
     small_release(release, "6.6.6")  # replacing the file after loading has no effect
-    loaded.unpack(folder)
-    assert subprocess.check_output([folder / tree.COMMAND, "a"], text=True) == "0.2.0 a\n"
-    assert (folder / tree.FILE).read_bytes() == signed
+    loaded.unpack(directory)
+    assert subprocess.check_output([directory / tree.COMMAND, "a"], text=True) == "0.2.0 a\n"
+    assert (directory / tree.FILE).read_bytes() == signed
 
 
 def test_modified_truncated_or_extended_file_is_rejected(release):
@@ -93,11 +93,11 @@ def _archive_of(*members: tuple[str, bytes]) -> Tarball:
 )
 def test_malicious_archive_is_rejected_and_writes_nothing_outside(tmp_path, packed, monkeypatch):
     monkeypatch.setattr(archive, "MAX_FILES", 3)
-    (folder := tmp_path / "tree").mkdir()
+    (directory := tmp_path / "tree").mkdir()
     with pytest.raises(BadRelease):
-        archive.unpack(packed, folder)
-    assert list(tmp_path.iterdir()) == [folder]
-    assert all(path.stat().st_size == 0 and not path.is_symlink() for path in folder.iterdir())
+        archive.unpack(packed, directory)
+    assert list(tmp_path.iterdir()) == [directory]
+    assert all(path.stat().st_size == 0 and not path.is_symlink() for path in directory.iterdir())
 
 
 def test_archive_has_no_timestamp_or_platform_metadata():

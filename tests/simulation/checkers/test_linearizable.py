@@ -116,9 +116,9 @@ def register_history(random: Random, calls: int) -> list[Op]:
     for number, moment in enumerate(moments):
         kind = random.choice(["read", "write", "cas", "delete"])
         expected = random.choice([0, -1, known]) if kind == "cas" else None
-        began = moment - random.uniform(0, 3)
+        started = moment - random.uniform(0, 3)
         call = history.begin(
-            f"c{number}", "k", kind, began, f"v{number}" if kind in ("write", "cas") else None, expected
+            f"c{number}", "k", kind, started, f"v{number}" if kind in ("write", "cas") else None, expected
         )
         ends = moment + random.uniform(0, 3)
         if random.random() < 0.1 and kind != "read":

@@ -52,7 +52,7 @@ class ClusterFaults:
         self.world.record(sort)
         await self._sorts[sort]()
 
-    async def mend(self) -> None:
+    async def repair(self) -> None:
         world = self.world
         world.record("everything is mended")
         world.heal()
@@ -155,7 +155,7 @@ class ClusterFaults:
             self.world.network.cut_one_way(*way)
             await trio.sleep(self.random.uniform(0.05, 1.0))
         for way in self.random.sample(ways, len(ways)):
-            self.world.network.mend_one_way(*way)
+            self.world.network.repair_one_way(*way)
             await trio.sleep(self.random.uniform(0.05, 1.0))
 
     async def _slow_link(self) -> None:

@@ -15,11 +15,11 @@ from tests.simulation.cluster.world import World
 
 async def until(world: World, seconds: float, what: str, holds: Callable[[View], bool]) -> float:
     """Wait until ``holds(view)`` is true, and return the elapsed virtual seconds."""
-    began = trio.current_time()
+    started = trio.current_time()
     with trio.move_on_after(seconds):
         while not holds(view_of(world)):  # noqa: ASYNC110 - time is virtual
             await trio.sleep(0.1)
-        return trio.current_time() - began
+        return trio.current_time() - started
     raise AssertionError(f"not within {seconds} s: {what}")
 
 

@@ -18,7 +18,7 @@ from tests.simulation.story import Violation
 _THINK_SECONDS = (0.1, 1.0)
 FAULTS = 6
 HEAL_SECONDS = 90.0
-_LOOK_SECONDS = 0.25
+_POLL_SECONDS = 0.25
 
 
 def simulate(seed: int) -> World:
@@ -47,7 +47,7 @@ async def _life(seed: int) -> World:
             for _ in range(FAULTS):
                 await mischief.one()
                 await trio.sleep(world.random.uniform(0.2, 12.0))
-            await mischief.mend()
+            await mischief.repair()
             await _until_converged(world, "after everything was mended")
             nursery.cancel_scope.cancel()
         assert client.acknowledged and seen.answered, "the run wrote nothing: it tested nothing"
@@ -81,13 +81,13 @@ async def _watch(world: World) -> None:
         violations = await checks.no_pod_on_two_nodes(world) + await checks.no_name_twice(world)
         violations += await checks.no_pod_without_its_policy(world)
         _raise(world, violations + await checks.no_address_twice(world) + checks.masters_agree(world))
-        await trio.sleep(_LOOK_SECONDS)
+        await trio.sleep(_POLL_SECONDS)
 
 
 async def _until_converged(world: World, when: str) -> None:
     with trio.move_on_after(HEAL_SECONDS) as patience:
         while await checks.converged(world):  # noqa: ASYNC110 - time is virtual
-            await trio.sleep(_LOOK_SECONDS)
+            await trio.sleep(_POLL_SECONDS)
     if patience.cancelled_caught:
         _raise(world, [f"{when}, within {HEAL_SECONDS} s: {line}" for line in await checks.converged(world)])
 

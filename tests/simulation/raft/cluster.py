@@ -157,8 +157,8 @@ class Cluster:
 
 def _one_key() -> EncryptionKeys:
     """Return keys that do not use the run's random generator, so that encryption does not change the run."""
-    with tempfile.TemporaryDirectory() as folder:
-        keys = EncryptionKeys(Path(folder), Random(0))
+    with tempfile.TemporaryDirectory() as directory:
+        keys = EncryptionKeys(Path(directory), Random(0))
         keys.ensure_generation(1)
         return keys
 

@@ -139,5 +139,5 @@ class FaultInjector:
             await trio.sleep(random.uniform(0.02, 0.3))
         for way in random.sample(ways, len(ways)):
             self.record("swizzle: {} -> {} up", *way)
-            network.mend_one_way(*way)
+            network.repair_one_way(*way)
             await trio.sleep(random.uniform(0.02, 0.5))

@@ -26,7 +26,7 @@ from tests.simulation.story import Story, Violation
 
 CLIENTS = 4
 _FAULTY_SECONDS = 15.0
-_LOOK_SECONDS = 0.2
+_POLL_SECONDS = 0.2
 _LIFE_SECONDS = 600.0  # virtual seconds; a longer run counts as a hang
 
 
@@ -91,7 +91,7 @@ class Life:
                 index, digest = store.status().applied_index, store.digest()
                 if self.digests.setdefault(index, digest) != digest:
                     raise Violation(f"{name} has another state at index {index} than others had")
-            await trio.sleep(_LOOK_SECONDS)
+            await trio.sleep(_POLL_SECONDS)
 
 
 @contextmanager

@@ -104,7 +104,7 @@ class WithAnotherState(World):
 class _ComesBackAsItself(Roster):
     def _come_back(self, node: Node, id: str = "") -> None:
         if not node.enrolled:
-            node.begin_anew(node.id, node.founding)
+            node.start_over(node.id, node.founding)
 
 
 class WithOldIds(World):

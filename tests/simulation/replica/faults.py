@@ -85,7 +85,7 @@ def draw(random: Random) -> Faults:
     )
 
 
-class Mischief:
+class FaultyNetwork:
     """Injector of the faults in ``Faults`` for the duration of the faulty phase."""
 
     def __init__(self, world: World) -> None:
@@ -159,11 +159,11 @@ class Mischief:
             wire.cut(way)
         resets = self.world.random.random() < 0.5
 
-        def mend() -> None:
+        def repair() -> None:
             for way in ways:
-                wire.mend(way, reset=resets)
+                wire.repair(way, reset=resets)
 
-        self.world.at(self.world.pick(self.world.faults.cut_seconds), mend)
+        self.world.at(self.world.pick(self.world.faults.cut_seconds), repair)
 
     def _swizzle(self, ways: list[tuple[str, str]]) -> None:
         """Cut one-way links one at a time, then restore them in a different order."""
@@ -175,5 +175,5 @@ class Mischief:
         seconds += world.pick((0.0, 1.0))
         for way in world.random.sample(ways, len(ways)):
             reset = world.random.random() < 0.5
-            world.at(seconds, lambda way=way, reset=reset: world.wire.mend(way, reset=reset))  # type: ignore[misc]
+            world.at(seconds, lambda way=way, reset=reset: world.wire.repair(way, reset=reset))  # type: ignore[misc]
             seconds += world.pick((0.02, 0.5))

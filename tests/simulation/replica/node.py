@@ -118,7 +118,7 @@ class Node:
 
         self.world.at(seconds, again)
 
-    def begin_anew(self, id: str, members: Members) -> None:
+    def start_over(self, id: str, members: Members) -> None:
         """Start with an empty disk as ``id`` in ``members``, and catch up from the leader."""
         name, data = Journal().next_segment()
         self.id, self.founding = id, members

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 LOSSES = {"lost disk": 6}
 CHANGES = {"replace": 3, "demote": 3, "promote": 3, "guest": 3}
-_LOOK_SECONDS = 0.3
+_POLL_SECONDS = 0.3
 
 
 def address(name: str) -> str:
@@ -48,7 +48,7 @@ class Roster:
         self._ids = 0
 
     def start(self) -> None:
-        self.world.at(_LOOK_SECONDS, self._look)
+        self.world.at(_POLL_SECONDS, self._look)
 
     def settled(self, leader: Replica) -> bool:
         """Return whether the members are exactly the initial members, and all of them are voters."""
@@ -102,7 +102,7 @@ class Roster:
             leader = self._leader()
             if not node.enrolled and leader is not None and leader.members.is_member(node.name, id):
                 self.world.record("{} comes back as {}", node.name, id)
-                node.begin_anew(id, leader.members)
+                node.start_over(id, leader.members)
 
         self.change(ReplaceMember(node.name, id, address(node.name)), taken_in)
         self.world.at(self.world.pick((0.3, 1.0)), lambda: self._come_back(node, id))
@@ -145,7 +145,7 @@ class Roster:
 
     def _look(self) -> None:
         world, leader = self.world, self._leader()
-        world.at(_LOOK_SECONDS, self._look)
+        world.at(_POLL_SECONDS, self._look)
         if leader is None:
             return
         if self.losing is not None and self._is_committed(leader):
@@ -156,9 +156,9 @@ class Roster:
         if due is not None:
             self.change(due, lambda: None)
         elif not world.faulty:
-            self._mend(leader)
+            self._repair(leader)
 
-    def _mend(self, leader: Replica) -> None:
+    def _repair(self, leader: Replica) -> None:
         """Restore the initial membership after the faulty phase."""
         for name, node in self.world.nodes.items():
             member = leader.members.members.get(name)

@@ -16,7 +16,7 @@ from tests.simulation.story import Violation
 if TYPE_CHECKING:
     from tests.simulation.replica.world import World
 
-_LOOK_SECONDS = (0.1, 0.4)
+_POLL_SECONDS = (0.1, 0.4)
 _UNAWARE_SECONDS = 1.0
 
 
@@ -29,7 +29,7 @@ class Stewards:
 
     def start(self) -> None:
         for steward in self._stewards:
-            self.world.at(self.world.pick(_LOOK_SECONDS), steward.look)
+            self.world.at(self.world.pick(_POLL_SECONDS), steward.look)
 
 
 class _Steward:
@@ -45,7 +45,7 @@ class _Steward:
     def look(self) -> None:
         world = self.world
         if not world.clients.stopped:
-            world.at(world.pick(_LOOK_SECONDS), self.look)
+            world.at(world.pick(_POLL_SECONDS), self.look)
         replica = world.nodes[self.name].replica
         if replica is None:
             self.claim = 0

@@ -95,7 +95,7 @@ class Wire:
             self.world.record("cut {} -> {}", *way)
         self.links[way].cut = True
 
-    def mend(self, way: Way, *, reset: bool) -> None:
+    def repair(self, way: Way, *, reset: bool) -> None:
         link = self.links[way]
         if link.cut:
             self.world.record("mended {} -> {}{}", *way, ", reset" if reset else "")
@@ -116,7 +116,7 @@ class Wire:
 
     def heal(self) -> None:
         for way in self.links:
-            self.mend(way, reset=True)
+            self.repair(way, reset=True)
             self.links[way].slow_until = 0.0
 
     # -- messages ----------------------------------------------------------------------------------------------

@@ -20,7 +20,7 @@ from orchestr8.raft.core.replica import Replica
 from orchestr8.raft.membership.members import founding_members
 from tests.simulation.replica.checks import Checks
 from tests.simulation.replica.clients import Clients
-from tests.simulation.replica.faults import Bounds, Faults, Mischief, draw
+from tests.simulation.replica.faults import Bounds, Faults, FaultyNetwork, draw
 from tests.simulation.replica.node import Node
 from tests.simulation.replica.roster import Roster, address
 from tests.simulation.replica.stewards import Stewards
@@ -28,7 +28,7 @@ from tests.simulation.replica.wire import Wire
 from tests.simulation.story import Story
 
 NAMES = ("a", "b", "c", "d", "e", "f")
-_LOOK_SECONDS = 0.25  # interval of the final convergence checks
+_POLL_SECONDS = 0.25  # interval of the final convergence checks
 
 
 class World:
@@ -95,7 +95,7 @@ class World:
             if node.enrolled:
                 node.start()
         self.roster.start()
-        Mischief(self).start()
+        FaultyNetwork(self).start()
         self.clients.start()
         self.stewards.start()
         self._run_until(faults.faulty_seconds)
@@ -108,7 +108,7 @@ class World:
         self._run_until(self.now + 1.0)  # let the clients continue briefly
         self.clients.stop()
         while self.checks.still_apart() and self.now < end:
-            self._run_until(self.now + _LOOK_SECONDS)
+            self._run_until(self.now + _POLL_SECONDS)
         self.checks.at_the_end()
         return self
 

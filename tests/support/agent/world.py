@@ -53,7 +53,7 @@ class Cluster:
     def __init__(self) -> None:
         self.objects: dict[tuple[str, str, str], Object] = {}
         self.statuses: dict[str, PodStatus] = {}
-        self.told: list[tuple[float, str, PodStatus]] = []
+        self.reported: list[tuple[float, str, PodStatus]] = []
         self.finished: list[str] = []
         self.volume_words: list[tuple[str, str]] = []
         self.events: list[tuple[str, str]] = []  # reason, message
@@ -171,7 +171,7 @@ class Master:
         for item in params["pods"]:
             status = msgspec.json.decode(item["status"], type=PodStatus)
             cluster.statuses[item["uid"]] = status
-            cluster.told.append((trio.current_time(), item["uid"], status))
+            cluster.reported.append((trio.current_time(), item["uid"], status))
             key = ("Pod", item["namespace"], item["name"])
             known = cluster.objects.get(key)
             if isinstance(known, Pod) and known.metadata.uid == item["uid"] and known.status != status:

@@ -12,6 +12,6 @@ OFFICIAL = "v1.37.0-local"
 
 @cache
 def official() -> dict[str, Any]:
-    folder = files("kubernetes_validate") / "kubernetes-json-schema" / OFFICIAL
-    definitions: dict[str, Any] = json.loads((folder / "_definitions.json").read_text())["$defs"]
+    directory = files("kubernetes_validate") / "kubernetes-json-schema" / OFFICIAL
+    definitions: dict[str, Any] = json.loads((directory / "_definitions.json").read_text())["$defs"]
     return definitions

@@ -73,7 +73,7 @@ class FakeWorker:
 
     def __init__(self, *says: Any, failure: Orchestr8Error | None = None, quiet: bool = False) -> None:
         self.opened: list[tuple[str, str, dict[str, Any]]] = []
-        self.heard: list[Any] = []
+        self.received: list[Any] = []
         self.replies: dict[str, Any] = {}
         self.closed = False
         self._failure = failure
@@ -92,7 +92,7 @@ class FakeWorker:
 
     async def send(self, value: Any) -> None:
         await trio.lowlevel.checkpoint()
-        self.heard.append(value)
+        self.received.append(value)
         reply = self.replies.get(next(iter(value)))
         if reply is not None:
             self._send.send_nowait(reply)
@@ -111,7 +111,7 @@ class FakeSocket:
     """A WebSocket client that sends ``says`` and then disconnects, or stays connected if ``stays`` is set."""
 
     def __init__(self, *says: bytes, stays: bool = True, gone: bool = False) -> None:
-        self.heard: list[bytes] = []
+        self.received: list[bytes] = []
         self._says = list(says)
         self._stays = stays
         self._gone = gone
@@ -128,7 +128,7 @@ class FakeSocket:
         await trio.lowlevel.checkpoint()
         if self._gone:
             raise ClientGone
-        self.heard.append(message)
+        self.received.append(message)
 
 
 AUTHORITY = ca.create(dt.datetime(2026, 1, 1, tzinfo=dt.UTC))

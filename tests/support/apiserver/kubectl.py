@@ -26,11 +26,11 @@ _SECONDS = 60
 
 
 class Kubectl:
-    def __init__(self, authority: ca.Authority, port: int, folder: Path) -> None:
+    def __init__(self, authority: ca.Authority, port: int, directory: Path) -> None:
         self.authority = authority
         self.port = port
         self._server = f"https://{_HOST}:{port}"
-        self._folder = folder
+        self._directory = directory
 
     async def __call__(
         self,
@@ -44,7 +44,7 @@ class Kubectl:
 
         ``editor`` is the command with which ``kubectl edit`` opens a file.
         """
-        home = str(self._folder)
+        home = str(self._directory)
         environment = {"HOME": home, "TMPDIR": home, "PATH": os.defpath, "KUBE_EDITOR": editor}
         with trio.fail_after(_SECONDS):
             done = await trio.run_process(
@@ -62,23 +62,25 @@ class Kubectl:
     async def start(self, nursery: trio.Nursery, *words: str) -> trio.Process:
         """Start a long-running command with readable output. It is killed when the nursery is cancelled."""
         command = self._command(certificates.admin(), words)
-        run = partial(trio.run_process, command, check=False, stdout=subprocess.PIPE, env={"HOME": str(self._folder)})
+        run = partial(
+            trio.run_process, command, check=False, stdout=subprocess.PIPE, env={"HOME": str(self._directory)}
+        )
         process: trio.Process = await nursery.start(run)
         return process
 
     def kubeconfig(self, who: CertificateSubject | None = None) -> Path:
         subject = who or certificates.admin()
-        config = self._folder / f"{subject.name.replace('/', '_')}.kubeconfig"
+        config = self._directory / f"{subject.name.replace('/', '_')}.kubeconfig"
         if not config.exists():
             config.write_text(kubeconfig.render(self.authority, subject, [self._server], dt.datetime.now(dt.UTC)))
         return config
 
     def _command(self, who: CertificateSubject, words: Sequence[str]) -> list[str]:
-        return [_KUBECTL, "--kubeconfig", str(self.kubeconfig(who)), "--cache-dir", str(self._folder), *words]
+        return [_KUBECTL, "--kubeconfig", str(self.kubeconfig(who)), "--cache-dir", str(self._directory), *words]
 
 
 @asynccontextmanager
-async def kubectl_for(api: Api, folder: Path) -> AsyncIterator[Kubectl]:
+async def kubectl_for(api: Api, directory: Path) -> AsyncIterator[Kubectl]:
     """Serve ``api`` to kubectl until the block ends."""
     now = dt.datetime.now(dt.UTC)
     authority, key = ca.create(now), ca.new_key()
@@ -92,6 +94,6 @@ async def kubectl_for(api: Api, folder: Path) -> AsyncIterator[Kubectl]:
 
         _, port = await nursery.start(serve)
         try:
-            yield Kubectl(authority, port, folder)
+            yield Kubectl(authority, port, directory)
         finally:
             stopping.set()

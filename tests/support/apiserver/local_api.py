@@ -200,7 +200,7 @@ class Api:
         assert isinstance(answer, Response), answer
         return Answered(answer)
 
-    async def made(self, method: str, path: str, body: Any = None, **how: Any) -> Any:
+    async def request(self, method: str, path: str, body: Any = None, **how: Any) -> Any:
         """Send a request, assert that it succeeds, and return the JSON of the response."""
         answer = await self.call(method, path, body, **how)
         assert answer.status < 300, answer.body

@@ -9,6 +9,6 @@ ANN = {"impersonate_user": "ann"}
 async def allow_ann(api, group, *resources):
     name = {"name": resources[0]}
     rule = {"apiGroups": [group], "resources": resources, "verbs": ["get", "list"]}
-    await api.made("POST", f"{RBAC}/roles", {"metadata": name, "rules": [rule]})
+    await api.request("POST", f"{RBAC}/roles", {"metadata": name, "rules": [rule]})
     binding = {"metadata": name, "roleRef": {"kind": "Role", **name}, "subjects": [{"kind": "User", "name": "ann"}]}
-    await api.made("POST", f"{RBAC}/rolebindings", binding)
+    await api.request("POST", f"{RBAC}/rolebindings", binding)

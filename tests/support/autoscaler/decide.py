@@ -102,6 +102,6 @@ class Cluster(World):
         return int(self.get(Deployment, "web").spec.replicas)
 
     @property
-    def told(self) -> dict[str, tuple[str, str | None]]:
+    def reported(self) -> dict[str, tuple[str, str | None]]:
         conditions = self.get(HorizontalPodAutoscaler, "web").status.conditions
         return {each.type: (each.status, each.reason) for each in conditions}

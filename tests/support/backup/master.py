@@ -106,10 +106,10 @@ def with_kube_system() -> State:
 
 
 def keeper(
-    folder: Path, store: LocalStore, me: str = "m1", clock: Clock | None = None, **settings: Any
+    directory: Path, store: LocalStore, me: str = "m1", clock: Clock | None = None, **settings: Any
 ) -> BackupManager:
     section = BackupSection(**settings)
-    place = BackupLocation(section, NetworkSection(), folder / me / "backups", folder / me / "pki")
+    place = BackupLocation(section, NetworkSection(), directory / me / "backups", directory / me / "pki")
     rng = random.Random(me)
     return BackupManager(
         store,

@@ -69,7 +69,7 @@ class ApiServer:
         self.marks: dict[str, str] = {}  # headers added to responses to reads with resourceVersion=0
         # for exec: maps the messages received so far to those to send now
         self.shell: Callable[[list[bytes]], list[bytes]] | None = None
-        self.heard: list[bytes] = []
+        self.received: list[bytes] = []
         self.revision = 100
 
     def put(self, path: str, document: dict[str, Any]) -> dict[str, Any]:
@@ -205,13 +205,13 @@ def serving(api: ApiServer) -> Iterator[str]:
             wire = wsproto.connection.Connection(wsproto.ConnectionType.SERVER)
             assert api.shell is not None
             while True:
-                for message in api.shell(api.heard):
+                for message in api.shell(api.received):
                     self.wfile.write(wire.send(BytesMessage(data=message)))
                 data = self.connection.recv(65536)
                 if not data:
                     return
                 wire.receive_data(data)
-                api.heard += [bytes(event.data) for event in wire.events() if isinstance(event, BytesMessage)]
+                api.received += [bytes(event.data) for event in wire.events() if isinstance(event, BytesMessage)]
 
         do_GET = do_POST = do_PUT = do_PATCH = do_DELETE = _serve
 

@@ -57,17 +57,17 @@ class Founders(dict):
 
 
 @contextmanager
-def desk_of(folder, members, now=None):
+def certificate_service_of(directory, members, now=None):
     """Run a master's certificate service in a thread, without a quorum, and yield its address.
 
     ``now`` is the time at which the master's certificate is issued.
     """
-    authority = files.load_authority(folder / "pki")
-    identity = join.master_identity(folder / "pki", Authorities(authority), "m1", ["127.0.0.1"], now or today())
+    authority = files.load_authority(directory / "pki")
+    identity = join.master_identity(directory / "pki", Authorities(authority), "m1", ["127.0.0.1"], now or today())
     tls = TlsNetwork(
         client=tls_contexts.rpc_client(identity.ca_pem, identity), server=tls_contexts.rpc_server(identity)
     )
-    bootstrap = BootstrapTokens(folder / "bootstrap-tokens")
+    bootstrap = BootstrapTokens(directory / "bootstrap-tokens")
     desk = CertificateService(
         Trust(Authorities(authority)), Founders(members), NoQuorum(), Clock(), system_name_generator(), bootstrap
     )

@@ -42,11 +42,11 @@ class BothPrograms:
 
     async def put(self, path: str, document: dict[str, Any]) -> None:
         for api in (self.theirs, self.ours):
-            await api.made("POST", path, document)
+            await api.request("POST", path, document)
 
     async def patch(self, path: str, change: dict[str, Any]) -> None:
         for api in (self.theirs, self.ours):
-            await api.made("PATCH", path, change, content_type="application/merge-patch+json")
+            await api.request("PATCH", path, change, content_type="application/merge-patch+json")
 
     async def __call__(
         self, *words: str, stdin: str = "", fails: bool = False, editor: str = "", own_words: bool = False
@@ -108,14 +108,17 @@ def difference(theirs: State, ours: State) -> str:
 
 
 @asynccontextmanager
-async def both(folder: Path) -> AsyncIterator[BothPrograms]:
+async def both(directory: Path) -> AsyncIterator[BothPrograms]:
     theirs, ours = Api(), Api()
     for name in ("theirs", "ours"):
-        (folder / name).mkdir()
+        (directory / name).mkdir()
     async with trio.open_nursery() as nursery:
         for api in (theirs, ours):
             nursery.start_soon(_end_pods, api)
-        async with kubectl_for(theirs, folder / "theirs") as kubectl, kubectl_for(ours, folder / "ours") as for_ours:
+        async with (
+            kubectl_for(theirs, directory / "theirs") as kubectl,
+            kubectl_for(ours, directory / "ours") as for_ours,
+        ):
             yield BothPrograms(theirs, ours, kubectl, for_ours)
         nursery.cancel_scope.cancel()
 

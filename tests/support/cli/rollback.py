@@ -17,7 +17,7 @@ async def with_revisions(api, kind, *images):
         if number == len(images):
             spec = {key: value for key, value in document["spec"].items() if key != "replicas"}
             body = {"metadata": {"name": "web", "annotations": notes}, "spec": spec}
-            created = await api.made("POST", f"{APPS}/{kind.lower()}s", body)
+            created = await api.request("POST", f"{APPS}/{kind.lower()}s", body)
         template = created["spec"]["template"]
         template["spec"]["containers"][0]["image"] = image
         owner = {
@@ -30,9 +30,9 @@ async def with_revisions(api, kind, *images):
         metadata = {"name": f"web-{number}", "labels": {"app": "web"}, "annotations": notes, "ownerReferences": [owner]}
         if kind == "Deployment":
             spec = {"replicas": 0, "selector": created["spec"]["selector"], "template": template}
-            await api.made("POST", f"{APPS}/replicasets", {"metadata": metadata, "spec": spec})
+            await api.request("POST", f"{APPS}/replicasets", {"metadata": metadata, "spec": spec})
         else:
             data = {"spec": {"template": {**template, "$patch": "replace"}}}
-            await api.made(
+            await api.request(
                 "POST", f"{APPS}/controllerrevisions", {"metadata": metadata, "data": data, "revision": number}
             )

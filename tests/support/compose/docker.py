@@ -31,7 +31,7 @@ def config(options: Options, chosen: tuple[str, ...] = ()) -> dict[str, Any]:
     """Return the output of `docker compose config` in the current directory. Raises Refused."""
     assert PROGRAM.exists(), "`make test-packages` installs it"
     flags = {"-f": options.files, "--env-file": options.env_files, "--profile": options.profiles}
-    flags |= {"-p": [options.name], "--project-directory": [options.folder]}
+    flags |= {"-p": [options.name], "--project-directory": [options.directory]}
     words = [word for flag, given in flags.items() for each in given if each for word in (flag, each)]
     command = [PROGRAM, *words, "config", "--format", "json", *chosen]
     done = subprocess.run(command, env=dict(options.environ), capture_output=True, text=True, check=False)
@@ -69,8 +69,8 @@ def _comparable(project: str, model: dict[str, Any]) -> dict[str, Any]:
         service["environment"] = {key: text for key, text in service.get("environment", {}).items() if text is not None}
         service["labels"] = {key: text or "" for key, text in service.get("labels", {}).items()}
         service["extra_hosts"] = sorted(service.get("extra_hosts", ()))
-        for section, folder in (("secrets", keys.SECRETS_DIR), ("configs", keys.CONFIGS_DIR)):
-            service[section] = [each | {"target": keys.target_of(each, folder)} for each in service.get(section, ())]
+        for section, directory in (("secrets", keys.SECRETS_DIR), ("configs", keys.CONFIGS_DIR)):
+            service[section] = [each | {"target": keys.target_of(each, directory)} for each in service.get(section, ())]
         for mount in service.get("volumes", ()):
             mount["source"] = posixpath.normpath(mount.get("source") or ".")
         for request in service.get("deploy", {}).get("resources", {}).get("reservations", {}).get("devices", ()):

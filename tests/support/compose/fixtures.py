@@ -8,7 +8,7 @@ import pytest
 
 
 @pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Change to the directory of an empty project named shop, and return it."""
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")

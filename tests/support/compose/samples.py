@@ -15,7 +15,7 @@ EVERYTHING = Path(__file__).resolve().parent / "projects" / "everything"
 EXAMPLES = ROOT / "docs" / "examples" / "migrate"
 ENVIRON = {"FROM_SHELL": "shell", "FROM_SHELL_TOO": "too", "HOME": str(Path.home())}
 SAMPLES = {
-    "everything": Options(folder=str(EVERYTHING), profiles=["debug"], environ=ENVIRON),
+    "everything": Options(directory=str(EVERYTHING), profiles=["debug"], environ=ENVIRON),
     "compose": Options([str(EXAMPLES / "compose" / "compose.yaml")], environ=ENVIRON),
     "swarm": Options([str(EXAMPLES / "swarm" / "stack.yaml")], name="shop", environ=ENVIRON),
 }

@@ -90,5 +90,5 @@ async def let_edit(api: Api, user: str, namespace: str) -> str:
     """Bind the role edit to a user, and return the path of the binding."""
     path = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}/rolebindings"
     role, subject = {"kind": "ClusterRole", "name": "edit"}, {"kind": "User", "name": user}
-    await api.made("POST", path, {"metadata": {"name": user}, "roleRef": role, "subjects": [subject]})
+    await api.request("POST", path, {"metadata": {"name": user}, "roleRef": role, "subjects": [subject]})
     return f"{path}/{user}"

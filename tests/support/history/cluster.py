@@ -70,7 +70,7 @@ class HistoryApi(Api):
             "subjects": [{"kind": "User", "name": user, "apiGroup": group}],
             "roleRef": {"kind": "ClusterRole", "name": role, "apiGroup": group},
         }
-        await self.made("POST", f"/apis/{group}/v1/namespaces/{namespace}/rolebindings", binding)
+        await self.request("POST", f"/apis/{group}/v1/namespaces/{namespace}/rolebindings", binding)
 
     def write(self, document, kind=None):
         """Write as a controller does."""

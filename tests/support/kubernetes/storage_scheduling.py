@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.kubernetes.scheduler import NODE_LABELS, of_case
+from tests.kubernetes.scheduler import NODE_LABELS, for_case
 from tests.support.scheduler.devices import Manifest
 
 SPACE, DRIVER = "storage-scheduling", "CASE.disks.example"
@@ -60,7 +60,7 @@ CASES: dict[str, tuple[list[Manifest], list[str], list[str]]] = {
 
 def objects(case: str) -> list[Manifest]:
     its_class = storage("StorageClass", "CASE", provisioner=DRIVER, volumeBindingMode="WaitForFirstConsumer")
-    return of_case(case, [its_class, *CASES[case][0]])
+    return for_case(case, [its_class, *CASES[case][0]])
 
 
 def pod(name: str, claims: str) -> Manifest:

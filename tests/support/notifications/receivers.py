@@ -20,14 +20,14 @@ from tests.support.ports import free_port
 LOGIN = {"username": "cluster", "password": " s3cret "}
 
 
-def server_tls(folder: Path) -> tuple[ssl.SSLContext, str]:
+def server_tls(directory: Path) -> tuple[ssl.SSLContext, str]:
     """Return the context of a server at 127.0.0.1, and its CA in PEM."""
     now, key = dt.datetime.now(dt.UTC), ca.new_key()
     authority = ca.create(now)
     chain = certificates.issue(authority, key.public_key(), certificates.master("mail", ["127.0.0.1"]), now)
-    (folder / "server.pem").write_bytes(chain + ca.key_to_pem(key))
+    (directory / "server.pem").write_bytes(chain + ca.key_to_pem(key))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(folder / "server.pem")
+    context.load_cert_chain(directory / "server.pem")
     return context, authority.certificate_pem.decode()
 
 
@@ -102,7 +102,7 @@ class Mailbox:
 
 
 @contextmanager
-def babbler(line: bytes):
+def endless_server(line: bytes):
     """Yield the port of a server that repeats ``line`` forever, and an event that is set when its client
     disconnects.
     """

@@ -19,7 +19,7 @@ def waiting_pod(name, reason, metadata=OWNED):
 
 async def grant(api, user, namespace, *rules):
     named = {"metadata": {"name": user}}
-    await api.made("POST", f"{RBAC}/namespaces/{namespace}/roles", {**named, "rules": rules})
+    await api.request("POST", f"{RBAC}/namespaces/{namespace}/roles", {**named, "rules": rules})
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": user}
     binding = {**named, "roleRef": role, "subjects": [{"kind": "User", "name": user}]}
-    await api.made("POST", f"{RBAC}/namespaces/{namespace}/rolebindings", binding)
+    await api.request("POST", f"{RBAC}/namespaces/{namespace}/rolebindings", binding)

@@ -33,9 +33,9 @@ class Held:
 
     def write(self, key: Key) -> None:
         write(self.state, key)
-        self.told()
+        self.reported()
 
-    def told(self) -> None:
+    def reported(self) -> None:
         self.advanced.fire()
         self.topics.notify()
 

@@ -68,7 +68,7 @@ class Live(Api):
 
     async def create(self, *documents, namespace="default"):
         for document in documents:
-            await self.made("POST", collection_of(document, namespace), document)
+            await self.request("POST", collection_of(document, namespace), document)
             await self.rest()
 
     async def rest(self, seconds=12):
@@ -76,7 +76,7 @@ class Live(Api):
 
     async def whatif(self, action, who=None, **question):
         before = self.store.revision
-        outcome = await self.made("POST", WHATIF, {"action": action, **question}, **({"who": who} if who else {}))
+        outcome = await self.request("POST", WHATIF, {"action": action, **question}, **({"who": who} if who else {}))
         assert self.store.revision == before
         return outcome
 

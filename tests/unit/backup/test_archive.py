@@ -166,13 +166,13 @@ def test_wrong_secret_fails_to_decrypt(scratch: Path) -> None:
 
 
 def test_errors_for_truncated_files_name_the_problem(path: Path, scratch: Path) -> None:
-    said = []
+    output = []
     for content in (b"", path.read_bytes()[:100], path.read_bytes()[:-40]):
         scratch.write_bytes(content)
         with pytest.raises(Orchestr8Error) as caught:
             archive.verify(scratch, [KEY])
-        said.append(caught.value.message)
-    assert all(re.search("damaged|no backup", text) for text in said)
+        output.append(caught.value.message)
+    assert all(re.search("damaged|no backup", text) for text in output)
 
 
 def test_full_disk_leaves_no_partial_file(tmp_path: Path) -> None:

@@ -39,22 +39,22 @@ def backup(where: Path, epoch: int = 0) -> Path:
 
 
 async def begin(
-    file: Path, folder: Path, name: str = "m2", address: str | None = None, force: bool = False
+    file: Path, directory: Path, name: str = "m2", address: str | None = None, force: bool = False
 ) -> NewCluster:
     keys = [OTHER_KEY, KEY]
     return await new_cluster.restore_into_new_cluster(
-        file, keys, folder, name, address, force=force, now=LATER, rng=random.Random(1)
+        file, keys, directory, name, address, force=force, now=LATER, rng=random.Random(1)
     )
 
 
-def content(folder: Path) -> dict[str, bytes]:
-    return {str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+def content(directory: Path) -> dict[str, bytes]:
+    return {str(path.relative_to(directory)): path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
-async def members_of(folder: Path, name: str = "m2") -> Members:
+async def members_of(directory: Path, name: str = "m2") -> Members:
     """Check the restored objects, and return the members as a starting master would load them."""
-    async with DirectoryDisk(folder / "raft") as disk:
-        keys = EncryptionKeys(folder / "pki", random.Random(1))
+    async with DirectoryDisk(directory / "raft") as disk:
+        keys = EncryptionKeys(directory / "pki", random.Random(1))
         recovered = await recover(EncryptedDisk(disk, keys), name, founding_members(MEMBERS))
     assert recovered.state.count == build.state().count
     assert recovered.state.revision == build.state().revision + limits.RESTORE_REVISIONS
@@ -63,17 +63,17 @@ async def members_of(folder: Path, name: str = "m2") -> Members:
 
 
 async def test_an_empty_host_becomes_the_only_voter_of_the_same_cluster(tmp_path: Path) -> None:
-    folder = tmp_path / "master"
-    done = await begin(backup(tmp_path), folder)
+    directory = tmp_path / "master"
+    done = await begin(backup(tmp_path), directory)
     assert done.members == {"m2": "10.0.0.2:7443", "m1": "10.0.0.1:7443", "m3": "10.0.0.3:7443"} and not done.aside
-    authority = files.load_authority(folder / "pki")
+    authority = files.load_authority(directory / "pki")
     assert authority is not None and authority.key_pem == build.authority().key_pem
-    assert recovery_keys.load(folder / "pki") == (KEY, OTHER_KEY), "the key of this backup goes on sealing"
-    members = await members_of(folder)
+    assert recovery_keys.load(directory / "pki") == (KEY, OTHER_KEY), "the key of this backup goes on sealing"
+    members = await members_of(directory)
     assert members.voters == ("m2",) and members.addresses == MEMBERS
     assert {members.members[name].id for name in ("m1", "m3")} == {INVITED}
     assert members.members["m2"].id not in ("", INVITED)
-    assert not (folder / "restore-new").exists()
+    assert not (directory / "restore-new").exists()
 
 
 async def test_new_address_replaces_the_old_one(tmp_path: Path) -> None:
@@ -94,25 +94,25 @@ async def test_each_restore_gets_a_higher_epoch(tmp_path: Path) -> None:
 
 
 async def test_existing_data_requires_force_and_is_set_aside(tmp_path: Path) -> None:
-    folder = tmp_path / "master"
-    (folder / "raft").mkdir(parents=True)
-    (folder / "raft" / "wal-1").write_bytes(b"old log")
-    files.save_authority(folder / "pki", ca.create(build.NOW))
-    old = content(folder)
+    directory = tmp_path / "master"
+    (directory / "raft").mkdir(parents=True)
+    (directory / "raft" / "wal-1").write_bytes(b"old log")
+    files.save_authority(directory / "pki", ca.create(build.NOW))
+    old = content(directory)
     with pytest.raises(Conflict, match="--force"):
-        await begin(backup(tmp_path), folder)
-    assert content(folder) == old
-    done = await begin(backup(tmp_path), folder, force=True)
+        await begin(backup(tmp_path), directory)
+    assert content(directory) == old
+    done = await begin(backup(tmp_path), directory, force=True)
     assert done.aside is not None and content(done.aside) == old
-    await members_of(folder)
+    await members_of(directory)
 
 
 @pytest.mark.parametrize("harm", ["damaged", "wrong key", "unknown name"])
 async def test_unrestorable_backup_leaves_the_directory_unchanged(tmp_path: Path, harm: str) -> None:
-    folder, file, name = tmp_path / "master", backup(tmp_path), "m2"
-    (folder / "raft").mkdir(parents=True)
-    (folder / "raft" / "wal-1").write_bytes(b"old log")
-    old = content(folder)
+    directory, file, name = tmp_path / "master", backup(tmp_path), "m2"
+    (directory / "raft").mkdir(parents=True)
+    (directory / "raft" / "wal-1").write_bytes(b"old log")
+    old = content(directory)
     keys = [KEY]
     match harm:
         case "damaged":
@@ -123,26 +123,26 @@ async def test_unrestorable_backup_leaves_the_directory_unchanged(tmp_path: Path
             name = "nobody"
     with pytest.raises((CorruptState, BadRequest)):
         await new_cluster.restore_into_new_cluster(
-            file, keys, folder, name, None, force=True, now=LATER, rng=random.Random(1)
+            file, keys, directory, name, None, force=True, now=LATER, rng=random.Random(1)
         )
-    assert content(folder) == old
+    assert content(directory) == old
 
 
 @pytest.mark.parametrize("step", range(5))
 async def test_failure_at_any_rename_leaves_the_directory_unchanged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: int
 ) -> None:
-    folder, file = tmp_path / "master", backup(tmp_path)
+    directory, file = tmp_path / "master", backup(tmp_path)
     for part in ("raft", "bootstrap-tokens", "pki"):
-        (folder / part).mkdir(parents=True)
-        (folder / part / "file").write_bytes(part.encode())
-    old = content(folder)
+        (directory / part).mkdir(parents=True)
+        (directory / part / "file").write_bytes(part.encode())
+    old = content(directory)
     renames = 0
     really = Path.rename
 
     def failing(self: Path, target: Path) -> Path:
         nonlocal renames
-        if self.parent in (folder, folder / "restore-new") and renames >= 0:
+        if self.parent in (directory, directory / "restore-new") and renames >= 0:
             renames += 1
             if renames == step + 1:
                 renames = -1  # let the rollback succeed
@@ -151,10 +151,10 @@ async def test_failure_at_any_rename_leaves_the_directory_unchanged(
 
     monkeypatch.setattr(Path, "rename", failing)
     with pytest.raises(OSError, match="Input/output"):
-        await begin(file, folder, force=True)
-    assert content(folder) == old
-    await begin(file, folder, force=True)
-    await members_of(folder)
+        await begin(file, directory, force=True)
+    assert content(directory) == old
+    await begin(file, directory, force=True)
+    await members_of(directory)
 
 
 class PowerCut(BaseException):
@@ -165,17 +165,17 @@ class PowerCut(BaseException):
 async def test_interrupted_restore_leaves_no_ca_until_it_is_repeated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: int
 ) -> None:
-    folder, file = tmp_path / "master", backup(tmp_path)
-    files.save_authority(folder / "pki", ca.create(build.NOW))
-    (folder / "raft").mkdir()
-    (folder / "raft" / "wal-1").write_bytes(b"old log")
-    before = content(folder)
+    directory, file = tmp_path / "master", backup(tmp_path)
+    files.save_authority(directory / "pki", ca.create(build.NOW))
+    (directory / "raft").mkdir()
+    (directory / "raft" / "wal-1").write_bytes(b"old log")
+    before = content(directory)
     renames = 0
     really = Path.rename
 
     def cut(self: Path, target: Path) -> Path:
         nonlocal renames
-        if self.parent in (folder, folder / "restore-new"):
+        if self.parent in (directory, directory / "restore-new"):
             if renames == step:
                 raise PowerCut
             renames += 1
@@ -184,13 +184,13 @@ async def test_interrupted_restore_leaves_no_ca_until_it_is_repeated(
     with monkeypatch.context() as patch:
         patch.setattr(Path, "rename", cut)
         with pytest.raises(PowerCut):
-            await begin(file, folder, force=True)
+            await begin(file, directory, force=True)
     if step == 0:
-        assert content(folder) == before
+        assert content(directory) == before
     else:
-        assert files.load_authority(folder / "pki") is None, "half restored, this host would run"
+        assert files.load_authority(directory / "pki") is None, "half restored, this host would run"
     again = LATER + dt.timedelta(hours=1)
     await new_cluster.restore_into_new_cluster(
-        file, [KEY], folder, "m2", None, force=True, now=again, rng=random.Random(2)
+        file, [KEY], directory, "m2", None, force=True, now=again, rng=random.Random(2)
     )
-    await members_of(folder)
+    await members_of(directory)

@@ -22,14 +22,14 @@ from tests.support.store.build import config_map, put, run, txn
 
 
 class Stand:
-    """A master with a backup and later changes. ``told`` records the progress reported to the user."""
+    """A master with a backup and later changes. ``reported`` records the progress reported to the user."""
 
-    def __init__(self, folder: Path) -> None:
-        recovery_keys.save(folder / "m1" / "pki", [KEY])
+    def __init__(self, directory: Path) -> None:
+        recovery_keys.save(directory / "m1" / "pki", [KEY])
         self.store = LocalStore()
-        self.keeper: BackupManager = keeper(folder, self.store)
+        self.keeper: BackupManager = keeper(directory, self.store)
         self.clusters = self.keeper.clusters
-        self.told: list[RestoreStep] = []
+        self.reported: list[RestoreStep] = []
         self.names = NameGenerator(random.Random(1))
         self.masters: Orchestr8Error | None = None
 
@@ -39,7 +39,7 @@ class Stand:
                 raise self.masters
 
         async def tell(step: RestoreStep) -> None:
-            self.told.append(step)
+            self.reported.append(step)
 
         done = await restore(
             self.store,
@@ -67,12 +67,12 @@ async def stand(tmp_path: Path, nursery: trio.Nursery) -> Stand:
 
 
 async def test_restore_backs_up_the_current_state_and_can_be_undone(stand: Stand) -> None:
-    path = stand.keeper.folder.find("latest")
+    path = stand.keeper.directory.find("latest")
     before = await stand.restore(path)
     assert stand.objects() == ["c0", "c1", "c2"]
-    await stand.restore(stand.keeper.folder.find(before))
+    await stand.restore(stand.keeper.directory.find(before))
     assert stand.objects() == ["c0", "c1", "c2", "late"]
-    assert [step.doing for step in stand.told if not step.of][:3] == [
+    assert [step.doing for step in stand.reported if not step.of][:3] == [
         "verifying the backup",
         "backing up the current state",
         "swapping",
@@ -95,16 +95,16 @@ async def test_acknowledged_writes_are_in_the_safety_backup_or_the_new_state(
                 acknowledged.append(f"w{number}")
 
     nursery.start_soon(write)
-    before = await stand.restore(stand.keeper.folder.find("latest"))
+    before = await stand.restore(stand.keeper.directory.find("latest"))
     early, after = list(acknowledged), stand.objects()
-    _, state = archive.load(stand.keeper.folder.find(before), stand.keeper.key_sync.keys)
+    _, state = archive.load(stand.keeper.directory.find(before), stand.keeper.key_sync.keys)
     saved = [stored.key.name for stored in state.view().stored_list("ConfigMap", "default")]
     assert early and refused and set(early) <= {*saved, *after}
 
 
 async def test_corrupt_foreign_or_undecryptable_backup_is_rejected_up_front(stand: Stand, tmp_path: Path) -> None:
-    path = stand.keeper.folder.find("latest")
-    revision, made = stand.store.revision, stand.keeper.folder.names()
+    path = stand.keeper.directory.find("latest")
+    revision, made = stand.store.revision, stand.keeper.directory.names()
     cut = tmp_path / "cut.o8b"
     cut.write_bytes(path.read_bytes()[:-1])
     with pytest.raises(CorruptState):
@@ -114,49 +114,49 @@ async def test_corrupt_foreign_or_undecryptable_backup_is_rejected_up_front(stan
     stand.clusters = ["f" * 64]
     with pytest.raises(Conflict, match="another cluster"):
         await stand.restore(path)
-    assert (stand.store.revision, stand.keeper.folder.names()) == (revision, made)
+    assert (stand.store.revision, stand.keeper.directory.names()) == (revision, made)
 
 
 async def test_outdated_master_is_reported_before_any_change(stand: Stand) -> None:
     stand.masters = Conflict("master m3 runs an older version")
-    revision, made = stand.store.revision, stand.keeper.folder.names()
+    revision, made = stand.store.revision, stand.keeper.directory.names()
     with pytest.raises(Conflict, match="m3"):
-        await stand.restore(stand.keeper.folder.find("latest"))
-    assert (stand.store.revision, stand.keeper.folder.names()) == (revision, made)
+        await stand.restore(stand.keeper.directory.find("latest"))
+    assert (stand.store.revision, stand.keeper.directory.names()) == (revision, made)
 
 
 async def test_interrupted_restore_is_repeated_with_the_same_backup(stand: Stand) -> None:
-    wanted = stand.keeper.folder.find("latest")
+    wanted = stand.keeper.directory.find("latest")
     stand.store.refuse = lambda command: Unavailable("no leader") if isinstance(command, SwapState) else None
     with pytest.raises(Unavailable):
         await stand.restore(wanted)
-    assert stand.keeper.folder.names()[-1] != wanted.name  # the pre-restore backup
+    assert stand.keeper.directory.names()[-1] != wanted.name  # the pre-restore backup
     stand.store.refuse = lambda command: None
     for _ in range(2):
-        assert stand.keeper.folder.find("latest") == wanted
-        await stand.restore(stand.keeper.folder.find("latest"))
+        assert stand.keeper.directory.find("latest") == wanted
+        await stand.restore(stand.keeper.directory.find("latest"))
         assert stand.objects() == ["c0", "c1", "c2"]
-    stand.keeper.folder.remove([wanted.name])
+    stand.keeper.directory.remove([wanted.name])
     with pytest.raises(NotFound, match="specify one by name"):
-        stand.keeper.folder.find("latest")
+        stand.keeper.directory.find("latest")
 
 
 @pytest.mark.parametrize("error", [Unavailable("no leader"), LimitExceeded("too large")])
 async def test_failed_step_leaves_the_state_unchanged(stand: Stand, error: Orchestr8Error) -> None:
     stand.store.refuse = lambda command: error if isinstance(command, SwapState) else None
     with pytest.raises(type(error)):
-        await stand.restore(stand.keeper.folder.find("latest"))
+        await stand.restore(stand.keeper.directory.find("latest"))
     assert "late" in stand.objects()
 
 
 async def test_conflicts_are_retried_a_limited_number_of_times(stand: Stand) -> None:
     refusals = iter([Conflict("a new leader"), Conflict("another restore")])
     stand.store.refuse = lambda command: None if isinstance(command, Txn) else next(refusals, None)
-    await stand.restore(stand.keeper.folder.find("latest"))
+    await stand.restore(stand.keeper.directory.find("latest"))
     assert "late" not in stand.objects()
     stand.store.refuse = lambda command: Conflict("a new leader") if isinstance(command, StageChunk) else None
     with pytest.raises(Conflict):
-        await stand.restore(stand.keeper.folder.find("latest"))
+        await stand.restore(stand.keeper.directory.find("latest"))
 
 
 CAN, CANNOT = MasterFeatures("0.2", frozenset({"restore"})), MasterFeatures("0.1", frozenset())

@@ -36,7 +36,7 @@ async def test_backup_holds_both_cas_and_dropping_one_triggers_another(
             entries = await manager.entries()
             if entries and entries[0].header.reason == reason:
                 assert entries[-1].header.cluster in manager.clusters, "the first one can still be restored here"
-                return place.folder / entries[0].name
+                return place.directory / entries[0].name
             await trio.sleep(60)
 
     async with trio.open_nursery() as nursery:
@@ -46,8 +46,8 @@ async def test_backup_holds_both_cas_and_dropping_one_triggers_another(
         after = await newest(schedule.NEW_CA)
         nursery.cancel_scope.cancel()
     for file, wanted in ((during, own), (after, trust.authorities)):
-        folder = tmp_path / file.stem
+        directory = tmp_path / file.stem
         await new_cluster.restore_into_new_cluster(
-            file, [build.KEY], folder, "m1", "10.0.0.1:7443", force=False, now=build.NOW, rng=rng
+            file, [build.KEY], directory, "m1", "10.0.0.1:7443", force=False, now=build.NOW, rng=rng
         )
-        assert authorities.encode(authorities.load(folder / "pki")) == authorities.encode(wanted)
+        assert authorities.encode(authorities.load(directory / "pki")) == authorities.encode(wanted)

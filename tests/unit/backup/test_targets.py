@@ -63,8 +63,8 @@ def settings(tmp_path: Path) -> BackupSection:
     return BackupSection(credentials=str(credentials))
 
 
-def bucket(store: Store, settings: BackupSection, folder: str = "abc/m1") -> CopyTarget:
-    return open_target(f"s3://{BUCKET}/some/prefix?endpoint={store.endpoint}&region={REGION}", folder, settings)
+def bucket(store: Store, settings: BackupSection, directory: str = "abc/m1") -> CopyTarget:
+    return open_target(f"s3://{BUCKET}/some/prefix?endpoint={store.endpoint}&region={REGION}", directory, settings)
 
 
 @pytest.fixture(params=["directory", "s3"])

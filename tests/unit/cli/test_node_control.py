@@ -70,7 +70,7 @@ class Hosts(FakeMasters):
         yield FakeWorker({})
 
     async def set_status(self, node, **how):
-        await self.api.made("PATCH", f"{NODES}/{node}/status", status(**how), content_type=MERGE)
+        await self.api.request("PATCH", f"{NODES}/{node}/status", status(**how), content_type=MERGE)
 
     def cordoned(self):
         return [each.metadata.name for each in self.nodes() if each.spec.unschedulable]
@@ -80,24 +80,24 @@ class Hosts(FakeMasters):
 
 
 @asynccontextmanager
-async def cluster(folder, *masters):
-    async with both(folder) as two:
+async def cluster(directory, *masters):
+    async with both(directory) as two:
         api = two.ours
         hosts = Hosts(api, list(masters) or [master("m1", "leader")])
         object.__setattr__(api.deps, "masters", hosts)
         object.__setattr__(api.deps, "sessions", hosts)
         for name in ("w1", "w2"):
             metadata = {"name": name, "labels": {"rack": "1"}}
-            await api.made("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": metadata})
+            await api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": metadata})
             await hosts.set_status(name)
         object.__setattr__(api.deps, "routes", {"whatif": WhatIf("10.70.0.0/16").answer})
         template = {"metadata": {"labels": {"app": "web"}}, "spec": pod()["spec"]}
         spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
-        owner = await api.made("POST", SETS, {"metadata": {"name": "o"}, "spec": spec})
+        owner = await api.request("POST", SETS, {"metadata": {"name": "o"}, "spec": spec})
         web = owned("web", "ReplicaSet")
         web["metadata"]["ownerReferences"][0]["uid"] = owner["metadata"]["uid"]
         web["metadata"]["labels"] = {"app": "web"}
-        await api.made("POST", PODS, web)
+        await api.request("POST", PODS, web)
         hosts.cli = lambda line: two.cli(*line.split())
         yield hosts
 
@@ -143,7 +143,7 @@ async def test_a_host_that_cannot_reboot_stays_drained_and_is_not_uncordoned_lat
 async def test_a_host_is_promoted_and_demoted_and_keeps_its_pods(tmp_path):
     async with cluster(tmp_path) as hosts:
         namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system"}}
-        await hosts.api.made("POST", "/api/v1/namespaces", namespace)
+        await hosts.api.request("POST", "/api/v1/namespaces", namespace)
         for _ in range(2):
             assert (await hosts.cli("node promote w1")).stdout == "master w1 is a voter\n"
         assert (await hosts.cli("node demote w1")).stdout == "master w1 removed\n"
@@ -164,7 +164,7 @@ async def test_host_with_both_roles_is_drained_and_removed(tmp_path):
 
 
 async def bare_pod(hosts):
-    await hosts.api.made("POST", PODS, pod("alone", nodeName="w1"))
+    await hosts.api.request("POST", PODS, pod("alone", nodeName="w1"))
 
 
 async def silence(hosts):
@@ -181,8 +181,8 @@ async def claim(hosts):
         "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
     }
     path = "/api/v1/persistentvolumes"
-    await hosts.api.made("POST", path, {"metadata": {"name": "v"}, "spec": spec})
-    await hosts.api.made("PATCH", f"{path}/v/status", {"status": {"phase": "Bound"}}, content_type=MERGE)
+    await hosts.api.request("POST", path, {"metadata": {"name": "v"}, "spec": spec})
+    await hosts.api.request("PATCH", f"{path}/v/status", {"status": {"phase": "Bound"}}, content_type=MERGE)
 
 
 @pytest.mark.parametrize(
@@ -202,9 +202,9 @@ async def test_only_administrators_can_control_hosts(tmp_path):
     async with cluster(tmp_path) as hosts:
         rbac = "/apis/rbac.authorization.k8s.io/v1"
         rules = [{"nonResourceURLs": ["*"], "verbs": ["*"]}]
-        await hosts.api.made("POST", f"{rbac}/clusterroles", {"metadata": {"name": "paths"}, "rules": rules})
+        await hosts.api.request("POST", f"{rbac}/clusterroles", {"metadata": {"name": "paths"}, "rules": rules})
         binding = {"roleRef": {"kind": "ClusterRole", "name": "paths"}, "subjects": [{"kind": "User", "name": "jo"}]}
-        await hosts.api.made("POST", f"{rbac}/clusterrolebindings", {"metadata": {"name": "paths"}, **binding})
+        await hosts.api.request("POST", f"{rbac}/clusterrolebindings", {"metadata": {"name": "paths"}, **binding})
         answer = await hosts.api.call("POST", "/orchestr8/v1/nodes/w1/reboot", {}, who=ClientCertificate("jo", ()))
         assert (answer.status, hosts.asked) == (403, [])
         assert "administrators may" in answer.value["message"]
@@ -222,7 +222,7 @@ async def test_only_administrators_can_control_hosts(tmp_path):
 async def test_node_is_uncordoned_only_once_rebooted_and_ready(tmp_path, boot_id, ready, is_cordoned, is_done):
     async with cluster(tmp_path) as hosts:
         change = {"metadata": {"annotations": {REBOOTS_FROM: "first"}}, "spec": {"unschedulable": is_cordoned}}
-        await hosts.api.made("PATCH", f"{NODES}/w1", change, content_type=MERGE)
+        await hosts.api.request("PATCH", f"{NODES}/w1", change, content_type=MERGE)
         await hosts.set_status("w1", boot_id=boot_id, ready=ready)
         writes = reboot.decide(hosts.api.store.view(), Key("Node", "", "w1"), None).writes
         assert [(each.obj.spec.unschedulable, each.obj.metadata.annotations) for each in writes] == [

@@ -69,7 +69,9 @@ def test_user_who_cannot_list_masters_can_still_run_commands(cli, api) -> None:
 def test_master_list_is_also_fetched_after_cp(cli, api, tmp_path) -> None:
     set_masters(api, "127.0.0.1:7443", mark="one")
     (tmp_path / "file").write_text("x")
-    api.shell = lambda heard: [ended()] if "stdin" not in api.requests[-1][1] or heard[-1:] == [b"\xff\x00"] else []
+    api.shell = lambda received: (
+        [ended()] if "stdin" not in api.requests[-1][1] or received[-1:] == [b"\xff\x00"] else []
+    )
     cli.ok(f"cp {tmp_path}/file web-1:/tmp/")
     assert asked(api) == 1
 
@@ -77,7 +79,7 @@ def test_master_list_is_also_fetched_after_cp(cli, api, tmp_path) -> None:
 @pytest.mark.parametrize("kind", ["write", "stream", "websocket"])
 def test_a_replaced_master_is_skipped(api: api_server.ApiServer, tmp_path, kind: str) -> None:
     replaced, path = api_server.ReplacedMaster(), "/api/v1/namespaces/default/pods"
-    api.shell = lambda heard: []
+    api.shell = lambda received: []
     with api_server.serving(replaced) as old, api_server.serving(api) as working:
         client = ApiClient(load([write_kubeconfig(tmp_path / "config", [old, working])]))
         if kind == "write":

@@ -58,11 +58,11 @@ def test_reads_are_linearizable_without_the_flag(cli, api):
 
 
 def test_write_without_a_quorum_exits_with_6_and_shows_the_fix(cli, api):
-    said = "no quorum: m1 hears none of m2, m3; nothing was done; what to do: start them, or orchestr8 master recover"
-    api.canned[("DELETE", f"{PODS}/a")] = (503, status(503, "ServiceUnavailable", said))
+    output = "no quorum: m1 hears none of m2, m3; nothing was done; what to do: start them, or orchestr8 master recover"
+    api.canned[("DELETE", f"{PODS}/a")] = (503, status(503, "ServiceUnavailable", output))
     result = cli("delete pod a")
     assert result.exit_code == 6
-    assert said in result.stderr
+    assert output in result.stderr
 
 
 def test_write_with_an_unknown_outcome_exits_with_8(cli, api):

@@ -40,14 +40,14 @@ def worker(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "said"),
+    ("words", "code", "output"),
     [([], 5, "worker stopped; its pods keep running"), (["--shutdown"], 7, "worker stopped, and so did its pods")],
 )
 def test_worker_stops_and_knows_whether_the_host_is_shutting_down(
-    config: Path, worker: subprocess.Popen[str], words: list[str], code: int, said: str
+    config: Path, worker: subprocess.Popen[str], words: list[str], code: int, output: str
 ) -> None:
     result = CliRunner().invoke(stop, [*words, f"--config={config}"])
-    assert (result.exit_code, result.output.strip()) == (0, said)
+    assert (result.exit_code, result.output.strip()) == (0, output)
     assert worker.wait(timeout=10) == code
 
 

@@ -50,7 +50,7 @@ def writer(manager: str, operation: Any = "Update") -> FieldManager:
     return FieldManager(manager=manager, operation=operation, api_version="apps/v1", now=NOW)
 
 
-def said(document: Any) -> Any:
+def output(document: Any) -> Any:
     metadata = {name: item for name, item in document["metadata"].items() if name not in ("name", "managedFields")}
     return {"metadata": metadata, "spec": document["spec"]}
 
@@ -70,20 +70,20 @@ def live_of(value: Any, entries: managers.Entries) -> Any:
 @given(manifests, manifests, st.sampled_from(["kubectl-client-side-apply", "kubectl-create", "python"]))
 def test_object_matches_the_new_manifest_regardless_of_the_last_manager(before: Any, now: Any, who: str) -> None:
     value = with_last_applied(before)
-    live = live_of(value, managers.after_create(LAYOUT, {}, said(value), writer(who)))
+    live = live_of(value, managers.after_create(LAYOUT, {}, output(value), writer(who)))
     live["metadata"]["labels"] = {**live["metadata"].get("labels", {}), "theirs": "1"}
     entries = take_over_dropped(live, now)
-    wanted = said(with_last_applied(now))
+    wanted = output(with_last_applied(now))
     wanted["metadata"]["labels"] = {**wanted["metadata"].get("labels", {}), "theirs": "1"}
 
     metadata, _ = codec.read_metadata({"managedFields": entries or live["metadata"]["managedFields"]})
-    config, applier = said(with_last_applied(now)), writer(KUBECTL, "Apply")
-    after, _ = managers.after_apply(LAYOUT, said(live), config, metadata.managed_fields, applier, force=True)
+    config, applier = output(with_last_applied(now)), writer(KUBECTL, "Apply")
+    after, _ = managers.after_apply(LAYOUT, output(live), config, metadata.managed_fields, applier, force=True)
     assert stored(after) == wanted
 
     if entries:  # a dry run cannot transfer field ownership first
         metadata, _ = codec.read_metadata(live["metadata"])
-        shown, _ = managers.after_apply(LAYOUT, said(live), config, metadata.managed_fields, applier, force=True)
+        shown, _ = managers.after_apply(LAYOUT, output(live), config, metadata.managed_fields, applier, force=True)
         assert stored(without_dropped(shown, now, entries)) == wanted
 
 

@@ -50,9 +50,9 @@ def test_fields_written_by_others_are_kept():
 def test_a_changed_image_patches_that_container_only():
     live = with_last_applied(deployment([{"name": "web", "image": "web:1"}, {"name": "log", "image": "log:1"}]))
     changed = deployment([{"name": "web", "image": "web:2"}, {"name": "log", "image": "log:1"}])
-    said = patch(changed, live)["spec"]["template"]["spec"]
-    assert said["containers"] == [{"name": "web", "image": "web:2"}]
-    assert said["$setElementOrder/containers"] == [{"name": "web"}, {"name": "log"}]
+    output = patch(changed, live)["spec"]["template"]["spec"]
+    assert output["containers"] == [{"name": "web", "image": "web:2"}]
+    assert output["$setElementOrder/containers"] == [{"name": "web"}, {"name": "log"}]
     assert containers_of(applied(changed, live))["web"]["image"] == "web:2"
 
 
@@ -116,8 +116,8 @@ def test_a_kind_without_a_model_is_merged_field_by_field():
 
     live = with_last_applied(thing(a=1, b=[1, 2]))
     live["spec"]["theirs"] = True
-    said = patch(thing(b=[2]), live)
-    assert said["spec"] == {"a": None, "b": [2]}
+    output = patch(thing(b=[2]), live)
+    assert output["spec"] == {"a": None, "b": [2]}
 
 
 names = st.sampled_from(["a", "b", "c", "d"])

@@ -1,5 +1,5 @@
 """Fixtures for the tests in this directory."""
 
-from tests.support.compose.fixtures import folder
+from tests.support.compose.fixtures import directory
 
-__all__ = ["folder"]  # fixtures
+__all__ = ["directory"]  # fixtures

@@ -81,7 +81,7 @@ def test_ports_are_published_according_to_their_mode(everything) -> None:
     ]
 
 
-def test_loopback_port_is_not_published(folder) -> None:
+def test_loopback_port_is_not_published(directory) -> None:
     conversion = of("ports: ['127.0.0.1:5432:5432']")
     assert [each["kind"] for each in conversion.objects] == ["Service", "NetworkPolicy", "Deployment"]
     assert [list(rule) for rule in find(conversion, "NetworkPolicy", "web")["spec"]["ingress"]] == [["from"]]
@@ -127,7 +127,7 @@ def test_every_mount_type_is_converted(everything) -> None:
     assert [each["metadata"]["name"] for each in everything.claims] == ["database", "data"]
 
 
-def test_volume_is_filled_from_the_image_unless_nocopy_is_set(folder) -> None:
+def test_volume_is_filled_from_the_image_unless_nocopy_is_set(directory) -> None:
     template = find(of("volumes: ['data:/a:nocopy', /b]", "volumes: {data: }"), "Deployment", "web")["spec"]["template"]
     names = {each["mountPath"]: each["name"] for each in template["spec"]["containers"][0]["volumeMounts"]}
     assert template["metadata"]["annotations"] == {"orchestr8.io/fill-from-image": names["/b"]}
@@ -154,15 +154,15 @@ def test_services_that_share_volumes_are_kept_on_one_node(everything) -> None:
         ),
     ],
 )
-def test_only_run_to_completion_services_become_jobs(folder, keys: str, kind: str, fields: dict) -> None:
+def test_only_run_to_completion_services_become_jobs(directory, keys: str, kind: str, fields: dict) -> None:
     assert fields.items() <= find(of(keys), kind, "web")["spec"].items()
 
 
-def test_project_files_are_mounted_from_their_node_or_copied(folder) -> None:
+def test_project_files_are_mounted_from_their_node_or_copied(directory) -> None:
     write({"conf/a.conf": "a", "conf/sub/b.conf": "b", "key.pem": "-----BEGIN PRIVATE KEY-----"})
     keys = "volumes: [./conf:/conf, './key.pem:/key.pem:ro']"
     on_node = of(keys, node="w1")
-    assert mounted(on_node, "web", "/conf") == {"hostPath": {"path": str(folder / "conf")}}
+    assert mounted(on_node, "web", "/conf") == {"hostPath": {"path": str(directory / "conf")}}
     assert pod(on_node, "web")["nodeSelector"] == {"kubernetes.io/hostname": "w1"} and on_node.warnings == []
     copied = of(keys)
     data = find(copied, "ConfigMap", "web-conf")["data"]
@@ -177,14 +177,14 @@ def test_project_files_are_mounted_from_their_node_or_copied(folder) -> None:
 @pytest.mark.parametrize(
     ("source", "why"), [("missing", "No such file"), ("big", "more than 1 MB"), ("pipe", "not a regular file")]
 )
-def test_files_that_cannot_be_copied_are_rejected(folder, source: str, why: str) -> None:
+def test_files_that_cannot_be_copied_are_rejected(directory, source: str, why: str) -> None:
     Path("big").write_bytes(bytes(1 << 20))
     os.mkfifo("pipe")
     with pytest.raises(ManifestError, match=f"{why}.*--bind-node"):
         of(f"volumes: [./{source}:/data]")
 
 
-def test_changed_file_rolls_its_service_and_restart_dependents(folder) -> None:
+def test_changed_file_rolls_its_service_and_restart_dependents(directory) -> None:
     rest = "  api: {image: a, depends_on: {web: {condition: service_started, restart: true}}}\n"
     rest += "  other: {image: a, depends_on: [web]}\nsecrets: {key: {file: key}}"
     conversions = []
@@ -198,7 +198,7 @@ def test_changed_file_rolls_its_service_and_restart_dependents(folder) -> None:
 @pytest.mark.parametrize(
     "key", [key for key, shape in keys.SERVICE.items() if isinstance(shape, shapes.UnsupportedKey)]
 )
-def test_unsupported_key_is_reported(folder, key: str) -> None:
+def test_unsupported_key_is_reported(directory, key: str) -> None:
     if keys.SERVICE[key].is_refused:
         with pytest.raises(ManifestError, match=f"services.web.{key}: not supported: "):
             of(f"{key}: odd")
@@ -227,11 +227,11 @@ def test_unsupported_key_is_reported(folder, key: str) -> None:
         ("network_mode: host, ports: ['80:80']", "services.web.ports: has no effect"),
     ],
 )
-def test_unsupported_value_causes_a_warning(folder, keys: str, warning: str) -> None:
+def test_unsupported_value_causes_a_warning(directory, keys: str, warning: str) -> None:
     assert [each[: len(warning)] for each in of(keys).warnings] == [warning]
 
 
-def test_all_blocking_errors_are_reported_together(folder) -> None:
+def test_all_blocking_errors_are_reported_together(directory) -> None:
     keys = (
         "user: nginx, ports: ['22:22'], sysctls: [net.core.somaxconn=9], network_mode: 'container:vpn', secrets: [key]"
     )

@@ -27,8 +27,8 @@ def variants(value: Any) -> Iterator[Any]:
         yield from ([*value[:n], each, *value[n + 1 :]] for n, item in enumerate(value) for each in variants(item))
 
 
-def test_no_odd_value_causes_a_traceback(folder: Path) -> None:
-    shutil.copytree(EVERYTHING, folder, dirs_exist_ok=True)
+def test_no_odd_value_causes_a_traceback(directory: Path) -> None:
+    shutil.copytree(EVERYTHING, directory, dirs_exist_ok=True)
     (document,) = yaml_file.documents(Path("compose.yaml").read_text())
     projects, taken = list(variants(document.value))[::STEP], 0
     for project in projects:

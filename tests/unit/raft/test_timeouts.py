@@ -40,15 +40,15 @@ async def test_response_for_a_cancelled_caller_is_ignored(autojump_clock, nurser
 async def test_write_on_a_slow_leader_gets_the_full_deadline(autojump_clock, slow_seconds, succeeds) -> None:
     async with running(size=1) as cluster:
         await cluster.propose("m1", put("before"))
-        began = trio.current_time()
-        cluster.disks["m1"].slow_until = began + slow_seconds
+        started = trio.current_time()
+        cluster.disks["m1"].slow_until = started + slow_seconds
         patience_seconds.set(5)
         if succeeds:
             assert await cluster.propose("m1", put("slow"), seconds=60) == 2
         else:
             with pytest.raises(OutcomeUnknown):
                 await cluster.propose("m1", put("slow"), seconds=60)
-        assert trio.current_time() - began == pytest.approx(min(slow_seconds, 60), abs=0.1)
+        assert trio.current_time() - started == pytest.approx(min(slow_seconds, 60), abs=0.1)
 
 
 @pytest.mark.parametrize("was_leader", [True, False])
@@ -59,9 +59,9 @@ async def test_partitioned_master_gives_up_after_the_no_leader_timeout(autojump_
         name = leader if was_leader else next(each for each in cluster.stores if each != leader)
         cluster.network.isolate(name, cluster.members)
         patience_seconds.set(5)
-        began = trio.current_time()
+        started = trio.current_time()
         with pytest.raises((OutcomeUnknown, Unavailable)):
             await cluster.propose(name, put("lost"), seconds=60)
         with trio.fail_after(60), pytest.raises(NoQuorum):
             await cluster.stores[name].read_barrier()
-        assert trio.current_time() - began == pytest.approx(10)
+        assert trio.current_time() - started == pytest.approx(10)

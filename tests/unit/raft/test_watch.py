@@ -67,7 +67,7 @@ async def test_replacing_the_state_wakes_all_watchers() -> None:
         for _ in range(12):
             write(newer, MINE)
         held.state = newer
-        held.told()
+        held.reported()
 
 
 def test_new_subscriber_is_woken_after_others_unsubscribe() -> None:

@@ -75,26 +75,26 @@ def test_another_build_of_a_version_replaces_it_unless_it_is_in_use(versions, re
 def test_release_for_another_architecture_is_rejected(versions, release):
     with pytest.raises(BadRelease, match="is for riscv64"):
         versions.place(release("0.2.0", architecture="riscv64"))
-    assert not versions.folder.exists()
+    assert not versions.directory.exists()
 
 
 def test_a_full_disk_and_a_crash_leave_nothing_behind(versions, release, monkeypatch):
-    def fill(self, folder, unpacked):
-        (folder / "half").touch()
+    def fill(self, directory, unpacked):
+        (directory / "half").touch()
         raise OSError(errno.ENOSPC, "No space left on device")
 
     with monkeypatch.context() as patch, pytest.raises(StorageFull, match="free some space"):
         patch.setattr(file.Release, "unpack", fill)
         versions.place(release("0.2.0"))
-    assert os.listdir(versions.folder) == [".lock"]
-    (versions.folder / ".unfinished/bin").mkdir(parents=True)
+    assert os.listdir(versions.directory) == [".lock"]
+    (versions.directory / ".unfinished/bin").mkdir(parents=True)
     versions.place(release("0.2.0"))
-    assert sorted(os.listdir(versions.folder)) == [".lock", "0.2.0"]
+    assert sorted(os.listdir(versions.directory)) == [".lock", "0.2.0"]
 
 
 def test_concurrent_change_is_rejected(versions, release):
     versions.place(release("0.2.0"))
-    with (versions.folder / ".lock").open() as lock:
+    with (versions.directory / ".lock").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         with pytest.raises(Conflict, match="another install or upgrade"):
             versions.switch("0.2.0")

@@ -130,10 +130,10 @@ async def test_master_is_rejected_at_an_address_missing_from_its_certificate(nur
             pass
 
 
-@pytest.mark.parametrize("said", [b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", bytes(100)], ids=["plain HTTP", "zeros"])
-async def test_non_tls_connection_is_closed_and_others_are_served(address, authority, said):
+@pytest.mark.parametrize("output", [b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", bytes(100)], ids=["plain HTTP", "zeros"])
+async def test_non_tls_connection_is_closed_and_others_are_served(address, authority, output):
     stream = await trio.open_tcp_stream(*split_address(address))
-    await stream.send_all(said)
+    await stream.send_all(output)
     with trio.fail_after(5):
         try:
             while await stream.receive_some():

@@ -36,14 +36,14 @@ class Host:
     ``meanwhile`` is called whenever the switcher waits. ``broken`` names the step that fails under version NEW.
     """
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.versions = Versions(folder / "lib", folder / "bin/orchestr8")
-        self.places = UpgradePaths(folder / "state", folder / "run", self.versions)
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.versions = Versions(directory / "lib", directory / "bin/orchestr8")
+        self.places = UpgradePaths(directory / "state", directory / "run", self.versions)
         for role in ("master", "worker"):
-            (folder / "state" / role).mkdir(parents=True)
-            (folder / "run" / role).mkdir(parents=True)
-        self.versions.place(file.load(small_release(folder / "old", OLD), TRUSTED))
+            (directory / "state" / role).mkdir(parents=True)
+            (directory / "run" / role).mkdir(parents=True)
+        self.versions.place(file.load(small_release(directory / "old", OLD), TRUSTED))
         self.versions.switch(OLD)
         self.done: list[str] = []
         self.broken = ""
@@ -57,7 +57,7 @@ class Host:
         return msgspec.convert(self.ask(ReportRequest()), HostReport)
 
     def send(self, version: str = NEW, named: str = "", **options: object) -> bytes:
-        content = small_release(self.folder / "new", version, **options).read_bytes()
+        content = small_release(self.directory / "new", version, **options).read_bytes()
         for offset, data in ((0, content[:100]), (100, content[100:]), (len(content), b"")):
             self.ask(WritePiece(named or version, offset, data))
         return content
@@ -183,14 +183,14 @@ def test_switcher_verifies_the_release_itself(host: Host, sent: dict[str, object
 
 @pytest.mark.parametrize("make", [Path.symlink_to, Path.hardlink_to, lambda path, _: os.mkfifo(path), "folder"])
 def test_switcher_reads_only_regular_files_from_a_role(host: Host, make: Callable[[Path, Path], None] | str) -> None:
-    release = small_release(host.folder / "elsewhere", NEW)
-    request = host.folder / "request"
+    release = small_release(host.directory / "elsewhere", NEW)
+    request = host.directory / "request"
     request.write_bytes(msgspec.json.encode(RootRequest("linked", "prepare", NEW)))
 
     def plant(path: Path, target: Path) -> None:
         if isinstance(make, str):
             path.mkdir()
-            (path / "link").symlink_to(host.folder)
+            (path / "link").symlink_to(host.directory)
         else:
             make(path, target)
 
@@ -212,7 +212,7 @@ def test_malformed_request_is_dropped(host: Host, text: bytes) -> None:
 
 def test_chunks_must_arrive_in_order_and_a_full_disk_discards_them(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     def left() -> list[Path]:
-        return list((host.folder / "state/master").iterdir())
+        return list((host.directory / "state/master").iterdir())
 
     host.ask(WritePiece(NEW, 0, b"abc"))
     with pytest.raises(Conflict, match="has 3 bytes of the file, not 4"):

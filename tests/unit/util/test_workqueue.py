@@ -12,11 +12,11 @@ from orchestr8.util.workqueue import Generation, WorkQueue
 def test_request_during_work_is_pending_afterwards() -> None:
     generation = Generation()
     assert generation.is_pending
-    began = generation
-    assert not generation.done(began).is_pending
-    assert generation.next().done(began).is_pending
+    started = generation
+    assert not generation.done(started).is_pending
+    assert generation.next().done(started).is_pending
     newer = generation.next()
-    assert not newer.done(newer).done(began).is_pending, "older work that ends later undoes nothing"
+    assert not newer.done(newer).done(started).is_pending, "older work that ends later undoes nothing"
 
 
 @pytest.mark.parametrize("seed", range(50))
@@ -33,15 +33,15 @@ def test_queue_converges_on_the_latest_desired_values(seed: int) -> None:
                 wanted[key] = step
                 queue.add(key)
             case "begin" if not under_way:
-                began = dict(queue.get(2))
-                under_way.append((began, {key: wanted[key] for key in began}))
+                started = dict(queue.get(2))
+                under_way.append((started, {key: wanted[key] for key in started}))
             case "end" if under_way:
-                began, values = under_way.pop()
+                started, values = under_way.pop()
                 if rng.random() < 0.7:
                     made |= values
-                    queue.done(began)
+                    queue.done(started)
     while queue:
-        began = dict(queue.get(2))
-        made |= {key: wanted[key] for key in began}
-        queue.done(began)
+        started = dict(queue.get(2))
+        made |= {key: wanted[key] for key in started}
+        queue.done(started)
     assert made == wanted

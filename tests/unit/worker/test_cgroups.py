@@ -26,10 +26,10 @@ V2 = {
 }
 
 
-def group(folder: Path, files: dict[str, str]) -> ControlGroup:
+def group(directory: Path, files: dict[str, str]) -> ControlGroup:
     for name, text in files.items():
-        (folder / name).write_text(text)
-    return ControlGroup.at(folder)
+        (directory / name).write_text(text)
+    return ControlGroup.at(directory)
 
 
 @pytest.mark.parametrize(("files", "cpu"), [(V1, 123_456_789), (V2, 123_456_000)])

@@ -7,7 +7,7 @@ import re
 import msgspec
 
 from tests.cluster.api import until
-from tests.cluster.network.conftest import STATE_FOLDER
+from tests.cluster.network.conftest import STATE_DIRECTORY
 from tests.cluster.network.overlay.conftest import VXLAN, WIREGUARD, Far
 
 ROTATED = msgspec.structs.replace(WIREGUARD, generation=3)  # the state after the key rotation test
@@ -68,7 +68,7 @@ def test_external_changes_to_vxlan_are_reverted(far: Far) -> None:
 def test_blocked_wireguard_falls_back_to_plaintext_and_is_reported(far: Far) -> None:
     far.settle(VXLAN)
     far.lab.fault("r", "udp dport 51820-51821 counter drop")
-    with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers:
+    with far.a.pod.continuous_requests(far.b.pod.ip, 8080) as answers:
         until("WireGuard is tried", lambda: far.record(WIREGUARD), holds=lambda _: far.lab.fault_packets("r") > 0)
         far.record(WIREGUARD)
         answers.wait(20)
@@ -77,7 +77,7 @@ def test_blocked_wireguard_falls_back_to_plaintext_and_is_reported(far: Far) -> 
 
 
 def test_enabling_encryption_drops_no_request_and_removes_vxlan(far: Far) -> None:
-    with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers:
+    with far.a.pod.continuous_requests(far.b.pod.ip, 8080) as answers:
         answers.wait(20)
         far.settle(WIREGUARD)
         answers.wait(20)
@@ -107,18 +107,18 @@ def test_traffic_between_pods_and_node_addresses_is_encrypted(far: Far) -> None:
 
 def test_private_keys_stay_on_the_node_and_only_root_can_read_them(far: Far) -> None:
     far.settle(WIREGUARD)
-    listed = far.a.host.run(["find", f"{STATE_FOLDER}/wireguard", "-printf", "%y %m %f\n"]).stdout.splitlines()
+    listed = far.a.host.run(["find", f"{STATE_DIRECTORY}/wireguard", "-printf", "%y %m %f\n"]).stdout.splitlines()
     assert "d 700 wireguard" in listed
     files = [line for line in listed if line.startswith("f")]
     assert files and all(re.fullmatch(r"f 600 o8wg[01]\.\d+\.key", line) for line in files)
-    private = far.a.host.run(["sh", "-c", f"cat {STATE_FOLDER}/wireguard/*"]).stdout.split()
+    private = far.a.host.run(["sh", "-c", f"cat {STATE_DIRECTORY}/wireguard/*"]).stdout.split()
     assert not set(private) & {key["public_key"] for key in far.a.report["keys"]}
 
 
 def test_key_rotation_drops_no_request_and_deletes_old_keys(far: Far) -> None:
     far.settle(WIREGUARD)
     before = {key["public_key"] for node in far.nodes for key in node.report["keys"]}
-    with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers, far.sniffing(ANSWER) as counts:
+    with far.a.pod.continuous_requests(far.b.pod.ip, 8080) as answers, far.sniffing(ANSWER) as counts:
         for generation in (2, 3):
             answers.wait(20)
             far.settle(msgspec.structs.replace(WIREGUARD, generation=generation))
@@ -128,7 +128,7 @@ def test_key_rotation_drops_no_request_and_deletes_old_keys(far: Far) -> None:
     assert counts["plain"] == 0
     assert len(after) == 2 and not after & before
     assert len(far.a.host.run(["wg", "show", "interfaces"]).stdout.split()) == 1
-    assert far.a.host.run(["sh", "-c", f"ls {STATE_FOLDER}/wireguard"]).stdout.count(".key") == 1
+    assert far.a.host.run(["sh", "-c", f"ls {STATE_DIRECTORY}/wireguard"]).stdout.count(".key") == 1
 
 
 def test_node_without_wireguard_reports_it_and_adds_no_routes(far: Far) -> None:
@@ -145,7 +145,7 @@ def test_node_without_wireguard_reports_it_and_adds_no_routes(far: Far) -> None:
 def test_worker_restart_keeps_traffic_keys_and_links(far: Far) -> None:
     far.settle(ROTATED)
     keys = far.a.report["keys"]
-    with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers:
+    with far.a.pod.continuous_requests(far.b.pod.ip, 8080) as answers:
         answers.wait(20)
         far.a.network.end()
         answers.wait(20)
@@ -175,7 +175,7 @@ def test_external_changes_to_wireguard_are_reverted(far: Far) -> None:
 
 def test_disabling_encryption_drops_no_request(far: Far) -> None:
     far.settle(ROTATED)
-    with far.a.pod.asking_all_along(far.b.pod.ip, 8080) as answers:
+    with far.a.pod.continuous_requests(far.b.pod.ip, 8080) as answers:
         answers.wait(20)
         far.settle(VXLAN)
         answers.wait(20)

@@ -50,12 +50,12 @@ SETTINGS = AgentSettings(node_name="w1", node_ip="10.77.0.11", masters=("m1:7443
 
 
 class Node:
-    def __init__(self, runtime: PodmanRuntime, folder: Path, wire: SimNetwork, nursery: trio.Nursery) -> None:
+    def __init__(self, runtime: PodmanRuntime, directory: Path, wire: SimNetwork, nursery: trio.Nursery) -> None:
         self.cluster = Cluster()
         self.master = Master(self.cluster, "m1")
         self.runtime = runtime
         self.clock = Clock()
-        self._folder, self._wire, self._nursery = folder, wire, nursery
+        self._directory, self._wire, self._nursery = directory, wire, nursery
         self._scope, self._stopped = trio.CancelScope(), trio.Event()
 
     async def start(self) -> None:
@@ -66,13 +66,13 @@ class Node:
                 await run_agent(
                     SETTINGS,
                     self.runtime,
-                    KernelNetwork(self._folder / "state"),
+                    KernelNetwork(self._directory / "state"),
                     FakeNames(),
                     self._wire.host("w1", {NODES}, "w1:0"),
                     self.clock,
                     random.Random(1),
-                    state_dir=self._folder / "state",
-                    run_dir=self._folder / "run",
+                    state_dir=self._directory / "state",
+                    run_dir=self._directory / "run",
                     task_status=task_status,
                 )
             self._stopped.set()
@@ -98,10 +98,10 @@ class Node:
 
 
 @asynccontextmanager
-async def node(folder: Path) -> AsyncIterator[Node]:
+async def node(directory: Path) -> AsyncIterator[Node]:
     async with open_podman(SOCKET) as runtime, trio.open_nursery() as nursery:
         wire = SimNetwork(random.Random(1), delay_seconds=(0.0, 0.0))
-        made = Node(runtime, folder, wire, nursery)
+        made = Node(runtime, directory, wire, nursery)
         await nursery.start(partial(made.master.serve, wire.host("m1", {MASTERS}, "m1:7443")))
         await made.start()
         yield made
@@ -111,7 +111,7 @@ async def node(folder: Path) -> AsyncIterator[Node]:
         assert await runtime.list_sandboxes() == []
         nursery.cancel_scope.cancel()
     for mounted in [line.split()[1] for line in reversed(Path("/proc/mounts").read_text().splitlines())]:
-        if mounted.startswith(f"{folder}/"):
+        if mounted.startswith(f"{directory}/"):
             subprocess.run(["umount", mounted], check=True)
 
 
@@ -131,28 +131,28 @@ async def fetch(ip: str, *, starting: bool = False) -> str:
 async def test_pod_serves_on_its_address_and_restarts_after_a_kill(tmp_path: Path) -> None:
     async with node(tmp_path) as n:
         probe = Probe(http_get=HTTPGetAction(port=8080), period_seconds=1)
-        began = trio.current_time()
+        started = trio.current_time()
         n.pod("web", server(readiness_probe=probe))
         await n.cluster.until(lambda: n.cluster.phase("uid-web") == "Running")
-        print(f"\napply to Running: {trio.current_time() - began:.3f} s")
+        print(f"\napply to Running: {trio.current_time() - started:.3f} s")
         ip = await n.ready("web")
         assert await fetch(ip) == "hello\n"
         (sandbox,) = await n.runtime.list_sandboxes()
-        began = trio.current_time()
+        started = trio.current_time()
         os.kill(sandbox.containers[0].pid, signal.SIGKILL)
         await n.cluster.until(lambda: n.cluster.restarts("uid-web") == 1)
-        print(f"killed to running again: {trio.current_time() - began:.3f} s")
+        print(f"killed to running again: {trio.current_time() - started:.3f} s")
         assert await n.ready("web") == ip
         assert await fetch(ip) == "hello\n"
 
 
 async def test_many_pods_start_together(tmp_path: Path) -> None:
     async with node(tmp_path) as n:
-        began = trio.current_time()
+        started = trio.current_time()
         for index in range(10):
             n.pod(f"many-{index}", server())
         addresses = [await n.ready(f"many-{index}") for index in range(10)]
-        print(f"\nten pods: {trio.current_time() - began:.2f} s")
+        print(f"\nten pods: {trio.current_time() - started:.2f} s")
         assert len(set(addresses)) == 10
         assert [await fetch(ip, starting=True) for ip in addresses] == ["hello\n"] * 10
 
@@ -164,9 +164,9 @@ async def test_a_restarted_agent_finds_its_pod_running_and_reachable(tmp_path: P
         assert await fetch(ip, starting=True) == "hello\n"
         before = await n.runtime.list_sandboxes()
         await n.stop()
-        n.cluster.told.clear()
+        n.cluster.reported.clear()
         await n.start()
-        await n.cluster.until(lambda: bool(n.cluster.told))
+        await n.cluster.until(lambda: bool(n.cluster.reported))
         assert await n.runtime.list_sandboxes() == before
         assert await fetch(ip) == "hello\n"
 

@@ -140,11 +140,11 @@ async def test_exit_is_reported_within_a_second() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
         async with runtime.events() as events:
-            began = trio.current_time()
+            start_time = trio.current_time()
             os.kill(state.pid, signal.SIGKILL)
             event = await events.__anext__()
             assert (event.pod_uid, event.container_id, event.what) == ("uid-1", state.id, "exited")
-            assert trio.current_time() - began < 1
+            assert trio.current_time() - start_time < 1
         assert (await runtime.inspect_container(state.id)).exit_code == 137
 
 
@@ -216,12 +216,12 @@ async def test_a_ping_is_answered_while_the_image_store_is_locked_and_the_queue_
 async def test_exec_reports_its_age_only_while_running() -> None:
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
-        began = trio.current_time()
+        start_time = trio.current_time()
         async with runtime.exec(state.id, ExecSpec(command=("cat",), stdin=True)) as session:
             with trio.fail_after(WAIT_SECONDS):
                 while (age := await session.running_seconds()) < 0.1:  # noqa: ASYNC110
                     await trio.sleep(0.02)
-            assert age <= trio.current_time() - began + 0.01
+            assert age <= trio.current_time() - start_time + 0.01
             await session.send_eof()
             assert await session.receive() is None
             assert await session.running_seconds() == 0
@@ -271,9 +271,9 @@ async def test_exec_leaks_no_monitor_and_does_not_delay_removal() -> None:
                     pass
                 assert await session.exit_code() == 0
         await wait_until(lambda: not conmons() - before)
-        began = trio.current_time()
+        start_time = trio.current_time()
         await runtime.remove_sandbox(sandbox.id)
-        assert trio.current_time() - began < 3, "Podman waited its three seconds for an exec monitor"
+        assert trio.current_time() - start_time < 3, "Podman waited its three seconds for an exec monitor"
 
 
 async def test_leaving_an_exec_early_kills_its_command() -> None:

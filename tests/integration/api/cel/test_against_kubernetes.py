@@ -92,7 +92,7 @@ async def _ours(number: int) -> str:
     api = Api()
     if (await api.call("POST", POLICIES, _policy([number]))).status == 422:
         return "is refused"
-    await api.made("POST", BINDINGS, BINDING)
+    await api.request("POST", BINDINGS, BINDING)
     return _outcome(number, (await api.call("POST", DRY_RUN, _probe(number))).value["message"])
 
 

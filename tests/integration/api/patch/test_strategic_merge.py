@@ -65,14 +65,14 @@ def in_web(**container: Any) -> dict[str, Any]:
     return in_template(containers=[{"name": "web", **container}])
 
 
-def kubectl_patch(target: dict[str, Any], patch: dict[str, Any], folder: Path) -> dict[str, Any]:
-    file = folder / "target.json"
+def kubectl_patch(target: dict[str, Any], patch: dict[str, Any], directory: Path) -> dict[str, Any]:
+    file = directory / "target.json"
     file.write_text(json.dumps(target))
     done = subprocess.run(
         [KUBECTL, "patch", "--local", "--type=strategic", "-o", "json", "-f", file, "-p", json.dumps(patch)],
         capture_output=True,
         check=False,
-        env={"HOME": str(folder), **QUICK_START},
+        env={"HOME": str(directory), **QUICK_START},
         timeout=60,
     )
     assert done.returncode == 0, done.stderr.decode()

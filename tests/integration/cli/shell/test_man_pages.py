@@ -22,8 +22,8 @@ def place(root: Path) -> list[Path]:
 
 @pytest.fixture(scope="module")
 def root(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    place(folder := tmp_path_factory.mktemp("root"))
-    return folder
+    place(directory := tmp_path_factory.mktemp("root"))
+    return directory
 
 
 def shown(*command: str | Path) -> str:

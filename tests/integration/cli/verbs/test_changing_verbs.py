@@ -80,7 +80,7 @@ async def test_set_resources_service_account_and_env_from_objects(tmp_path: Path
             resources deploy/web --limits=cpu=1 -c none
             """.strip().splitlines():
             await two("set", *line.split(), fails=True)
-        spec = (await two.ours.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["template"]["spec"]
+        spec = (await two.ours.request("GET", f"{DEPLOYMENTS}/web"))["spec"]["template"]["spec"]
         assert {spec["serviceAccount"], spec["serviceAccountName"]} == {"other"}
 
 

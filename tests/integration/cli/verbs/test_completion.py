@@ -151,10 +151,10 @@ def test_real_shell_completes_with_the_installed_script(environment, shell, tmp_
     assert words == list(TABS.values())
 
 
-@pytest.mark.parametrize(("shell", "folders"), [("zsh", "$fpath"), ("fish", "$fish_complete_path")])
-def test_scripts_are_installed_on_the_default_search_path(shell, folders, tmp_path):
+@pytest.mark.parametrize(("shell", "directories"), [("zsh", "$fpath"), ("fish", "$fish_complete_path")])
+def test_scripts_are_installed_on_the_default_search_path(shell, directories, tmp_path):
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path)}
-    searched = subprocess.check_output([shell, "-c", f"echo {folders}"], env=environment, text=True).split()
+    searched = subprocess.check_output([shell, "-c", f"echo {directories}"], env=environment, text=True).split()
     assert str(Path("/", installed_files.SCRIPTS[shell]).parent) in searched
 
 

@@ -84,14 +84,14 @@ REFUSED = """
 
 @pytest.mark.parametrize("sort", LINES)
 async def test_create_produces_the_same_object_as_kubectl(tmp_path: Path, sort: str) -> None:
-    folder = tmp_path / "folder"
-    folder.mkdir()
-    (folder / "plain.txt").write_text("one\ntwo\n")
-    (folder / "binary").write_bytes(b"\xff\x00")
-    (folder / "lines.env").write_bytes("\ufeff# first\r\nA=ü\r\n\r\n  B=x y \r\nC=\r\n".encode())
+    directory = tmp_path / "folder"
+    directory.mkdir()
+    (directory / "plain.txt").write_text("one\ntwo\n")
+    (directory / "binary").write_bytes(b"\xff\x00")
+    (directory / "lines.env").write_bytes("\ufeff# first\r\nA=ü\r\n\r\n  B=x y \r\nC=\r\n".encode())
     async with both(tmp_path) as two:
         for number, line in enumerate(LINES[sort].strip().splitlines()):
-            words = shlex.split(line.replace("FOLDER", str(folder)))
+            words = shlex.split(line.replace("FOLDER", str(directory)))
             await two("create", *words)
             if number % 3:  # each dry run takes a second
                 continue

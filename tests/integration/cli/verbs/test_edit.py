@@ -18,7 +18,7 @@ from tests.support.cli.kubectl_comparison import both
 
 
 @pytest.fixture(autouse=True)
-def _own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def _own_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
 
@@ -72,7 +72,7 @@ async def test_concurrent_changes_are_not_overwritten(tmp_path: Path) -> None:
             editor.chmod(0o700)
             result = await two.cli("edit", "cm/c", editor=str(editor))
             assert result.exit_code == code, result.output
-            assert (await two.ours.made("GET", f"{CONFIG_MAPS}/c"))["data"] == data
+            assert (await two.ours.request("GET", f"{CONFIG_MAPS}/c"))["data"] == data
             await two.patch(f"{CONFIG_MAPS}/c", {"data": {"a": "1"}})
 
 

@@ -13,7 +13,7 @@ from orchestr8 import config
 from orchestr8.cli.host.units import quote_for_unit
 from orchestr8.pki import ca, certificates, files
 from orchestr8.util.names import with_port
-from tests.support.cli.host_verbs import desk_of, first, ok, run
+from tests.support.cli.host_verbs import certificate_service_of, first, ok, run
 from tests.support.pki.identities import today
 
 __all__ = ["first"]  # fixtures
@@ -169,7 +169,7 @@ def test_second_master_joins_with_the_printed_command(first, tmp_path):
     members = {"m1": "127.0.0.1:7443", "m2": "127.0.0.2:7443"}
     words = ["--master", "--name", "m2", "--own-address", "127.0.0.2"]
     places = ["--data-dir", tmp_path / "m2", "--config-dir", tmp_path / "etc2"]
-    with desk_of(tmp_path / "m1", members) as address:
+    with certificate_service_of(tmp_path / "m1", members) as address:
         ok("join", address, token, *words, *places)
         again = run("join", address, token, *words, *places)
         replayed = run("join", address, token, *words, "--data-dir", tmp_path / "m3", "--config-dir", tmp_path / "etc3")
@@ -191,7 +191,7 @@ def test_joining_a_cluster_with_another_ca_sends_nothing(first, tmp_path):
     _, output = first
     token = next(word for word in output.split() if word.startswith("o8."))
     files.save_authority(tmp_path / "other" / "pki", ca.create(today()))
-    with desk_of(tmp_path / "other", {"m1": "127.0.0.1:7443"}) as address:
+    with certificate_service_of(tmp_path / "other", {"m1": "127.0.0.1:7443"}) as address:
         result = run(
             *("join", address, token, "--master", "--name", "m2", "--own-address", "127.0.0.2"),
             *("--data-dir", tmp_path / "m2", "--config-dir", tmp_path / "etc2"),

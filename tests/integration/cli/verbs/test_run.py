@@ -120,5 +120,5 @@ async def test_debug_falls_back_to_the_baseline_profile_if_ptrace_is_forbidden(t
         words = ("debug", "a", "--image=b", "-c=look", "-q")
         assert (await two.cli(*words, "--profile=general")).exit_code == 5
         assert "--profile=baseline" in (await two.cli(*words)).stderr
-        added = (await two.ours.made("GET", f"{PODS}/a"))["spec"]["ephemeralContainers"]
+        added = (await two.ours.request("GET", f"{PODS}/a"))["spec"]["ephemeralContainers"]
         assert [each.get("securityContext") for each in added] == [None]

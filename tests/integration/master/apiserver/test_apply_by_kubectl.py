@@ -23,7 +23,7 @@ async def kubectl(api: Api, tmp_path: Path) -> AsyncIterator[Kubectl]:
 
 
 async def managers(api: Api, path: str) -> dict[str, Any]:
-    obj = await api.made("GET", path)
+    obj = await api.request("GET", path)
     return {f"{entry['manager']} {entry['operation']}": entry["fieldsV1"] for entry in obj["metadata"]["managedFields"]}
 
 
@@ -34,9 +34,9 @@ async def test_apply_creates_changes_and_drops_fields(api: Api, kubectl: Kubectl
     )
     await kubectl(*SERVER_SIDE, stdin=json.dumps(config_map(a="1", b="2")))
     await kubectl(*SERVER_SIDE, "--dry-run=server", stdin=json.dumps(config_map(a="7")))
-    assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1", "b": "2"}
+    assert (await api.request("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1", "b": "2"}
     await kubectl(*SERVER_SIDE, stdin=json.dumps(config_map(a="3")))
-    assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "3"}
+    assert (await api.request("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "3"}
     assert await managers(api, f"{CONFIG_MAPS}/c") == {"kubectl Apply": {"f:data": {"f:a": {}}}}
 
 
@@ -47,7 +47,7 @@ async def test_conflict_is_reported_and_can_be_forced(api: Api, kubectl: Kubectl
     assert 'conflict with "kubectl" with subresource "scale" using apps/v1: .spec.replicas' in stderr
     assert "--force-conflicts" in stderr
     await kubectl(*SERVER_SIDE, "--force-conflicts", stdin=json.dumps(deployment()))
-    assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
+    assert (await api.request("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
 
 
 @pytest.mark.parametrize("apply", [SERVER_SIDE, ("apply", "-f", "-")])
@@ -58,7 +58,7 @@ async def test_apply_without_replicas_keeps_the_scaled_count(api: Api, kubectl: 
     await kubectl("scale", "deployment/web", "--replicas=5")
     body["spec"]["revisionHistoryLimit"] = 3
     await kubectl(*apply, stdin=json.dumps(body))
-    spec = (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]
+    spec = (await api.request("GET", f"{DEPLOYMENTS}/web"))["spec"]
     assert (spec["replicas"], spec["revisionHistoryLimit"]) == (5, 3)
 
 
@@ -67,9 +67,9 @@ async def test_migration_between_client_side_and_server_side_apply(api: Api, kub
     await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(labels=labels, a="1", b="2")))
     assert list(await managers(api, f"{CONFIG_MAPS}/c")) == ["kubectl-client-side-apply Update"]
     await kubectl(*SERVER_SIDE, stdin=json.dumps(config_map(labels={"a": "9"}, a="9")))
-    stored = await api.made("GET", f"{CONFIG_MAPS}/c")
+    stored = await api.request("GET", f"{CONFIG_MAPS}/c")
     assert stored["data"] == {"a": "9"} and stored["metadata"]["labels"] == {"a": "9"}
     assert set(await managers(api, f"{CONFIG_MAPS}/c")) == {"kubectl Apply", "kubectl-last-applied Apply"}
     # Switching back works too, because the last-applied annotation was kept up to date.
     await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(b="3")))
-    assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"b": "3"}
+    assert (await api.request("GET", f"{CONFIG_MAPS}/c"))["data"] == {"b": "3"}

@@ -53,9 +53,9 @@ async def test_apply_reports_created_unchanged_and_configured(api: Api, apply: A
     assert await apply(config_map(a="1", b="2")) == "configmap/c created\n"
     assert await apply(config_map(a="1", b="2")) == "configmap/c unchanged\n"
     assert await apply(config_map(a="1"), "--dry-run") == "configmap/c configured (dry run)\n"
-    assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1", "b": "2"}
+    assert (await api.request("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1", "b": "2"}
     assert await apply(config_map(a="1")) == "configmap/c configured\n"
-    assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1"}
+    assert (await api.request("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1"}
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ async def test_fields_removed_from_the_file_are_pruned_after_any_apply_mode(
     second["spec"]["template"]["spec"]["containers"][0]["env"] = [{"name": "B", "value": "2"}]
     shown = json.loads(await apply(second, "--dry-run", "-o", "json"))
     assert await apply(second) == "deployment.apps/web configured\n"
-    live = await api.made("GET", f"{DEPLOYMENTS}/web")
+    live = await api.request("GET", f"{DEPLOYMENTS}/web")
     assert shown["spec"] == live["spec"]
     assert live["metadata"]["labels"] == {"a": "1"} and live["spec"]["revisionHistoryLimit"] == 10
     (left,) = live["spec"]["template"]["spec"]["containers"]
@@ -94,7 +94,7 @@ async def test_fields_removed_from_the_file_are_pruned_after_any_apply_mode(
 
     await kubectl("apply", "-f", "-", stdin=json.dumps(first))
     assert await apply(second) == "deployment.apps/web configured\n"
-    assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"] == live["spec"]
+    assert (await api.request("GET", f"{DEPLOYMENTS}/web"))["spec"] == live["spec"]
 
 
 async def test_kubectl_apply_works_after_orchestr8_apply(api: Api, kubectl: Kubectl, apply: Apply) -> None:
@@ -102,7 +102,7 @@ async def test_kubectl_apply_works_after_orchestr8_apply(api: Api, kubectl: Kube
     result = await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(a="1", b="<2>")))
     assert (result.stdout, result.stderr) == ("configmap/c unchanged\n", "")
     await kubectl("apply", "-f", "-", stdin=json.dumps(config_map(a="1")))
-    assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1"}
+    assert (await api.request("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1"}
 
 
 async def test_apply_overwrites_its_own_fields_and_keeps_others(api: Api, kubectl: Kubectl, apply: Apply) -> None:
@@ -110,7 +110,7 @@ async def test_apply_overwrites_its_own_fields_and_keeps_others(api: Api, kubect
     by_hand = {"data": {"a": "7", "b": "7", "theirs": "7"}}
     await kubectl("patch", "configmap", "c", "--type=merge", "-p", json.dumps(by_hand))
     assert await apply(config_map(a="1")) == "configmap/c configured\n"
-    assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1", "theirs": "7"}
+    assert (await api.request("GET", f"{CONFIG_MAPS}/c"))["data"] == {"a": "1", "theirs": "7"}
 
 
 async def test_replicas_are_ignored_while_an_autoscaler_manages_them(api: Api, kubectl: Kubectl, apply: Apply) -> None:
@@ -122,11 +122,11 @@ async def test_replicas_are_ignored_while_an_autoscaler_manages_them(api: Api, k
     output = await apply(changed)
     assert "spec.replicas was ignored because HorizontalPodAutoscaler web manages it: remove it from" in output
     assert "deployment.apps/web configured\n" in output
-    spec = (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]
+    spec = (await api.request("GET", f"{DEPLOYMENTS}/web"))["spec"]
     assert (spec["replicas"], spec["revisionHistoryLimit"]) == (5, 3)
     await kubectl("delete", "hpa", "web")
     assert "and has been overwritten" in await apply(changed)
-    assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
+    assert (await api.request("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
 
 
 async def test_overwriting_a_field_warns_with_its_previous_manager(api: Api, apply: Apply) -> None:
@@ -144,7 +144,7 @@ async def test_duplicate_env_variables_are_applied_as_written(api: Api, apply: A
         return body
 
     async def modes() -> list[str]:
-        live = await api.made("GET", f"{DEPLOYMENTS}/web")
+        live = await api.request("GET", f"{DEPLOYMENTS}/web")
         return [each["value"] for each in live["spec"]["template"]["spec"]["containers"][0]["env"]]
 
     for number, values in enumerate([("test", "live"), ("test",), ("a", "b", "a"), ("b", "a"), ("b",)]):
@@ -160,7 +160,7 @@ async def test_a_port_for_tcp_and_udp_keeps_both(api: Api, apply: Apply) -> None
 
     for protocols in (("TCP", "UDP"), ("UDP", "TCP"), ("UDP",), ("TCP", "UDP")):
         await apply(dns(*protocols))
-        assert [each["protocol"] for each in (await api.made("GET", f"{SERVICES}/web"))["spec"]["ports"]] == [
+        assert [each["protocol"] for each in (await api.request("GET", f"{SERVICES}/web"))["spec"]["ports"]] == [
             *protocols
         ]
 
@@ -172,10 +172,10 @@ async def test_large_objects_are_applied_without_the_last_applied_annotation(api
         large = config_map(a="x" * size)
         assert await apply(large) == "configmap/c configured\n"
         assert await apply(large) == "configmap/c unchanged\n"
-        live = await api.made("GET", f"{CONFIG_MAPS}/c")
+        live = await api.request("GET", f"{CONFIG_MAPS}/c")
         assert live["data"] == large["data"] and LAST_APPLIED not in live["metadata"].get("annotations", {})
     await apply(small)
-    assert (await api.made("GET", f"{CONFIG_MAPS}/c"))["data"] == small["data"]
+    assert (await api.request("GET", f"{CONFIG_MAPS}/c"))["data"] == small["data"]
 
 
 async def test_object_too_large_to_duplicate_in_an_annotation_is_applied(api: Api, apply: Apply) -> None:
@@ -218,4 +218,4 @@ async def test_list_items_are_pruned_from_custom_resources(api: Api, kubectl: Ku
     await kubectl("apply", "-f", "-", stdin=json.dumps(first))
     assert "unchanged" in await apply(first)
     await apply(crontab(steps=[{"name": "b"}]))
-    assert (await api.made("GET", f"{CRONTABS}/c"))["spec"] == {"replicas": 1, "steps": [{"name": "b"}]}
+    assert (await api.request("GET", f"{CRONTABS}/c"))["spec"] == {"replicas": 1, "steps": [{"name": "b"}]}

@@ -66,9 +66,9 @@ async def test_allow_decision_does_not_cover_other_names_or_outlive_its_binding(
         {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"], "resourceNames": ["mine"]},
         {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]},
     ]
-    await api.made("POST", f"{rbac}/roles", {"metadata": {"name": "r"}, "rules": rules})
+    await api.request("POST", f"{rbac}/roles", {"metadata": {"name": "r"}, "rules": rules})
     binding = {"roleRef": {"kind": "Role", "name": "r"}, "subjects": [{"kind": "Group", "name": "friends"}]}
-    await api.made("POST", f"{rbac}/rolebindings", {"metadata": {"name": "r"}, **binding})
+    await api.request("POST", f"{rbac}/rolebindings", {"metadata": {"name": "r"}, **binding})
 
     async def status(path: str, who: ClientCertificate = STRANGER) -> int:
         return (await api.call("GET", path, who=who)).status
@@ -76,7 +76,7 @@ async def test_allow_decision_does_not_cover_other_names_or_outlive_its_binding(
     paths = (f"{SECRETS}/mine", f"{SECRETS}/yours", f"{PODS}/p", f"{PODS}/p/log", "/api/v1/namespaces/other/pods/p")
     assert [await status(path) for path in 2 * paths] == 2 * [404, 403, 404, 403, 403]
     assert await status(f"{PODS}/p", ClientCertificate("sam")) == 403
-    await api.made("DELETE", f"{rbac}/rolebindings/r")
+    await api.request("DELETE", f"{rbac}/rolebindings/r")
     assert await status(f"{PODS}/p") == 403
 
 
@@ -128,8 +128,8 @@ async def test_forbidden_message_names_user_verb_and_resource(api: Api) -> None:
     ],
 )
 async def test_a_viewer_reads_everything_but_secrets(api: Api, method: str, path: str, status: int) -> None:
-    await api.made("POST", DEPLOYMENTS, deployment())
-    await api.made("POST", PODS, pod(nodeName="w1"))
+    await api.request("POST", DEPLOYMENTS, deployment())
+    await api.request("POST", PODS, pod(nodeName="w1"))
     body = {} if method in ("POST", "PUT", "PATCH") else None
     assert (await api.call(method, path, body, who=VIEWER, content_type=MERGE)).status == status
 

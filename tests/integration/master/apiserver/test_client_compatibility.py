@@ -107,16 +107,18 @@ async def test_claim_uses_the_beta_storage_class_annotation(api: Api, tmp_path: 
 
 
 async def test_disabling_session_affinity_clears_its_config(api: Api) -> None:
-    created = await api.made("POST", SERVICES, {**SERVICE, "spec": {**SERVICE["spec"], "sessionAffinity": "ClientIP"}})
+    created = await api.request(
+        "POST", SERVICES, {**SERVICE, "spec": {**SERVICE["spec"], "sessionAffinity": "ClientIP"}}
+    )
     assert created["spec"]["sessionAffinityConfig"]
     created["spec"]["sessionAffinity"] = "None"
-    assert "sessionAffinityConfig" not in (await api.made("PUT", f"{SERVICES}/s", created))["spec"]
+    assert "sessionAffinityConfig" not in (await api.request("PUT", f"{SERVICES}/s", created))["spec"]
 
 
 async def test_a_json_patch_without_a_value_means_null(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map("c", a="b"))
+    await api.request("POST", CONFIG_MAPS, config_map("c", a="b"))
     operations = [{"op": "add", "path": "/data/x"}]
-    patched = await api.made("PATCH", f"{CONFIG_MAPS}/c", operations, content_type="application/json-patch+json")
+    patched = await api.request("PATCH", f"{CONFIG_MAPS}/c", operations, content_type="application/json-patch+json")
     assert patched["data"]["a"] == "b"
 
 
@@ -130,12 +132,12 @@ async def test_event_may_have_an_empty_deprecated_source(api: Api) -> None:
     }
     path = "/apis/events.k8s.io/v1/namespaces/default/events"
     assert (await api.call("POST", path, {**event, "deprecatedSource": {"component": "x"}})).status == 422
-    await api.made("POST", path, {**event, "deprecatedSource": {}})
+    await api.request("POST", path, {**event, "deprecatedSource": {}})
 
 
 async def test_allocated_node_port_error_matches_kubernetes(api: Api) -> None:
     ports = {"spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}}
-    await api.made("POST", SERVICES, {"metadata": {"name": "a"}, **ports})
+    await api.request("POST", SERVICES, {"metadata": {"name": "a"}, **ports})
     message = (await api.call("POST", SERVICES, {"metadata": {"name": "b"}, **ports})).value["message"]
     assert "spec.ports[0].nodePort: Invalid value: 30080: provided port is already allocated" in message
 
@@ -149,16 +151,16 @@ async def test_allocated_node_port_error_matches_kubernetes(api: Api) -> None:
     ],
 )
 async def test_delete_response_kind_matches_kubernetes(api: Api, path: str, body: dict[str, Any], kind: str) -> None:
-    await api.made("POST", path, body)
+    await api.request("POST", path, body)
     taken = (await api.call("POST", path, body)).value["details"]
     assert (taken["name"], taken["kind"]) == ("s", path.rpartition("/")[2])
-    assert (await api.made("DELETE", f"{path}/s"))["kind"] == kind
+    assert (await api.request("DELETE", f"{path}/s"))["kind"] == kind
 
 
 async def test_a_patch_of_the_scale_may_name_the_workloads_kind(api: Api) -> None:
     pods = {"metadata": {"labels": {"app": "d"}}, "spec": {"containers": [{"name": "main", "image": "web"}]}}
     spec = {"selector": {"matchLabels": {"app": "d"}}, "template": pods}
-    await api.made("POST", DEPLOYMENTS, {"metadata": {"name": "d"}, "spec": spec})
+    await api.request("POST", DEPLOYMENTS, {"metadata": {"name": "d"}, "spec": spec})
     change = {"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"replicas": 3}}
-    scale = await api.made("PATCH", f"{DEPLOYMENTS}/d/scale", change, content_type="application/merge-patch+json")
+    scale = await api.request("PATCH", f"{DEPLOYMENTS}/d/scale", change, content_type="application/merge-patch+json")
     assert (scale["kind"], scale["spec"]["replicas"]) == ("Scale", 3)

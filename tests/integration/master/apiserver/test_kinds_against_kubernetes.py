@@ -182,7 +182,7 @@ async def test_validation_defaults_and_tables_match_kubernetes(api: Api, kuberne
         await compare("POST", f"{path}?dryRun=All", with_value(good, *change), change)
     await compare("POST", path, good, "the valid one")
     try:
-        assert shown(await api.made("GET", one, accept=TABLE)) == shown(
+        assert shown(await api.request("GET", one, accept=TABLE)) == shown(
             ask(kubernetes_server, "GET", one, None, TABLE)[1]
         )
         for change in CHANGES[kind]:

@@ -44,12 +44,12 @@ async def test_api_versions_cluster_info_and_version(api: Api, tmp_path: Path) -
 )
 async def test_run_patch_replace_and_label_a_pod(api: Api, tmp_path: Path) -> None:
     async def image() -> str:
-        image_name: str = (await api.made("GET", f"{PODS}/one"))["spec"]["containers"][0]["image"]
+        image_name: str = (await api.request("GET", f"{PODS}/one"))["spec"]["containers"][0]["image"]
         return image_name
 
     async with kubectl_for(api, tmp_path) as kubectl:
         await kubectl("run", "one", "--image=web:1", "--restart=Never")
-        created = await api.made("GET", f"{PODS}/one")
+        created = await api.request("GET", f"{PODS}/one")
         assert (await image(), created["spec"]["restartPolicy"]) == ("web:1", "Never")
 
         change = '{"spec":{"containers":[{"name":"one","image":"web:2"}]}}'
@@ -71,7 +71,7 @@ async def test_run_patch_replace_and_label_a_pod(api: Api, tmp_path: Path) -> No
 async def test_expose_and_describe_a_replication_controller(api: Api, tmp_path: Path) -> None:
     template = {**CONTROLLER["spec"]["template"], "spec": pod()["spec"]}  # type: ignore[index]
     controller = {**CONTROLLER, "spec": {**CONTROLLER["spec"], "template": template}}  # type: ignore[dict-item]
-    await api.made("POST", PODS, pod("p"))
+    await api.request("POST", PODS, pod("p"))
     async with kubectl_for(api, tmp_path) as kubectl:
         await kubectl("create", "-f", "-", stdin=json.dumps(controller))
         await kubectl("expose", "rc", "primary", "--name=rm2", "--port=1234", "--target-port=6379")

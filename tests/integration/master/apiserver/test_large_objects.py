@@ -114,13 +114,13 @@ class _Steps(trio.abc.Instrument):
 
     def __init__(self) -> None:
         self.longest_seconds = 0.0
-        self._began = time.thread_time()  # the current step is already running when the instrument is added
+        self._started = time.thread_time()  # the current step is already running when the instrument is added
 
     def before_task_step(self, task: trio.lowlevel.Task) -> None:
-        self._began = time.thread_time()
+        self._started = time.thread_time()
 
     def after_task_step(self, task: trio.lowlevel.Task) -> None:
-        self.longest_seconds = max(self.longest_seconds, time.thread_time() - self._began)
+        self.longest_seconds = max(self.longest_seconds, time.thread_time() - self._started)
 
 
 @pytest.fixture
@@ -135,14 +135,14 @@ def no_collection() -> Iterator[None]:
 async def _cost(api: Api, path: str, obj: dict[str, Any]) -> float:
     """Return the CPU time to create, replace and patch an object, and then delete the object."""
     body = json.dumps(obj).encode()
-    began = time.process_time()
-    created = await api.made("POST", path, body)
-    await api.made(
+    started = time.process_time()
+    created = await api.request("POST", path, body)
+    await api.request(
         "PUT", f"{path}/x", json.dumps({**created, "metadata": {**created["metadata"], "labels": {"a": "b"}}}).encode()
     )
-    await api.made("PATCH", f"{path}/x", b'{"metadata":{"finalizers":null,"labels":{"c":"d"}}}', content_type=MERGE)
-    seconds = time.process_time() - began
-    await api.made("DELETE", f"{path}/x?gracePeriodSeconds=0")
+    await api.request("PATCH", f"{path}/x", b'{"metadata":{"finalizers":null,"labels":{"c":"d"}}}', content_type=MERGE)
+    seconds = time.process_time() - started
+    await api.request("DELETE", f"{path}/x?gracePeriodSeconds=0")
     return seconds
 
 
@@ -160,11 +160,11 @@ async def test_cost_grows_linearly_with_object_size(api: Api, no_collection: Non
 @pytest.mark.parametrize("grows", [False, True])
 async def test_managed_fields_are_dropped_when_they_do_not_fit(api: Api, grows: bool) -> None:
     path, data = f"{CORE}/configmaps", {f"k{number}": "x" for number in range(110_000)}
-    stored = await api.made("POST", path, _named(data={"k0": "x"} if grows else data))
+    stored = await api.request("POST", path, _named(data={"k0": "x"} if grows else data))
     if grows:
-        stored = await api.made("PATCH", f"{path}/x", {"data": data}, content_type=MERGE)
+        stored = await api.request("PATCH", f"{path}/x", {"data": data}, content_type=MERGE)
     assert stored["data"] == data and "managedFields" not in stored["metadata"]
-    changed = await api.made("PATCH", f"{path}/x", {"data": {"k0": "y"}}, content_type=MERGE)
+    changed = await api.request("PATCH", f"{path}/x", {"data": {"k0": "y"}}, content_type=MERGE)
     assert changed["data"] == {**data, "k0": "y"}
 
 
@@ -180,9 +180,9 @@ async def _share_of_the_loop(api: Api, method: str, path: str, body: bytes, **ho
     steps = _Steps()
     await trio.lowlevel.checkpoint()
     trio.lowlevel.add_instrument(steps)
-    began = time.process_time()
+    started = time.process_time()
     answer = await api.call(method, path, body, **how)
-    whole = time.process_time() - began
+    whole = time.process_time() - started
     await trio.lowlevel.checkpoint()
     trio.lowlevel.remove_instrument(steps)
     return steps.longest_seconds / whole, answer

@@ -108,7 +108,7 @@ async def test_promtool_accepts_the_metrics_of_every_kind():
     led_by(api, "m1")
     for name in WRITERS:
         api.store.put(with_metadata(codec.from_builtins(name, GOOD[name]), creation_timestamp=NOW))
-    await api.made("GET", CONFIG_MAPS)
+    await api.request("GET", CONFIG_MAPS)
     text = (await api.call("GET", "/metrics")).body
     assert len({each.name for each in samples(text) if each.name.endswith("_created")}) == len(WRITERS)
     checked = subprocess.run([PROMTOOL, "check", "metrics"], input=text, capture_output=True, check=False)
@@ -127,10 +127,10 @@ async def test_only_the_leader_exports_object_metrics_by_default():
 async def test_object_metrics_require_list_permission():
     api = Api()
     led_by(api, "m1")
-    await api.made("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "bank"}})
+    await api.request("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "bank"}})
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "system:monitoring"}
     binding = {"metadata": {"name": "ann"}, "roleRef": role, "subjects": [{"kind": "User", "name": "ann"}]}
-    await api.made("POST", f"{RBAC}/clusterrolebindings", binding)
+    await api.request("POST", f"{RBAC}/clusterrolebindings", binding)
 
     async def visible_metrics(**how):
         found = await scraped(api, **how)
@@ -146,9 +146,9 @@ async def test_object_metrics_require_list_permission():
 
 async def test_requests_are_counted_with_the_labels_of_kube_apiserver(monkeypatch):
     api = Api()
-    await api.made("POST", f"{CONFIG_MAPS}?dryRun=All", {"metadata": {"name": "a"}})
+    await api.request("POST", f"{CONFIG_MAPS}?dryRun=All", {"metadata": {"name": "a"}})
     applied = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}
-    await api.made("PATCH", f"{CONFIG_MAPS}/a?fieldManager=t", applied, content_type="application/apply-patch+yaml")
+    await api.request("PATCH", f"{CONFIG_MAPS}/a?fieldManager=t", applied, content_type="application/apply-patch+yaml")
     for path in (f"{CONFIG_MAPS}/none", f"{CONFIG_MAPS}/none", CONFIG_MAPS, "/apis/apps/v1/deployments", "/no/such"):
         await api.call("GET", path)
     await api.ask("GET", f"{CONFIG_MAPS}?watch=true")

@@ -50,7 +50,7 @@ async def test_custom_kinds_are_published_as_kubernetes_publishes_them(api: Api,
         definition(free, plural="freeswaggers", kind="FreeSwagger"),
     ]
     names, real = [f"com.example.stable.v1.{kind}" for kind in ("Swagger", "FreeSwagger")], kubernetes_server.api()
-    assert not set(names) & (await api.made("GET", "/openapi/v2"))["definitions"].keys()
+    assert not set(names) & (await api.request("GET", "/openapi/v2"))["definitions"].keys()
     for body in bodies:
         await define(api, body)
         real.request("POST", DEFINITIONS, body, timeout_seconds=30)
@@ -60,7 +60,7 @@ async def test_custom_kinds_are_published_as_kubernetes_publishes_them(api: Api,
         holds=lambda definitions: set(names) <= definitions.keys(),
         seconds=60,
     )
-    ours = (await api.made("GET", "/openapi/v2"))["definitions"]
+    ours = (await api.request("GET", "/openapi/v2"))["definitions"]
     for name in names:
         assert without_common_words(ours[name]) == without_common_words(theirs[name])
     for name in ("io.k8s.apimachinery.pkg.api.resource.Quantity", "io.k8s.apimachinery.pkg.util.intstr.IntOrString"):
@@ -69,7 +69,7 @@ async def test_custom_kinds_are_published_as_kubernetes_publishes_them(api: Api,
 
 async def test_document_has_no_dangling_refs_or_openapi_v3_constructs(api: Api) -> None:
     await define(api)
-    document = await api.made("GET", "/openapi/v2")
+    document = await api.request("GET", "/openapi/v2")
     assert document["swagger"] == "2.0"
     text = json.dumps(document)
     referred = set(re.findall(r'"\$ref": "([^"]+)"', text))

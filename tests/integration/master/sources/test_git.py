@@ -51,8 +51,8 @@ async def test_manifests_under_the_path_are_read_and_an_unchanged_branch_is_not_
 @pytest.mark.parametrize("link", ["k8s", "k8s/more", "k8s/a.yaml"])
 async def test_symlinks_are_not_followed(repository, tmp_path, link):
     (tmp_path / "outside.yaml").write_text("secret")
-    (repository.folder / link).parent.mkdir(exist_ok=True)
-    (repository.folder / link).symlink_to(tmp_path / "outside.yaml")
+    (repository.directory / link).parent.mkdir(exist_ok=True)
+    (repository.directory / link).symlink_to(tmp_path / "outside.yaml")
     repository.commit({})
     assert f"{link} is a symlink" in await failure_of(repository, path="k8s")
 

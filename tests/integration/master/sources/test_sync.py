@@ -39,7 +39,7 @@ class Leader:
         return await read_commit(spec, secret, known, guard if self.is_guarded else None)
 
     async def start(self):
-        await self.api.made("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
+        await self.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
         self.begin_term()
         return self
 
@@ -54,14 +54,14 @@ class Leader:
 
     async def add(self, name="shop", path="", **how):
         spec = {"url": self.repository.url, "everySeconds": 3600, "path": path}
-        added = await self.api.made("PUT", f"{SOURCES}/default/{name}?replace", spec, **how)
+        added = await self.api.request("PUT", f"{SOURCES}/default/{name}?replace", spec, **how)
         self.webhook = added["webhook"]
         return await self.finished(name)
 
     async def sync(self, files=None):
         if files is not None:
             self.repository.commit(files)
-        await self.api.made("POST", f"{SHOP}/sync")
+        await self.api.request("POST", f"{SHOP}/sync")
         return await self.finished()
 
     async def finished(self, name="shop"):
@@ -96,10 +96,10 @@ async def leader(repository, nursery):
 
 
 async def test_commits_are_applied_and_pruned_across_a_leader_change(leader):
-    await leader.api.made("POST", CONFIG_MAPS, config_map("mine"))
+    await leader.api.request("POST", CONFIG_MAPS, config_map("mine"))
     status = await leader.add()
     assert (status.commit, status.error) == (leader.repository.git("rev-parse", "HEAD"), "")
-    managers = (await leader.api.made("GET", f"{CONFIG_MAPS}/a"))["metadata"]["managedFields"]
+    managers = (await leader.api.request("GET", f"{CONFIG_MAPS}/a"))["metadata"]["managedFields"]
     assert [(each["manager"], each["operation"]) for each in managers] == [("orchestr8-source/default/shop", "Apply")]
     leader.begin_term()
     await leader.sync({"a.yaml": config_map("a", other="2"), "b.yaml": None})
@@ -107,8 +107,8 @@ async def test_commits_are_applied_and_pruned_across_a_leader_change(leader):
     before = leader.api.store.revision
     assert not (await leader.sync()).drift
     assert leader.api.store.revision == before + 2  # one write for the sync request and one for its result
-    await leader.api.made("DELETE", SHOP)
-    assert "a" in leader.maps() and await leader.api.made("GET", SOURCES) == {"items": []}
+    await leader.api.request("DELETE", SHOP)
+    assert "a" in leader.maps() and await leader.api.request("GET", SOURCES) == {"items": []}
 
 
 @pytest.mark.parametrize(
@@ -144,9 +144,9 @@ async def test_drift_is_reverted_and_reported_but_autoscaled_replicas_are_kept(l
         {"w.yaml": deployment(), "h.yaml": scaler | {"spec": {"maxReplicas": 9, "scaleTargetRef": target}}}
     )
     await leader.add()
-    await api.made("PATCH", f"{CONFIG_MAPS}/a?fieldManager=vi", {"data": {"k": "2", "own": "x"}}, content_type=MERGE)
-    await api.made("DELETE", f"{CONFIG_MAPS}/b")
-    await api.made("PATCH", f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 7}}, content_type=MERGE)
+    await api.request("PATCH", f"{CONFIG_MAPS}/a?fieldManager=vi", {"data": {"k": "2", "own": "x"}}, content_type=MERGE)
+    await api.request("DELETE", f"{CONFIG_MAPS}/b")
+    await api.request("PATCH", f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 7}}, content_type=MERGE)
     status = await leader.sync()
     assert [(each.name, each.change) for each in status.drift] == [("a", 'data.k set by "vi"'), ("b", "deleted")]
     assert leader.maps() == {"a": {"k": "1", "own": "x"}, "b": {"k": "1"}}
@@ -173,16 +173,16 @@ async def test_sync_waits_for_new_crds_and_does_not_prune_data_or_foreign_object
     leader.repository.commit(files)
     assert not (await leader.add()).error
     assert "another source manages this object" in (await leader.add("second", "a.yaml")).error
-    await leader.api.made("PATCH", f"{CONFIG_MAPS}/b", {"metadata": {"annotations": None}}, content_type=MERGE)
+    await leader.api.request("PATCH", f"{CONFIG_MAPS}/b", {"metadata": {"annotations": None}}, content_type=MERGE)
     assert len((await leader.sync(dict.fromkeys((*files, "b.yaml")))).objects) == 1
-    assert (await leader.api.made("GET", "/apis/a.io/v1/teas"))["items"] == []
+    assert (await leader.api.request("GET", "/apis/a.io/v1/teas"))["items"] == []
     assert "b" in leader.maps() and not deps.store.view().get(Namespace, "", "tea").metadata.deletion_timestamp
 
 
 async def test_source_runs_with_the_current_permissions_of_its_creator(leader):
     api, binding, spec = leader.api, role_binding("ann", "edit"), {"url": leader.repository.url}
-    await api.made("POST", collection_of(binding), binding)
-    await api.made("PUT", f"{SOURCES}/other/theirs", spec | {"path": "none"})
+    await api.request("POST", collection_of(binding), binding)
+    await api.request("PUT", f"{SOURCES}/other/theirs", spec | {"path": "none"})
     for who, method, path in (
         (ANN, "PUT", "other/x"),
         (ANN, "GET", "other"),
@@ -197,7 +197,7 @@ async def test_source_runs_with_the_current_permissions_of_its_creator(leader):
     status = await leader.add(who=ANN)
     assert status.error.count('User "ann" cannot patch') == 2 and "can-i" in status.remedy
     assert set(leader.maps()) == {"a", "b"} and not api.store.view().list(ConfigMap, "other")
-    assert [each["name"] for each in (await api.made("GET", SOURCES, who=ANN))["items"]] == ["shop"]
+    assert [each["name"] for each in (await api.request("GET", SOURCES, who=ANN))["items"]] == ["shop"]
     api.deps.trust.use(api.deps.trust.authorities, {"ann": int(api.deps.clock.now().timestamp())})
     assert "has lost access" in (await leader.sync({"a.yaml": config_map("a", k="2")})).error
     api.deps.trust.use(api.deps.trust.authorities, {})  # revocations expire after some years
@@ -206,7 +206,7 @@ async def test_source_runs_with_the_current_permissions_of_its_creator(leader):
 
 async def test_only_an_administrators_source_may_connect_to_loopback(leader):
     leader.is_guarded, binding = True, role_binding("ann", "edit")
-    await leader.api.made("POST", collection_of(binding), binding)
+    await leader.api.request("POST", collection_of(binding), binding)
     assert "127.0.0.1 points to a loopback" in (await leader.add(who=ANN)).error
     assert not leader.repository.requests
     assert not (await leader.add()).error and set(leader.maps()) == {"a", "b"}
@@ -215,13 +215,13 @@ async def test_only_an_administrators_source_may_connect_to_loopback(leader):
 async def test_source_loses_access_when_its_service_account_is_recreated(leader):
     api, accounts = leader.api, "/api/v1/namespaces/default/serviceaccounts"
     user, account = "system:serviceaccount:default:deployer", {"metadata": {"name": "deployer"}}
-    await api.made("POST", accounts, account)
-    await api.made("POST", collection_of(binding := role_binding(user, "edit")), binding)
+    await api.request("POST", accounts, account)
+    await api.request("POST", collection_of(binding := role_binding(user, "edit")), binding)
     assert not (await leader.add(impersonate_user=user)).error
-    await api.made("DELETE", f"{accounts}/deployer")
-    await api.made("POST", accounts, account)
+    await api.request("DELETE", f"{accounts}/deployer")
+    await api.request("POST", accounts, account)
     assert "has lost access" in (await leader.sync({"a.yaml": config_map("a", k="2")})).error
-    await api.made("DELETE", f"{accounts}/deployer")
+    await api.request("DELETE", f"{accounts}/deployer")
     assert "has lost access" in (await leader.sync()).error and leader.maps()["a"] == {"k": "1"}
 
 
@@ -236,7 +236,7 @@ async def test_webhook_requires_its_token_and_only_triggers_a_sync(leader):
     await leader.add()
     leader.repository.commit({"b.yaml": None})
     token = leader.webhook.rpartition("=")[2]
-    assert token not in json.dumps(await leader.api.made("GET", "/api/v1/configmaps"))
+    assert token not in json.dumps(await leader.api.request("GET", "/api/v1/configmaps"))
     for wrong in (leader.webhook[:-1], leader.webhook.replace("shop", "none"), "/orchestr8/v1/wake/"):
         assert (await leader.api.call("POST", wrong, who=None)).status == 403
     assert (await leader.api.call("POST", leader.webhook, {"url": "https://elsewhere/r"}, who=None)).status == 202
@@ -251,7 +251,7 @@ async def test_cli_adds_lists_syncs_and_removes_a_source(repository, tmp_path, n
         assert "(Open the shop): 2 objects" in added.stdout and "/wake/default/shop?token=" in added.stdout
         assert "--replace" in (await two.cli("source", "add", repository.url)).output
         assert "everySeconds" in (await two.cli("source", "add", repository.url, "--every", "1s")).output
-        await leader.api.made("DELETE", f"{CONFIG_MAPS}/b")
+        await leader.api.request("DELETE", f"{CONFIG_MAPS}/b")
         assert (await two.cli("source", "sync", "shop")).exit_code == 0
         repository.commit({"c.yaml": b"["})
         failed = await two.cli("source", "sync", "shop")

@@ -76,7 +76,7 @@ async def _write() -> tuple[dict[str, bytes], int]:
 
 
 @cache
-def folder() -> tuple[dict[str, bytes], int]:
+def directory() -> tuple[dict[str, bytes], int]:
     return trio.run(_write)
 
 
@@ -97,7 +97,7 @@ def entries(recovered: RecoveredMaster) -> list[LogEntry]:
 
 @cache
 def whole() -> tuple[LogEntry, ...]:
-    recovered = start(folder()[0])
+    recovered = start(directory()[0])
     assert (
         recovered is not None and recovered.journal.last_index == LAST and recovered.state.revision == SNAPSHOT_AT - 1
     )
@@ -114,12 +114,12 @@ def check_prefix(recovered: RecoveredMaster, at_least: int) -> None:
 
 
 def places(name: str) -> Iterator[int]:
-    return iter(range(len(folder()[0][name])))
+    return iter(range(len(directory()[0][name])))
 
 
 @pytest.mark.parametrize("damage", (torn, zeroed, hole))
 def test_damage_in_the_last_write_is_truncated(damage: Damage) -> None:
-    files, begins = folder()
+    files, begins = directory()
     content = files[SEGMENTS[1]]
     for place in range(begins, len(content)):
         recovered = start({**files, SEGMENTS[1]: damage(content, place)})
@@ -128,7 +128,7 @@ def test_damage_in_the_last_write_is_truncated(damage: Damage) -> None:
 
 
 def test_flipped_bit_in_the_last_write_is_truncated_or_rejected() -> None:
-    files, begins = folder()
+    files, begins = directory()
     content = files[SEGMENTS[1]]
     started = 0
     for place in range(begins, len(content)):
@@ -141,7 +141,7 @@ def test_flipped_bit_in_the_last_write_is_truncated_or_rejected() -> None:
 
 @pytest.mark.parametrize("damage", (flipped, hole))
 def test_damage_before_the_last_write_is_rejected(damage: Damage) -> None:
-    files, begins = folder()
+    files, begins = directory()
     for name, end in ((SEGMENTS[0], len(files[SEGMENTS[0]])), (SEGMENTS[1], begins)):
         for place in range(end):
             damaged = damage(files[name], place)
@@ -151,7 +151,7 @@ def test_damage_before_the_last_write_is_rejected(damage: Damage) -> None:
 
 @pytest.mark.parametrize("damage", (torn, zeroed))
 def test_truncated_older_segment_is_rejected(damage: Damage) -> None:
-    files, _ = folder()
+    files, _ = directory()
     for place in places(SEGMENTS[0]):
         damaged = damage(files[SEGMENTS[0]], place)
         if damaged != files[SEGMENTS[0]]:
@@ -160,7 +160,7 @@ def test_truncated_older_segment_is_rejected(damage: Damage) -> None:
 
 @pytest.mark.parametrize("damage", KINDS)
 def test_damaged_snapshot_is_rejected(damage: Damage) -> None:
-    files, _ = folder()
+    files, _ = directory()
     name = snapshot.newest(list(files))
     assert name is not None
     for place in places(name):
@@ -172,7 +172,7 @@ def test_damaged_snapshot_is_rejected(damage: Damage) -> None:
 @pytest.mark.parametrize("damage", KINDS)
 @pytest.mark.parametrize("name", ["node-id", "founding"])
 def test_damaged_identity_file_is_rejected_or_harmless(name: str, damage: Damage) -> None:
-    files, _ = folder()
+    files, _ = directory()
     for place in places(name):
         recovered = start({**files, name: damage(files[name], place)})
         if recovered is not None:
@@ -180,7 +180,7 @@ def test_damaged_identity_file_is_rejected_or_harmless(name: str, damage: Damage
 
 
 def test_unfinished_file_of_any_length_is_ignored() -> None:
-    files, _ = folder()
+    files, _ = directory()
     name = snapshot.newest(list(files))
     assert name is not None
     for end in range(0, len(files[name]), 7):
@@ -205,7 +205,7 @@ _EDITS = st.lists(
 @example([(SEGMENTS[0], "gone", 0.0), (SEGMENTS[1], "torn", 0.5)])
 @example([(SEGMENTS[0], "gone", 0.0), (SEGMENTS[1], "gone", 0.0), (f"snapshot-{SNAPSHOT_AT:020d}", "gone", 0.0)])
 def test_random_damage_never_invents_an_entry_or_crashes(edits: list[tuple[str, str, float]]) -> None:
-    files = dict(folder()[0])
+    files = dict(directory()[0])
     for name, what, where in edits:
         content = files.get(name, b"")
         place = int(where * len(content))

@@ -90,9 +90,9 @@ class SlowNetwork(FakeNetwork):
         if self.rng.random() < 0.1:
             raise NetworkFailed("nft: device or resource busy")
 
-    async def sync_routes(self, routes: tuple[NodeRoute, ...], wish: OverlaySpec = DIRECT) -> OverlayReport:
+    async def sync_routes(self, routes: tuple[NodeRoute, ...], desired: OverlaySpec = DIRECT) -> OverlayReport:
         await self._load()
-        return await super().sync_routes(routes, wish)
+        return await super().sync_routes(routes, desired)
 
     async def sync_services(self, ports: tuple[ProxyPort, ...]) -> None:
         await self._load()
@@ -197,9 +197,9 @@ async def test_change_during_a_failing_write_is_retried_at_once(autojump_clock: 
         w.host.write_files = refuse  # type: ignore[method-assign]
         w.cluster.put(CONFIG)
         w.cluster.put(pod(containers=(container(),), volumes=VOLUMES[:1]))
-        began = trio.current_time()
+        started = trio.current_time()
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        assert trio.current_time() - began < 1
+        assert trio.current_time() - started < 1
 
 
 def test_stale_inspection_never_revives_an_exited_container() -> None:
@@ -228,12 +228,12 @@ async def test_deleted_pod_starts_again_when_restored(autojump_clock: MockClock,
             await trio.sleep(5)
         elif moment != "at once":
             await w.cluster.until(lambda: bool(w.cluster.finished))
-        w.cluster.told.clear()
+        w.cluster.reported.clear()
         w.cluster.put(before)
         await trio.sleep(20)
         (second,) = await w.running("uid-web")
         assert w.cluster.ready("uid-web") and (second.id != first.id or moment == "at once")
-        assert "Failed" not in [status.phase for _, _, status in w.cluster.told]
+        assert "Failed" not in [status.phase for _, _, status in w.cluster.reported]
 
 
 async def test_briefly_unassigned_pod_starts_again(autojump_clock: MockClock) -> None:

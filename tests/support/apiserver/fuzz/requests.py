@@ -80,8 +80,8 @@ class Requests:
     async def learn(self) -> None:
         """Read the server's OpenAPI documents, then create a valid object of every kind and a running pod."""
         parameters = set(PARAMETERS.split())
-        for place in (await self._api.made("GET", "/openapi/v3"))["paths"]:
-            document = await self._api.made("GET", f"/openapi/v3/{place}")
+        for place in (await self._api.request("GET", "/openapi/v3"))["paths"]:
+            document = await self._api.request("GET", f"/openapi/v3/{place}")
             self.values.learn(document["components"]["schemas"])
             for path, item in document["paths"].items():
                 for method in item.keys() - {"parameters"}:
@@ -90,7 +90,7 @@ class Requests:
                     version = "/".join(filter(None, (named["group"], named["version"])))
                     self._operations.append(Operation(method.upper(), path, _kind(named["kind"], version)))
             self._operations += [each async for each in self._subresources(place)]
-        for path in (await self._api.made("GET", "/"))["paths"]:
+        for path in (await self._api.request("GET", "/"))["paths"]:
             methods = ("GET", "POST", "PUT", "DELETE") if path.startswith("/orchestr8/") else ("GET",)
             self._operations += [Operation(method, path, _kind("", "v1")) for method in methods]
         self._operations.sort(key=lambda each: (each.path, each.method))
@@ -115,7 +115,7 @@ class Requests:
         return (await self._api.call(method, path.replace("{namespace}", "default"), body)).value
 
     async def _subresources(self, place: str) -> AsyncIterator[Operation]:
-        for resource in (await self._api.made("GET", f"/{place}"))["resources"]:
+        for resource in (await self._api.request("GET", f"/{place}"))["resources"]:
             plural, _, subresource = resource["name"].partition("/")
             if subresource:
                 space = "/namespaces/{namespace}" if resource["namespaced"] else ""

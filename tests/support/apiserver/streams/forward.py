@@ -51,10 +51,10 @@ class EchoStream:
 
 
 class Client:
-    """An in-memory WebSocket client. ``record`` sends a message, and ``heard`` lists the received messages."""
+    """An in-memory WebSocket client. ``record`` sends a message, and ``received`` lists the received messages."""
 
     def __init__(self) -> None:
-        self.heard: list[bytes] = []
+        self.received: list[bytes] = []
         self._news = trio.Event()
         self._in, self._out = trio.open_memory_channel[bytes](1024)
 
@@ -72,7 +72,7 @@ class Client:
 
     async def send(self, message: bytes) -> None:
         await trio.lowlevel.checkpoint()
-        self.heard.append(message)
+        self.received.append(message)
         self._news.set()
         self._news = trio.Event()
 

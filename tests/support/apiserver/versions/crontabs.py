@@ -76,6 +76,6 @@ def control(api: Api, *which: ModuleType) -> None:
 
 async def define(api: Api, body: dict[str, Any] | None = None) -> dict[str, Any]:
     """Create the definition, and return when it is served."""
-    created = await api.made("POST", DEFINITIONS, body or definition())
+    created = await api.request("POST", DEFINITIONS, body or definition())
     control(api, custom_resource_definitions)
-    return await api.made("GET", f"{DEFINITIONS}/{created['metadata']['name']}")
+    return await api.request("GET", f"{DEFINITIONS}/{created['metadata']['name']}")

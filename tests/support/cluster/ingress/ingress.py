@@ -46,7 +46,7 @@ def web(name: str, replicas: int = 1) -> tuple[dict[str, Any], dict[str, Any]]:
     return deployment(name, replicas=replicas), service(name, {"name": "http", "port": 80, "targetPort": 8080})
 
 
-def asked_until(address: str, host: str, path: str = "/", *, status: int = 200, trust: str = "") -> str:
+def wait_for_response(address: str, host: str, path: str = "/", *, status: int = 200, trust: str = "") -> str:
     def request() -> tuple[int, str]:
         try:
             return ask(address, host, path, trust=trust)

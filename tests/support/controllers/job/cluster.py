@@ -26,7 +26,7 @@ class Cluster(World):
 
     def __init__(self, seed: int = 0, **spec: Any) -> None:
         super().__init__(seed)
-        self.told: list[str] = []
+        self.reported: list[str] = []
         metadata = {"name": "sum", "namespace": "default", "uid": "u1"}
         self.put(codec.from_builtins("Job", {"metadata": metadata, "spec": {"template": NEVER, **spec}}))
 
@@ -59,7 +59,7 @@ class Cluster(World):
         for _ in range(50):
             before = self.state.revision
             plan = self.step(decide, SUM, self.names)
-            self.told += [note.reason for note in plan.events]
+            self.reported += [note.reason for note in plan.events]
             if self.state.revision == before:
                 return plan
         raise AssertionError("the Job does not come to rest")

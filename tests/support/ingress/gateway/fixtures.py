@@ -54,7 +54,7 @@ def lab(shared_lab):
     before = shared_lab.stored()
     yield shared_lab
     try:
-        assert shared_lab.has_missed_nothing(), "a controller missed a change, or rewrites an object on every pass"
+        assert shared_lab.is_converged(), "a controller missed a change, or rewrites an object on every pass"
         shared_lab.statuses_are_valid()
     finally:
         shared_lab.restore(before)

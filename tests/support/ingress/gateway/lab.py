@@ -148,7 +148,7 @@ class Lab:
                     self._look(controller, key)
         raise AssertionError("the controllers do not come to rest")
 
-    def has_missed_nothing(self):
+    def is_converged(self):
         """Return whether a full reconcile, an hour later, writes nothing."""
         self._clock.jump(3600)
         before = self.api.store.revision

@@ -82,16 +82,16 @@ class Node:
         self.seen = seen()
         self.desired = DesiredOverlay()
 
-    def look(self, wish: OverlaySpec, peers: tuple[NodeRoute, ...], elapsed: float = LONG_AGO) -> None:
-        change = key_changes(self.keys, wish.generation, self.settled, peers)
+    def look(self, desired: OverlaySpec, peers: tuple[NodeRoute, ...], elapsed: float = LONG_AGO) -> None:
+        change = key_changes(self.keys, desired.generation, self.settled, peers)
         self.keys = [key for key in self.keys if key not in change.drop]
         if change.make is not None:
             self.keys.append(own_key(*change.make, name=self.name))
-        self.desired = desired_overlay(wish, me(self.number, self.keys), peers, self.seen, elapsed)
+        self.desired = desired_overlay(desired, me(self.number, self.keys), peers, self.seen, elapsed)
         self.seen = after(self.desired, self.seen)
         self.settled = self.desired.settled_generation
 
-    def told(self) -> NodeRoute:
+    def reported(self) -> NodeRoute:
         return peer(self.number, self.keys, self.settled)
 
     def reaches(self, other: Node) -> bool:

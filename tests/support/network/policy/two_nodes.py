@@ -74,12 +74,12 @@ class TwoNodes:
         self.kernel: dict[str, dict[str, Any]] = {name: {} for name in NODES}
         for name in NODES:
             self._take(name, self.assigned[name].full_state(self.world.view))
-        self._told = self.world.view.revision
+        self._reported = self.world.view.revision
 
     def record(self) -> None:
         """Send the changes to the nodes, as ``Feeds`` does."""
         dirty: dict[str, dict[Any, None]] = {name: {} for name in NODES}
-        for change in self.world.state.since(self._told):
+        for change in self.world.state.since(self._reported):
             everybody, nodes = affected_nodes(change)
             for name in NODES:
                 if everybody or name in nodes or change.key.kind == "NetworkPolicy":
@@ -88,7 +88,7 @@ class TwoNodes:
                 for name in NODES:
                     if self.assigned[name].policies.needs(key):
                         dirty[name][key] = None
-        self._told = self.world.view.revision
+        self._reported = self.world.view.revision
         for name in NODES:
             self._take(name, self.assigned[name].changes(self.world.view, dirty[name]))
 

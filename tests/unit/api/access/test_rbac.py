@@ -218,9 +218,9 @@ def test_rule_comparison_scales_linearly() -> None:
         rules = [rule("get", "pods", "core", f"a{number}") for number in range(count)]
         seconds = []
         for _ in range(3):  # take the best of three, because other load on the machine only adds time
-            began = time.process_time()
+            started = time.process_time()
             assert find_uncovered(rules, rules) == ""
-            seconds.append(time.process_time() - began)
+            seconds.append(time.process_time() - started)
         return min(seconds)
 
     assert cost(2_000) < 35 * cost(200)

@@ -368,9 +368,9 @@ def test_object_and_managed_fields_agree_after_any_history(history: list[tuple[s
             store.update(manager, config)
             continue
         store.apply(manager, config, force=True)
-        said = fields_of_value(store.layout, config)
+        output = fields_of_value(store.layout, config)
         there = fields_of_value(store.layout, store.value, all_levels=True)
-        assert difference(said, there) == {}
+        assert difference(output, there) == {}
         before = store.value, store.entries
         assert (store.apply(manager, config), store.entries) == before
     everything: Value = {}

@@ -53,7 +53,7 @@ async def test_updates_and_deletions_can_be_listed_diffed_and_reverted(api, cli)
     await cli("delete deploy/web")
     assert [row[3:] for row in cells(await cli("history -A --deleted"))[1:]] == [["Deleted", "deployment/web"]]
     assert (await cli("revert deploy/web --yes")).endswith("deployment/web restored\n")
-    assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
+    assert (await api.request("GET", f"{DEPLOYMENTS}/web"))["spec"]["replicas"] == 2
 
 
 async def test_apply_after_revert_merges_with_the_reverted_object(api, cli):
@@ -66,7 +66,7 @@ async def test_apply_after_revert_merges_with_the_reverted_object(api, cli):
     await cli("revert cm/c --yes")
     assert await cli("get cm c -o jsonpath={.data.b}") == "2"
     await cli("apply -f -", stdin=file(a="3"))
-    assert (await api.made("GET", "/api/v1/namespaces/default/configmaps/c"))["data"] == {"a": "3"}
+    assert (await api.request("GET", "/api/v1/namespaces/default/configmaps/c"))["data"] == {"a": "3"}
 
 
 async def test_mistakes_get_clear_errors(api, cli):

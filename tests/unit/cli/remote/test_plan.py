@@ -51,7 +51,7 @@ def cluster(masters="m1 m2 m3", nodes="w1", leader="m1", version=FILE.version):
     return ClusterState(leader, "10.0.0.1:7443", members(masters), members(nodes))
 
 
-def said(steps):
+def output(steps):
     return [" ".join(filter(None, (step.action, str(step.host), step.role))) for step in steps]
 
 
@@ -61,7 +61,7 @@ def all_joined(**facts):
 
 def test_binary_is_installed_on_all_hosts_before_init():
     steps = plan.plan_growth([bare("m1", "master", "worker"), bare("m2"), bare("w1")], None, FILE)
-    assert said(steps) == [
+    assert output(steps) == [
         *("install m1", "install m2", "install w1", "init m1 master"),
         *("join m2 master", "join m1 worker", "join w1 worker"),
     ]
@@ -75,32 +75,32 @@ def test_interrupted_run_resumes_where_it_stopped():
     installed = bare("m3", has_program=True, has_units=True, file_version=FILE.version)
     hosts = [joined("m1"), joined("m2"), installed, joined("w1", running=False), bare("w2")]
     steps = plan.plan_growth(hosts, cluster("m1 m2", ""), FILE)
-    assert said(steps) == ["install w2", "start w1 worker", "join m3 master", "join w2 worker"]
+    assert output(steps) == ["install w2", "start w1 worker", "join m3 master", "join w2 worker"]
 
 
 @pytest.mark.parametrize("wanted_roles", [("master", "worker"), ("master",), ()], ids=["both", "master", "add"])
 @pytest.mark.parametrize(("version", "first"), [(FILE.version, []), ("0.1.5", ["install m1"]), ("", ["install m1"])])
 def test_cluster_created_by_up_is_adopted_before_others_join(wanted_roles, version, first):
     hosts = [bare("m2"), of_up("m1", *wanted_roles, file_version=version), bare("w1")]
-    assert said(plan.plan_growth(hosts, None, FILE)) == [*first, "adopt m1 master"]
+    assert output(plan.plan_growth(hosts, None, FILE)) == [*first, "adopt m1 master"]
 
 
 def test_an_interrupted_init_or_join_is_repeated():
     hosts = [interrupted("m1", "master init", running=False), bare("w1")]
-    assert said(plan.plan_growth(hosts, None, FILE)) == ["resume init m1 master"]
+    assert output(plan.plan_growth(hosts, None, FILE)) == ["resume init m1 master"]
     hosts = [joined("m1"), interrupted("m2", "join", running=False), interrupted("w1", "join")]
-    assert said(plan.plan_growth(hosts, cluster("m1 m2?"), FILE)) == ["join m2 master", "join w1 worker"]
+    assert output(plan.plan_growth(hosts, cluster("m1 m2?"), FILE)) == ["join m2 master", "join w1 worker"]
 
 
 def test_first_master_that_lost_its_disk_rejoins_without_init():
     hosts = [bare("m1", "master", "worker"), joined("m2"), joined("m3")]
     steps = plan.plan_growth(hosts, cluster("m1? m2 m3", "m1", leader="m2"), FILE)
-    assert said(steps) == ["install m1", "delete node m1 worker", "join m1 master", "join m1 worker"]
+    assert output(steps) == ["install m1", "delete node m1 worker", "join m1 master", "join m1 worker"]
 
 
 def test_stopped_masters_are_started_before_further_planning():
     hosts = [joined("m1", running=False), joined("m2", running=False), bare("m3")]
-    assert said(plan.plan_growth(hosts, None, FILE)) == ["start m1 master", "start m2 master"]
+    assert output(plan.plan_growth(hosts, None, FILE)) == ["start m1 master", "start m2 master"]
 
 
 @pytest.mark.parametrize(
@@ -165,17 +165,17 @@ def test_members_missing_from_the_cluster_file_are_reported():
 def test_virtualenv_hosts_are_upgraded_over_ssh_with_the_leader_last(leader, order):
     hosts = all_joined(file_version="")
     steps = plan.plan_upgrade([hosts[3], *hosts[:3]], cluster(leader=leader, version="0.1.0"), FILE)
-    assert said(steps) == ["back up m1", *(f"replace {name}" for name in order.split())]
+    assert output(steps) == ["back up m1", *(f"replace {name}" for name in order.split())]
 
 
 def test_host_with_the_new_binary_but_an_old_process_is_restarted():
     state = cluster()
     state.nodes["w1"] = ObservedMember(ADDRESSES["w1"], "0.1.0")
-    assert said(plan.plan_upgrade(all_joined(), state, FILE)) == ["back up m1", "replace w1"]
+    assert output(plan.plan_upgrade(all_joined(), state, FILE)) == ["back up m1", "replace w1"]
 
 
 def test_hosts_that_run_the_release_binary_upgrade_themselves():
-    assert said(plan.plan_upgrade(all_joined(file_version="0.1.5"), cluster(version="0.1.5"), FILE)) == ["upgrade m1"]
+    assert output(plan.plan_upgrade(all_joined(file_version="0.1.5"), cluster(version="0.1.5"), FILE)) == ["upgrade m1"]
     assert plan.plan_upgrade(all_joined(), cluster(), FILE) == []
 
 
@@ -195,7 +195,7 @@ def test_unsafe_upgrade_is_rejected(hosts, state, changes, remedy):
 
 
 def test_destroy_removes_masters_last_and_rejects_mixed_clusters():
-    assert said(plan.plan_destruction([joined("m1"), joined("w1"), bare("w2")])) == [
+    assert output(plan.plan_destruction([joined("m1"), joined("w1"), bare("w2")])) == [
         "uninstall w1",
         "uninstall m1 master",
     ]

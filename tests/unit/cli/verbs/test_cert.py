@@ -53,8 +53,8 @@ def test_kubeconfig_invalidated_by_the_rotation_is_not_a_failure(cli, api, monke
         return answer(method, *more)
 
     monkeypatch.setattr(api, "answer", refusing_after_the_request)
-    said = cli.ok("cert rotate-ca --finish")
-    assert "this kubeconfig is no longer valid" in said and "\n  jo\n" in said
+    output = cli.ok("cert rotate-ca --finish")
+    assert "this kubeconfig is no longer valid" in output and "\n  jo\n" in output
 
 
 @pytest.mark.parametrize("words", ["--finish --overlap 1h", "--overlap soon", "--timeout soon"])

@@ -113,7 +113,7 @@ async def test_second_up_applies_only_the_changes() -> None:
 async def test_only_project_objects_are_removed_and_volumes_only_on_request() -> None:
     async with running() as shop:
         await shop("up")
-        await shop.api.made("POST", f"{SHOP}/configmaps", {"metadata": {"name": "mine"}})
+        await shop.api.request("POST", f"{SHOP}/configmaps", {"metadata": {"name": "mine"}})
         write({"compose.yaml": one_service(""), "other.yaml": "services: {other: {image: a}}"})
         await shop("-p other -f other.yaml up -n shop")
         assert "setup: no longer in the files" in (await shop("up")).stderr and "Job/setup" in shop.names()
@@ -141,9 +141,9 @@ async def test_only_project_objects_are_removed_and_volumes_only_on_request() ->
 )
 async def test_a_project_that_cannot_run_changes_nothing(text: str, code: int, message: str) -> None:
     async with running() as shop:
-        await shop.api.made("POST", "/api/v1/namespaces", {"metadata": {"name": "shop"}})
+        await shop.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "shop"}})
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-        await shop.api.made("POST", f"{SHOP}/persistentvolumeclaims", {"metadata": {"name": "mine"}, "spec": spec})
+        await shop.api.request("POST", f"{SHOP}/persistentvolumeclaims", {"metadata": {"name": "mine"}, "spec": spec})
         write({"compose.yaml": text})
         revision = shop.api.store.revision
         assert message in (await shop("up", code)).stderr
@@ -172,13 +172,13 @@ async def test_bind_mounts_pin_pods_to_the_local_or_chosen_node() -> None:
 
         async def node_after(line: str) -> str:
             await shop(line)
-            deployment = await shop.api.made("GET", "/apis/apps/v1/namespaces/shop/deployments/web")
+            deployment = await shop.api.request("GET", "/apis/apps/v1/namespaces/shop/deployments/web")
             return deployment["spec"]["template"]["spec"]["nodeSelector"]["kubernetes.io/hostname"]
 
         assert "--bind-node" in (await shop("up", code=9)).stderr
         for name, status in (("w1", {}), ("w2", {"nodeInfo": info})):
             node = {"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}, "status": status}
-            await shop.api.made("POST", "/api/v1/nodes", node)
+            await shop.api.request("POST", "/api/v1/nodes", node)
         assert [await node_after(line) for line in ("up", "up --bind-node w1", "up")] == ["w2", "w1", "w1"]
         await shop("up --bind-node w3", code=3)
 

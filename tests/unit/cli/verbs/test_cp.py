@@ -12,7 +12,7 @@ import pytest
 from orchestr8.cli.verbs.cp import unpack
 
 Member = tuple[str, bytes, str]  # name, type, and content or link target
-FILE, LINK, HARD, FOLDER = tarfile.REGTYPE, tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.DIRTYPE
+FILE, LINK, HARD, DIRECTORY = tarfile.REGTYPE, tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.DIRTYPE
 
 
 def fetched(home: Path, *members: Member) -> Path:
@@ -35,7 +35,7 @@ def fetched(home: Path, *members: Member) -> Path:
 def test_directory_is_copied_with_its_links(tmp_path: Path) -> None:
     destination = fetched(
         tmp_path,
-        ("logs", FOLDER, ""),
+        ("logs", DIRECTORY, ""),
         ("logs/a/one", FILE, "1"),
         ("logs/soft", LINK, "a/one"),
         ("logs/hard", HARD, "logs/a/one"),
@@ -50,10 +50,10 @@ def test_file_is_copied_to_the_requested_name(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "members",
     [
-        [("logs", FOLDER, ""), ("logs/../.ssh/keys", FILE, "evil")],
-        [("logs", FOLDER, ""), ("logs/l", LINK, "../.ssh"), ("logs/l/keys", FILE, "evil")],
+        [("logs", DIRECTORY, ""), ("logs/../.ssh/keys", FILE, "evil")],
+        [("logs", DIRECTORY, ""), ("logs/l", LINK, "../.ssh"), ("logs/l/keys", FILE, "evil")],
         [("logs", LINK, ".ssh"), ("logs/keys", FILE, "evil")],
-        [("logs", FOLDER, ""), ("logs/hard", HARD, "logs/../.ssh/keys"), ("logs/hard", FILE, "evil")],
+        [("logs", DIRECTORY, ""), ("logs/hard", HARD, "logs/../.ssh/keys"), ("logs/hard", FILE, "evil")],
     ],
     ids=["a name that climbs", "a link beside it", "a link in its place", "a hard link"],
 )

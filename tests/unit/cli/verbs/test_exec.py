@@ -18,7 +18,7 @@ EXEC = f"{PODS}/web-1/exec"
 
 
 def test_exec_relays_stdout_stderr_and_the_exit_code(cli, api):
-    api.shell = lambda heard: [b"\x01out\n", b"\x02err\n", ended(7)]
+    api.shell = lambda received: [b"\x01out\n", b"\x02err\n", ended(7)]
     result = cli("exec web-1 -c app -- sh -c exit")
     assert (result.exit_code, result.stdout, result.stderr) == (7, "out\n", "err\n")
     query = parse_qs(urlsplit(api.requests[-1][1]).query)
@@ -28,7 +28,7 @@ def test_exec_relays_stdout_stderr_and_the_exit_code(cli, api):
 
 
 def test_options_after_the_command_belong_to_it(cli, api):
-    api.shell = lambda heard: [ended()]
+    api.shell = lambda received: [ended()]
     cli.ok("exec web-1 -- ls -n -l --all")
     assert parse_qs(urlsplit(api.requests[-1][1]).query)["command"] == ["ls", "-n", "-l", "--all"]
 
@@ -43,7 +43,7 @@ def test_exec_resolves_a_workload_or_service_to_a_pod(cli, api, what):
     ):
         document = {"kind": "Service" if spec_selector is selector else "Other", "metadata": {"name": "web"}}
         api.put(f"/{group}/namespaces/default/{plural}/web", {**document, "spec": {"selector": spec_selector}})
-    api.shell = lambda heard: [b"\x01x", ended()]
+    api.shell = lambda received: [b"\x01x", ended()]
     assert cli.ok(f"exec {what} -- true") == "x"
     path, _, query = api.requests[-1][1].partition("?")
     assert (path, parse_qs(query)["container"]) == (EXEC, ["app"])
@@ -53,7 +53,7 @@ def test_stdin_is_forwarded_and_closed(cli, api, monkeypatch):
     read, write = os.pipe()
     os.write(write, b"hello\n")
     os.close(write)
-    api.shell = lambda heard: [b"\x015\n", ended()] if heard[-1:] == [b"\xff\x00"] else []
+    api.shell = lambda received: [b"\x015\n", ended()] if received[-1:] == [b"\xff\x00"] else []
     reached = ApiClient(load([cli.kubeconfig]))
     with os.fdopen(read) as stdin:
         # CliRunner's stdin is not a real file, so call the relay directly, as exec does.
@@ -61,7 +61,7 @@ def test_stdin_is_forwarded_and_closed(cli, api, monkeypatch):
         with Channels(reached, f"{EXEC}?command=wc&stdin=true&stdout=true") as channels:
             assert relay(channels, True, False) == 0
     reached.close()
-    assert api.heard == [b"\x00hello\n", b"\xff\x00"]
+    assert api.received == [b"\x00hello\n", b"\xff\x00"]
 
 
 def test_rejected_exec_shows_the_server_error(cli, api):
@@ -72,7 +72,7 @@ def test_rejected_exec_shows_the_server_error(cli, api):
 
 
 def test_connection_lost_during_exec_is_an_error(cli, api):
-    def vanish(heard):
+    def vanish(received):
         raise ConnectionResetError
 
     api.shell = vanish

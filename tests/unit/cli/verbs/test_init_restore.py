@@ -22,10 +22,12 @@ def test_printed_command_points_workers_at_the_new_master(tmp_path: Path, capsys
     verified = archive.Verified(header=build.header(state), contents=contents, digest="", chunks=1, objects=state.count)
     print_restored(NewCluster(verified, {"m1": "10.9.0.1:7443"}, None), "m1", tmp_path / "master.toml")
     (line,) = re.findall(r"^ *(printf .*)$", capsys.readouterr().out, re.MULTILINE)
-    folder = tmp_path / "worker.d"
-    folder.mkdir()
+    directory = tmp_path / "worker.d"
+    directory.mkdir()
     before = {"name": "w1", "masters": ["10.0.0.1:7443"]}  # as written by `orchestr8 join`
-    (folder / "10-join.toml").write_text("[worker]\n" + "".join(f"{k} = {json.dumps(v)}\n" for k, v in before.items()))
+    (directory / "10-join.toml").write_text(
+        "[worker]\n" + "".join(f"{k} = {json.dumps(v)}\n" for k, v in before.items())
+    )
     subprocess.run(["sh", "-c", line.replace("/etc/orchestr8", str(tmp_path))], check=True)
     (tmp_path / "worker.toml").touch()
     settings = load_worker(tmp_path / "worker.toml", environ={})

@@ -17,9 +17,9 @@ from tests.support.logs.two_nodes import site
 
 
 @asynccontextmanager
-async def typed(s, folder):
-    async with kubectl_for(s.api, folder) as kubectl:
-        around = {"KUBECONFIG": str(kubectl.kubeconfig()), "HOME": str(folder)}
+async def typed(s, directory):
+    async with kubectl_for(s.api, directory) as kubectl:
+        around = {"KUBECONFIG": str(kubectl.kubeconfig()), "HOME": str(directory)}
         with capture_logs():  # otherwise the agents' logs would end up in the command's output
             yield lambda line: trio.to_thread.run_sync(partial(CliRunner().invoke, main, line.split(), env=around))
 

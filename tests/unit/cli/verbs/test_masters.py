@@ -50,7 +50,7 @@ def test_list_shows_role_lag_and_last_contact(cli):
 
 
 @pytest.mark.parametrize(
-    ("line", "path", "body", "said"),
+    ("line", "path", "body", "output"),
     [
         ("promote m4", "/m4/promote", {}, "master m4 is a voter"),
         ("demote m4", "/m4/demote", {"force": False}, "master m4 is a learner"),
@@ -64,8 +64,8 @@ def test_list_shows_role_lag_and_last_contact(cli):
     ],
 )
 @pytest.mark.usefixtures("answered")
-def test_each_change_sends_one_request_and_prints_the_result(cli, api, line, path, body, said):
-    assert said in cli.ok(f"master {line}")
+def test_each_change_sends_one_request_and_prints_the_result(cli, api, line, path, body, output):
+    assert output in cli.ok(f"master {line}")
     assert posted(api) == [(path, body)]
 
 

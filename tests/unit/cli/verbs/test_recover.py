@@ -34,8 +34,8 @@ MEMBERS = {f"m{number}": f"192.0.2.{number}:7443" for number in (1, 2, 3)}  # RF
 class Host:
     """A stopped master m1, one of three, whose log ends at entry 50 of term 3."""
 
-    def __init__(self, folder: Path) -> None:
-        self.data, self.config, self.port = folder / "data", folder / "master.toml", free_port()
+    def __init__(self, directory: Path) -> None:
+        self.data, self.config, self.port = directory / "data", directory / "master.toml", free_port()
         members = "\n".join(f'{name} = "{address}"' for name, address in MEMBERS.items())
         self.config.write_text(
             f'[master]\nname = "m1"\naddress = "192.0.2.1"\nrpc_port = {self.port}\n'
@@ -79,7 +79,7 @@ BEFORE, AFTER = (0, ("m1", "m2", "m3"), True), (1, ("m1",), True)
 
 
 def test_recover_explains_the_local_state_possible_loss_and_result(host: Host) -> None:
-    said = host("--lost", "m2,m3").stdout
+    output = host("--lost", "m2,m3").stdout
     for line in (
         "This host: master m1, epoch 0; voters: m1, m2, m3",
         "revision 1, log up to entry 50 of term 3",
@@ -89,7 +89,7 @@ def test_recover_explains_the_local_state_possible_loss_and_result(host: Host) -
         "m1 is now the only voter, in epoch 1",
         "orchestr8 master add NAME ADDRESS",
     ):
-        assert line in said
+        assert line in output
     assert host.members() == AFTER
 
 
@@ -103,9 +103,9 @@ def test_lost_masters_come_from_the_flag_the_prompt_or_yes(
 
 
 def test_previous_state_is_backed_up_first(host: Host) -> None:
-    said = host("--yes").stdout
+    output = host("--yes").stdout
     (backup,) = (host.data / "backups").glob("*.o8b")
-    assert f"backup of the previous state: {backup}" in said
+    assert f"backup of the previous state: {backup}" in output
 
 
 @pytest.mark.parametrize(

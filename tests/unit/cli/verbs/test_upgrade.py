@@ -85,9 +85,9 @@ def test_incompatible_options_are_rejected(cli, words):
 @pytest.fixture
 def releases(tmp_path):
     """Serve a release directory over HTTP. Its 3.0 subdirectory contains the wrong version."""
-    for folder, version in (("2.0+g1", "2.0+g1"), ("2.0", "2.0+g1"), ("latest", "2.0+g1"), ("3.0", "2.0+g1")):
-        (tmp_path / folder).mkdir()
-        small_release(tmp_path / folder / "orchestr8", version)
+    for directory, version in (("2.0+g1", "2.0+g1"), ("2.0", "2.0+g1"), ("latest", "2.0+g1"), ("3.0", "2.0+g1")):
+        (tmp_path / directory).mkdir()
+        small_release(tmp_path / directory / "orchestr8", version)
     handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=tmp_path)
     with http.server.HTTPServer(("127.0.0.1", ports.free_port()), handler) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.02,))

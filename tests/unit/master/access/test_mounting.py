@@ -18,7 +18,7 @@ from orchestr8.rpc.service import NODES, RpcPeer
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import PODS, pod
 
-FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"
+DIRECTORY = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
 def account(automount: bool | None) -> ServiceAccount:
@@ -52,7 +52,7 @@ async def test_token_is_mounted_unless_pod_account_or_cluster_opts_out(
     assert answer.status == 201, answer.value
     spec = answer.value["spec"]
     mounts = [mount["mountPath"] for mount in spec["containers"][0].get("volumeMounts", [])]
-    assert mounts == ([FOLDER] if mounted else [])
+    assert mounts == ([DIRECTORY] if mounted else [])
     sources: Any = [volume["projected"]["sources"] for volume in spec.get("volumes", [])]
     assert [[next(iter(source)) for source in each] for each in sources] == (
         [["serviceAccountToken", "configMap", "downwardAPI"]] if mounted else []
@@ -62,7 +62,7 @@ async def test_token_is_mounted_unless_pod_account_or_cluster_opts_out(
 
 
 async def test_replacing_a_pod_keeps_its_token_volume(api: Api) -> None:
-    before = await api.made("POST", PODS, pod("p"))
+    before = await api.request("POST", PODS, pod("p"))
     answer = await api.call("PUT", f"{PODS}/p", pod("p", containers=[{"name": "main", "image": "registry/main:2"}]))
     assert answer.status == 200, answer.value
     after = answer.value["spec"]
@@ -72,8 +72,8 @@ async def test_replacing_a_pod_keeps_its_token_volume(api: Api) -> None:
 
 async def test_existing_mount_at_the_token_path_is_kept(api: Api) -> None:
     api.store.put(account(True))
-    container = {"name": "c", "image": "i", "volumeMounts": [{"name": "own", "mountPath": FOLDER}]}
-    spec = (await api.made("POST", PODS, pod("p", containers=[container], volumes=[{"name": "own"}])))["spec"]
+    container = {"name": "c", "image": "i", "volumeMounts": [{"name": "own", "mountPath": DIRECTORY}]}
+    spec = (await api.request("POST", PODS, pod("p", containers=[container], volumes=[{"name": "own"}])))["spec"]
     assert [volume["name"] for volume in spec["volumes"]] == ["own"]
     admitted = service_accounts.with_token(Pod(spec=PodSpec(automount_service_account_token=True)), api.store.view())
     assert not admitted.spec.volumes  # the pod has no container that could read the token

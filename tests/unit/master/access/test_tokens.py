@@ -61,9 +61,9 @@ def test_token_is_invalid_once_its_bound_object_is_deleted_or_recreated(kind, lo
     token = issued(bound_to(kind, lost.metadata.name) if kind else PLAIN)
     others = [each for each in ALL if each is not lost]
     service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, lost), NOW)
-    anew = [with_metadata(lost, uid="uid-new")] if comes_back else []
+    relist = [with_metadata(lost, uid="uid-new")] if comes_back else []
     with pytest.raises(Unauthenticated, match="was deleted"):
-        service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, *anew), NOW)
+        service_accounts.verify_token(Authorities(AUTHORITY), token, view_of(*others, *relist), NOW)
 
 
 def test_pod_token_expires_a_minute_after_the_deletion_timestamp():

@@ -124,7 +124,7 @@ async def test_apply_to_status_and_scale(api: Api) -> None:
     assert refused.status == 409 and ".spec.replicas" in refused.value["message"]
     scaled = await apply(api, f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 3}}, "fieldManager=hpa&force=1")
     assert scaled.value["kind"] == "Scale" and scaled.value["spec"]["replicas"] == 3
-    owners = managed(await api.made("GET", f"{DEPLOYMENTS}/web"))
+    owners = managed(await api.request("GET", f"{DEPLOYMENTS}/web"))
     assert owners["hpa Apply scale"] == {"f:spec": {"f:replicas": {}}}
     assert "f:replicas" not in owners["me Apply"]["f:spec"]
     assert (await apply(api, f"{DEPLOYMENTS}/none/status", status)).status == 404
@@ -154,7 +154,7 @@ async def test_apply_requires_create_permission_for_a_new_object(api: Api, monke
             raise Forbidden(f"{asked.resource} {asked.name}")
         check(identity, asked, view)
 
-    await api.made("POST", CONFIG_MAPS, config_map("there"))
+    await api.request("POST", CONFIG_MAPS, config_map("there"))
     monkeypatch.setattr(authorization, "check", no_creating)
     assert (await apply(api, f"{CONFIG_MAPS}/there", config_map("there", a="1"))).status == 200
     assert (await apply(api, f"{CONFIG_MAPS}/c", config_map(a="1"))).status == 403
@@ -184,10 +184,10 @@ async def test_invalid_apply_request_is_rejected(api: Api, query: str, body: Any
 
 
 async def test_updates_are_recorded_under_the_clients_name(api: Api) -> None:
-    made = await api.made("POST", f"{CONFIG_MAPS}?fieldManager=maker", config_map(a="1", b="1"))
+    made = await api.request("POST", f"{CONFIG_MAPS}?fieldManager=maker", config_map(a="1", b="1"))
     assert managed(made) == {"maker Update": {"f:data": {".": {}, "f:a": {}, "f:b": {}}}}
-    await api.made("PUT", f"{CONFIG_MAPS}/c", config_map(a="2", b="1"), user_agent="curl/8.1 (x)")
-    labelled = await api.made("PATCH", f"{CONFIG_MAPS}/c", {"metadata": {"labels": {"x": "y"}}}, content_type=MERGE)
+    await api.request("PUT", f"{CONFIG_MAPS}/c", config_map(a="2", b="1"), user_agent="curl/8.1 (x)")
+    labelled = await api.request("PATCH", f"{CONFIG_MAPS}/c", {"metadata": {"labels": {"x": "y"}}}, content_type=MERGE)
     assert managed(labelled) == {
         "maker Update": {"f:data": {".": {}, "f:b": {}}},
         "curl Update": {"f:data": {"f:a": {}}},
@@ -207,29 +207,29 @@ async def test_fields_set_by_admission_have_no_manager(api: Api) -> None:
     claim = PersistentVolumeClaim(metadata=ObjectMeta(name="v"))
     body = codec.to_builtins(claim)
     body["spec"] = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    claimed = await api.made("POST", "/api/v1/namespaces/default/persistentvolumeclaims", body)
+    claimed = await api.request("POST", "/api/v1/namespaces/default/persistentvolumeclaims", body)
     assert claimed["spec"]["storageClassName"] == "fast"
     assert set(managed(claimed)["unknown Update"]["f:spec"]) == {"f:accessModes", "f:resources", "f:volumeMode"}
-    served = await api.made("POST", SERVICES, service())
+    served = await api.request("POST", SERVICES, service())
     assert served["spec"]["clusterIP"] and "f:clusterIP" not in managed(served)["unknown Update"]["f:spec"]
-    running = await api.made("POST", PODS, pod())
+    running = await api.request("POST", PODS, pod())
     assert running["spec"]["serviceAccountName"]
     assert "f:serviceAccountName" not in managed(running)["unknown Update"]["f:spec"]
 
 
 async def test_status_update_gets_its_own_managed_fields_entry(api: Api) -> None:
-    await api.made("POST", f"{DEPLOYMENTS}?fieldManager=me", deployment())
+    await api.request("POST", f"{DEPLOYMENTS}?fieldManager=me", deployment())
     body = {"status": {"readyReplicas": 1}}
-    changed = await api.made("PATCH", f"{DEPLOYMENTS}/web/status?fieldManager=me", body, content_type=MERGE)
+    changed = await api.request("PATCH", f"{DEPLOYMENTS}/web/status?fieldManager=me", body, content_type=MERGE)
     assert managed(changed)["me Update status"] == {"f:status": {"f:readyReplicas": {}}}
 
 
 async def test_managers_can_be_replaced_and_reset(api: Api) -> None:
-    await api.made("POST", f"{CONFIG_MAPS}?fieldManager=old", config_map(a="1"))
+    await api.request("POST", f"{CONFIG_MAPS}?fieldManager=old", config_map(a="1"))
     rename = [{"op": "replace", "path": "/metadata/managedFields/0/manager", "value": "new"}]
-    renamed = await api.made("PATCH", f"{CONFIG_MAPS}/c", rename, content_type=JSON_PATCH)
+    renamed = await api.request("PATCH", f"{CONFIG_MAPS}/c", rename, content_type=JSON_PATCH)
     assert list(managed(renamed)) == ["new Update"]
-    reset = await api.made("PATCH", f"{CONFIG_MAPS}/c", {"metadata": {"managedFields": [{}]}}, content_type=MERGE)
+    reset = await api.request("PATCH", f"{CONFIG_MAPS}/c", {"metadata": {"managedFields": [{}]}}, content_type=MERGE)
     assert "managedFields" not in reset["metadata"]
     taken = await apply(api, f"{CONFIG_MAPS}/c", config_map(b="1"))
     assert set(managed(taken.value)) == {"me Apply", "before-first-apply Update"}
@@ -240,5 +240,5 @@ async def test_update_adds_no_managed_fields_to_an_untracked_object(api: Api) ->
         "ConfigMap", {**config_map(a="1"), "metadata": {"name": "c", "namespace": "default"}}
     )
     api.store.put(stored)
-    changed = await api.made("PUT", f"{CONFIG_MAPS}/c", config_map(a="2"))
+    changed = await api.request("PUT", f"{CONFIG_MAPS}/c", config_map(a="2"))
     assert "managedFields" not in changed["metadata"]

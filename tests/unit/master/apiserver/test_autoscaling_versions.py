@@ -40,37 +40,37 @@ EVERY_SOURCE = [
 
 
 async def test_object_written_as_v1_is_readable_in_both_versions(api: Api) -> None:
-    made = await api.made("POST", V1, OLD)
+    made = await api.request("POST", V1, OLD)
     assert (made["apiVersion"], made["spec"]) == ("autoscaling/v1", OLD["spec"])
     assert made["status"] == {"currentReplicas": 0, "desiredReplicas": 0}, "some clients refuse an answer without"
-    as_v2 = await api.made("GET", f"{V2}/web")
+    as_v2 = await api.request("GET", f"{V2}/web")
     assert (as_v2["apiVersion"], as_v2["spec"]["metrics"]) == ("autoscaling/v2", [cpu(60)])
     assert as_v2["metadata"]["uid"] == made["metadata"]["uid"]
-    listed = await api.made("GET", V1)
+    listed = await api.request("GET", V1)
     assert listed["apiVersion"] == listed["items"][0]["apiVersion"] == "autoscaling/v1"
-    gone = await api.made("DELETE", V1)
+    gone = await api.request("DELETE", V1)
     assert [each["spec"] for each in gone["items"]] == [OLD["spec"]]
 
 
 async def test_cpu_target_defaults_to_80_percent(api: Api) -> None:
-    made = await api.made("POST", V1, {**OLD, "spec": {"scaleTargetRef": WEB, "maxReplicas": 5}})
+    made = await api.request("POST", V1, {**OLD, "spec": {"scaleTargetRef": WEB, "maxReplicas": 5}})
     assert (made["spec"]["minReplicas"], made["spec"]["targetCPUUtilizationPercentage"]) == (1, 80)
 
 
 @pytest.mark.parametrize("how", ["merge-patch+json", "strategic-merge-patch+json", "PUT"])
 async def test_v1_update_preserves_v2_only_fields(api: Api, how: str) -> None:
     spec = {"scaleTargetRef": WEB, "maxReplicas": 5, "metrics": [cpu(50), MEMORY], "behavior": CALM}
-    await api.made("POST", V2, {"metadata": {"name": "web"}, "spec": spec})
-    seen = await api.made("GET", f"{V1}/web")
+    await api.request("POST", V2, {"metadata": {"name": "web"}, "spec": spec})
+    seen = await api.request("GET", f"{V1}/web")
     assert seen["spec"]["targetCPUUtilizationPercentage"] == 50
     if how == "PUT":
         seen["spec"]["targetCPUUtilizationPercentage"] = 70
-        changed = await api.made("PUT", f"{V1}/web", seen)
+        changed = await api.request("PUT", f"{V1}/web", seen)
     else:
         change = {"spec": {"targetCPUUtilizationPercentage": 70}}
-        changed = await api.made("PATCH", f"{V1}/web", change, content_type=f"application/{how}")
+        changed = await api.request("PATCH", f"{V1}/web", change, content_type=f"application/{how}")
     assert changed["apiVersion"] == "autoscaling/v1" and METRICS in changed["metadata"]["annotations"]
-    as_v2 = await api.made("GET", f"{V2}/web")
+    as_v2 = await api.request("GET", f"{V2}/web")
     assert as_v2["spec"]["metrics"] == [cpu(70), MEMORY] and "annotations" not in as_v2["metadata"]
     assert as_v2["spec"]["behavior"]["scaleDown"]["stabilizationWindowSeconds"] == 60
     assert as_v2["metadata"]["generation"] == 2
@@ -80,9 +80,9 @@ async def test_v1_supports_server_side_apply(api: Api) -> None:
     asked = f"{V1}/web?fieldManager=me"
     for percent in (60, 70):
         config = {**OLD, "spec": {**OLD["spec"], "targetCPUUtilizationPercentage": percent}}
-        applied = await api.made("PATCH", asked, config, content_type="application/apply-patch+yaml")
+        applied = await api.request("PATCH", asked, config, content_type="application/apply-patch+yaml")
         assert applied["spec"]["targetCPUUtilizationPercentage"] == percent
-    assert (await api.made("GET", f"{V2}/web"))["spec"]["metrics"] == [cpu(70)]
+    assert (await api.request("GET", f"{V2}/web"))["spec"]["metrics"] == [cpu(70)]
 
 
 async def test_v1_errors_name_the_invalid_field(api: Api) -> None:
@@ -106,9 +106,9 @@ def test_every_metric_type_round_trips_through_v1_annotations() -> None:
     v1 = from_v2(v2)
     assert v1["spec"] == {"maxReplicas": 5, "targetCPUUtilizationPercentage": 50}
     assert v1["status"] == {"desiredReplicas": 1, "currentCPUUtilizationPercentage": 48}
-    said = v1["metadata"]["annotations"]
-    assert said.keys() == {"mine", METRICS, BEHAVIOR, CURRENT_METRICS, CONDITIONS}
-    assert json.loads(said[METRICS])[0] == {
+    output = v1["metadata"]["annotations"]
+    assert output.keys() == {"mine", METRICS, BEHAVIOR, CURRENT_METRICS, CONDITIONS}
+    assert json.loads(output[METRICS])[0] == {
         "type": "Resource",
         "resource": {"name": "memory", "targetAverageValue": "1Gi"},
     }
@@ -118,7 +118,7 @@ def test_every_metric_type_round_trips_through_v1_annotations() -> None:
 def test_annotations_written_by_kubernetes_are_parsed() -> None:
     behavior = {"ScaleDown": {"StabilizationWindowSeconds": 60, "SelectPolicy": "Disabled"}}
     about = {"target": WEB, "metricName": "queue", "targetValue": "0", "averageValue": "3"}
-    said = {BEHAVIOR: json.dumps(behavior), METRICS: json.dumps([{"type": "Object", "object": about}])}
-    spec = to_v2({"metadata": {"annotations": said}, "spec": {"maxReplicas": 5}})["spec"]
+    output = {BEHAVIOR: json.dumps(behavior), METRICS: json.dumps([{"type": "Object", "object": about}])}
+    spec = to_v2({"metadata": {"annotations": output}, "spec": {"maxReplicas": 5}})["spec"]
     assert spec["behavior"] == CALM
     assert spec["metrics"][0]["object"]["target"] == {"type": "AverageValue", "averageValue": "3"}

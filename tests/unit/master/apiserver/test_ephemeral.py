@@ -14,7 +14,7 @@ DEBUGGER = {"name": "debugger", "image": "busybox:1", "stdin": True, "tty": True
 
 
 async def patched(api: Api, *containers: dict[str, Any], status: int = 200) -> Any:
-    name = (await api.made("POST", PODS, pod()))["metadata"]["name"]
+    name = (await api.request("POST", PODS, pod()))["metadata"]["name"]
     return await added(api, name, *containers, status=status)
 
 
@@ -26,7 +26,7 @@ async def added(api: Api, name: str, *containers: dict[str, Any], status: int = 
 
 
 async def test_a_patch_adds_a_container_with_its_defaults_and_nothing_else_changes(api: Api) -> None:
-    made = await api.made("POST", PODS, pod())
+    made = await api.request("POST", PODS, pod())
     name, target = made["metadata"]["name"], made["spec"]["containers"][0]["name"]
     changed = await added(api, name, {**DEBUGGER, "targetContainerName": target})
     (container,) = changed["spec"]["ephemeralContainers"]
@@ -36,7 +36,7 @@ async def test_a_patch_adds_a_container_with_its_defaults_and_nothing_else_chang
 
 
 async def test_put_adds_a_container_and_ignores_other_fields(api: Api) -> None:
-    made = await api.made("POST", PODS, pod())
+    made = await api.request("POST", PODS, pod())
     body = {**made, "spec": {**made["spec"], "ephemeralContainers": [DEBUGGER], "nodeName": "elsewhere"}}
     name = made["metadata"]["name"]
     changed = (await api.call("PUT", f"{PODS}/{name}/ephemeralcontainers", body)).value
@@ -63,7 +63,7 @@ async def test_ephemeral_containers_cannot_be_changed_or_removed(api: Api) -> No
 
 
 async def test_pod_update_cannot_add_an_ephemeral_container(api: Api) -> None:
-    name = (await api.made("POST", PODS, pod()))["metadata"]["name"]
+    name = (await api.request("POST", PODS, pod()))["metadata"]["name"]
     body = {"spec": {"ephemeralContainers": [DEBUGGER]}}
     answer = await api.call("PATCH", f"{PODS}/{name}", body, content_type=STRATEGIC)
     assert answer.status == 422 and "pod updates may not change" in answer.value["message"]
@@ -89,7 +89,7 @@ async def test_invalid_ephemeral_container_is_rejected(
 
 
 async def test_pod_security_applies_to_ephemeral_containers(api: Api) -> None:
-    name = (await api.made("POST", PODS, pod()))["metadata"]["name"]
+    name = (await api.request("POST", PODS, pod()))["metadata"]["name"]
     labels = {"pod-security.kubernetes.io/enforce": "baseline"}
     body = {"metadata": {"labels": labels}}
     assert (await api.call("PATCH", "/api/v1/namespaces/default", body, content_type=STRATEGIC)).status == 200

@@ -40,66 +40,68 @@ NEWER_FORM: dict[str, Any] = {
 
 
 async def test_an_event_is_seen_in_both_groups(api: Api) -> None:
-    await api.made("POST", CORE, OLDER_FORM)
-    made = await api.made("POST", NEWER, NEWER_FORM)
+    await api.request("POST", CORE, OLDER_FORM)
+    made = await api.request("POST", NEWER, NEWER_FORM)
     assert (made["apiVersion"], made["note"]) == ("events.k8s.io/v1", "scaled")
-    core_event = await api.made("GET", f"{CORE}/new")
+    core_event = await api.request("GET", f"{CORE}/new")
     assert (core_event["apiVersion"], core_event["message"], core_event["involvedObject"]) == ("v1", "scaled", POD)
     assert (
         core_event["reportingComponent"] == "example.com/scaler" and core_event["eventTime"] == NEWER_FORM["eventTime"]
     )
-    listed = await api.made("GET", NEWER)
+    listed = await api.request("GET", NEWER)
     assert (listed["kind"], listed["apiVersion"]) == ("EventList", "events.k8s.io/v1")
     assert [each["note"] for each in listed["items"]] == ["scaled", "pulled"]
     old = listed["items"][1]
     assert (old["deprecatedCount"], old["deprecatedSource"]) == (2, {"component": "kubelet"})
     assert old["deprecatedFirstTimestamp"] == OLDER_FORM["firstTimestamp"] and old["regarding"] == POD
-    chosen = await api.made("GET", f"{NEWER}?fieldSelector=regarding.name=web,reportingController=example.com/scaler")
+    chosen = await api.request(
+        "GET", f"{NEWER}?fieldSelector=regarding.name=web,reportingController=example.com/scaler"
+    )
     assert [each["metadata"]["name"] for each in chosen["items"]] == ["new"]
 
 
 @pytest.mark.conformance("New Event resource lifecycle, testing a single event")
 async def test_events_api_list_patch_update_and_delete(api: Api) -> None:
-    made = await api.made("POST", NEWER, NEWER_FORM)
+    made = await api.request("POST", NEWER, NEWER_FORM)
     everywhere = NEWER.replace("namespaces/default/", "")
     chosen = [everywhere, NEWER, f"{NEWER}?fieldSelector=reportingController=example.com/scaler"]
     for path in (*chosen, f"{CORE}?fieldSelector=source=example.com/scaler"):
-        assert [each["metadata"]["name"] for each in (await api.made("GET", path))["items"]] == ["new"]
+        assert [each["metadata"]["name"] for each in (await api.request("GET", path))["items"]] == ["new"]
     again = {"count": 2, "lastObservedTime": "2026-01-02T03:05:05.000006Z"}
     strategic = "application/strategic-merge-patch+json"
-    await api.made("PATCH", f"{NEWER}/new", {"series": again}, content_type=strategic)
-    newer_event = await api.made("GET", f"{NEWER}/new")
+    await api.request("PATCH", f"{NEWER}/new", {"series": again}, content_type=strategic)
+    newer_event = await api.request("GET", f"{NEWER}/new")
     made["metadata"], metadata = newer_event["metadata"], made["metadata"]
     assert newer_event == {**made, "series": again} and metadata["uid"] == newer_event["metadata"]["uid"]
     often = {"count": 100, "lastObservedTime": "2026-01-02T03:06:05.000006Z"}
-    await api.made("PUT", f"{NEWER}/new", {**newer_event, "series": often})
-    assert (await api.made("GET", f"{NEWER}/new"))["series"] == often
-    await api.made("DELETE", f"{NEWER}/new")
-    assert (await api.made("GET", everywhere))["items"] == []
+    await api.request("PUT", f"{NEWER}/new", {**newer_event, "series": often})
+    assert (await api.request("GET", f"{NEWER}/new"))["series"] == often
+    await api.request("DELETE", f"{NEWER}/new")
+    assert (await api.request("GET", everywhere))["items"] == []
 
 
 @pytest.mark.conformance("New Event resource lifecycle, testing a list of events")
 async def test_events_api_delete_collection(api: Api) -> None:
     for name, label in (("a", "mine"), ("b", "mine"), ("c", "other")):
-        await api.made("POST", NEWER, {**NEWER_FORM, "metadata": {"name": name, "labels": {"set": label}}})
+        await api.request("POST", NEWER, {**NEWER_FORM, "metadata": {"name": name, "labels": {"set": label}}})
     mine = f"{NEWER}?labelSelector=set=mine"
-    assert [each["metadata"]["name"] for each in (await api.made("GET", mine))["items"]] == ["a", "b"]
-    await api.made("DELETE", mine)
-    assert [each["metadata"]["name"] for each in (await api.made("GET", NEWER))["items"]] == ["c"]
+    assert [each["metadata"]["name"] for each in (await api.request("GET", mine))["items"]] == ["a", "b"]
+    await api.request("DELETE", mine)
+    assert [each["metadata"]["name"] for each in (await api.request("GET", NEWER))["items"]] == ["c"]
 
 
 async def test_watch_returns_events_in_the_requested_group(api: Api) -> None:
-    await api.made("POST", CORE, OLDER_FORM)
+    await api.request("POST", CORE, OLDER_FORM)
     seen = await api.call("GET", f"{NEWER}?watch=1&timeoutSeconds=1")
     assert seen.value["type"] == "ADDED" and seen.value["object"]["note"] == "pulled"
 
 
 async def test_only_the_series_of_an_event_is_mutable(api: Api) -> None:
-    await api.made("POST", NEWER, NEWER_FORM)
+    await api.request("POST", NEWER, NEWER_FORM)
     series = {"series": {"count": 2, "lastObservedTime": "2026-01-02T03:05:05.000006Z"}}
-    again = await api.made("PATCH", f"{NEWER}/new", series, content_type="application/merge-patch+json")
+    again = await api.request("PATCH", f"{NEWER}/new", series, content_type="application/merge-patch+json")
     assert again["series"] == series["series"] and again["note"] == "scaled"
-    assert (await api.made("GET", f"{CORE}/new"))["series"]["count"] == 2
+    assert (await api.request("GET", f"{CORE}/new"))["series"]["count"] == 2
     refused = await api.call("PUT", f"{NEWER}/new", {**NEWER_FORM, "note": "other"})
     assert refused.status == 422 and "note" in refused.value["message"]
 
@@ -145,8 +147,8 @@ LONG_AGO = "2001-02-03T04:05:06.000000Z"
 async def test_event_with_an_old_timestamp_is_kept_for_the_full_ttl(
     autojump_clock: object, api: Api, path: str, body: Any
 ) -> None:
-    made = await api.made("POST", path, body)
+    made = await api.request("POST", path, body)
     for seconds, left in ((limits.EVENT_KEEP_SECONDS - 5, [made]), (10, [])):
         await trio.sleep(seconds)
         control(api, expiry.Events)
-        assert (await api.made("GET", path))["items"] == left
+        assert (await api.request("GET", path))["items"] == left

@@ -113,31 +113,31 @@ conformance, param = pytest.mark.conformance, pytest.param
 )
 async def test_create_list_watch_update_and_delete(api: Api, kind: str) -> None:
     kind_info, path = by_name(kind), path_of(kind)
-    served = await api.made("GET", f"/apis/{kind_info.api_version}" if kind_info.group else "/api/v1")
+    served = await api.request("GET", f"/apis/{kind_info.api_version}" if kind_info.group else "/api/v1")
     (resource,) = (each for each in served["resources"] if each["name"] == kind_info.plural)
     assert set(resource["verbs"]) == VERBS
 
     first, second, stranger = NAMES.get(kind, ("as", "bs", "cs"))
     async with watching(api, f"{path}?labelSelector=set=mine") as seen:
         for name, label in ((first, "mine"), (second, "mine"), (stranger, "other")):
-            await api.made("POST", path, example(kind, name, {"set": label}))
-        mine = await api.made("GET", f"{path_of(kind, everywhere=True)}?labelSelector=set=mine")
+            await api.request("POST", path, example(kind, name, {"set": label}))
+        mine = await api.request("GET", f"{path_of(kind, everywhere=True)}?labelSelector=set=mine")
         assert [each["metadata"]["name"] for each in mine["items"]] == [first, second]
 
         one = f"{path}/{first}"
-        await api.made("PATCH", one, {"metadata": {"labels": {"patched": "yes"}}}, content_type=MERGE)
-        read = await api.made("GET", one)
+        await api.request("PATCH", one, {"metadata": {"labels": {"patched": "yes"}}}, content_type=MERGE)
+        read = await api.request("GET", one)
         assert read["metadata"]["labels"] == {"set": "mine", "patched": "yes"}
         read["metadata"]["annotations"] = {"updated": "yes"}
-        await api.made("PUT", one, read)
-        assert (await api.made("GET", one))["metadata"]["annotations"] == {"updated": "yes"}
+        await api.request("PUT", one, read)
+        assert (await api.request("GET", one))["metadata"]["annotations"] == {"updated": "yes"}
 
-        await api.made("DELETE", one)
+        await api.request("DELETE", one)
         control(api)
         assert (await api.call("GET", one)).status == 404
-        await api.made("DELETE", f"{path}?labelSelector=set=mine")
+        await api.request("DELETE", f"{path}?labelSelector=set=mine")
         control(api)
-        left = [each["metadata"]["name"] for each in (await api.made("GET", path))["items"]]
+        left = [each["metadata"]["name"] for each in (await api.request("GET", path))["items"]]
         assert stranger in left and second not in left
         changes = await seen.settle()
     assert changes[:3] == [("ADDED", first), ("ADDED", second), ("MODIFIED", first)]
@@ -206,20 +206,20 @@ BALANCED_BY_VIP = {"loadBalancer": {"ingress": [{"ip": "203.0.113.1", "ipMode": 
     ],
 )
 async def test_status_subresource_supports_get_patch_and_put(api: Api, kind: str, status: dict[str, Any]) -> None:
-    made = await api.made("POST", path_of(kind), example(kind))
+    made = await api.request("POST", path_of(kind), example(kind))
     path = f"{path_of(kind)}/{made['metadata']['name']}/status"
-    assert (await api.made("GET", path))["spec"] == made["spec"]
+    assert (await api.request("GET", path))["spec"] == made["spec"]
 
     patch = {"spec": None, "status": status}
-    await api.made("PATCH", path, patch, content_type=MERGE)
-    read = await api.made("GET", path.removesuffix("/status"))
+    await api.request("PATCH", path, patch, content_type=MERGE)
+    read = await api.request("GET", path.removesuffix("/status"))
     assert read["status"] | status == read["status"]
     assert read["spec"] == made["spec"]
 
     for key in status:
         del read["status"][key]
-    await api.made("PUT", path, read)
-    after = (await api.made("GET", path)).get("status", {})
+    await api.request("PUT", path, read)
+    after = (await api.request("GET", path)).get("status", {})
     assert not any(after.get(key) for key in status)
 
 
@@ -236,14 +236,14 @@ async def test_status_subresource_supports_get_patch_and_put(api: Api, kind: str
     ],
 )
 async def test_scale_subresource_supports_get_put_and_patch(api: Api, kind: str) -> None:
-    made = await api.made("POST", path_of(kind), example(kind))
+    made = await api.request("POST", path_of(kind), example(kind))
     path = f"{path_of(kind)}/{made['metadata']['name']}"
-    scale = await api.made("GET", f"{path}/scale")
+    scale = await api.request("GET", f"{path}/scale")
     assert scale["kind"] == "Scale" and scale["spec"]["replicas"] == 1
     scale["spec"]["replicas"] = 2
-    assert (await api.made("PUT", f"{path}/scale", scale))["spec"]["replicas"] == 2
-    await api.made("PATCH", f"{path}/scale", {"spec": {"replicas": 4}}, content_type=MERGE)
-    assert (await api.made("GET", path))["spec"]["replicas"] == 4
+    assert (await api.request("PUT", f"{path}/scale", scale))["spec"]["replicas"] == 2
+    await api.request("PATCH", f"{path}/scale", {"spec": {"replicas": 4}}, content_type=MERGE)
+    assert (await api.request("GET", path))["spec"]["replicas"] == 4
 
 
 @pytest.mark.conformance(
@@ -251,20 +251,23 @@ async def test_scale_subresource_supports_get_put_and_patch(api: Api, kind: str)
 )
 async def test_namespace_supports_patch_update_and_finalize(api: Api) -> None:
     path = f"{path_of('Namespace')}/web"
-    await api.made("POST", path_of("Namespace"), example("Namespace"))
-    await api.made("PATCH", path, {"metadata": {"labels": {"patched": "yes"}}}, content_type=MERGE)
-    read = await api.made("GET", path)
+    await api.request("POST", path_of("Namespace"), example("Namespace"))
+    await api.request("PATCH", path, {"metadata": {"labels": {"patched": "yes"}}}, content_type=MERGE)
+    read = await api.request("GET", path)
     assert read["metadata"]["labels"]["patched"] == "yes"
     read["metadata"]["labels"]["updated"] = "yes"
-    assert (await api.made("PUT", path, read))["metadata"]["labels"]["updated"] == "yes"
+    assert (await api.request("PUT", path, read))["metadata"]["labels"]["updated"] == "yes"
 
-    read = await api.made("GET", path)
+    read = await api.request("GET", path)
     read["spec"]["finalizers"] = [*read["spec"]["finalizers"], "example.com/mine"]
-    assert (await api.made("PUT", f"{path}/finalize", read))["spec"]["finalizers"] == ["kubernetes", "example.com/mine"]
-    read = await api.made("GET", path)
+    assert (await api.request("PUT", f"{path}/finalize", read))["spec"]["finalizers"] == [
+        "kubernetes",
+        "example.com/mine",
+    ]
+    read = await api.request("GET", path)
     read["spec"]["finalizers"] = ["kubernetes"]
-    await api.made("PUT", f"{path}/finalize", read)
-    assert (await api.made("GET", path))["spec"]["finalizers"] == ["kubernetes"]
+    await api.request("PUT", f"{path}/finalize", read)
+    assert (await api.request("GET", path))["spec"]["finalizers"] == ["kubernetes"]
 
 
 WAYS = ("update", "apply-patch+yaml", "json-patch+json", "merge-patch+json", "strategic-merge-patch+json")
@@ -273,16 +276,16 @@ ALLOCATED = {"allocation": {"devices": {"results": [{"request": "a", "driver": D
 
 async def _write(api: Api, way: str, path: str, part: str, value: dict[str, Any]) -> dict[str, Any]:
     """Add ``value`` to an object's metadata or status, using one of the write methods in WAYS."""
-    read = await api.made("GET", path)
+    read = await api.request("GET", path)
     whole = read.get(part, {}) | value
     if way == "update":
-        return dict(await api.made("PUT", path, read | {part: whole}))
+        return dict(await api.request("PUT", path, read | {part: whole}))
     named = {key: read["metadata"][key] for key in ("name", "uid")}
     body: Any = {"apiVersion": read["apiVersion"], "kind": read["kind"], "metadata": named}
     body[part] = body.get(part, {}) | value
     if way == "json-patch+json":
         body = [{"op": "add", "path": f"/{part}/{key}", "value": each} for key, each in value.items()]
-    return dict(await api.made("PATCH", f"{path}?fieldManager=test", body, content_type=f"application/{way}"))
+    return dict(await api.request("PATCH", f"{path}?fieldManager=test", body, content_type=f"application/{way}"))
 
 
 @pytest.mark.parametrize(
@@ -302,7 +305,7 @@ async def test_object_and_status_support_put_and_every_patch_type(
     api: Api, kind: str, status: dict[str, Any] | None
 ) -> None:
     for way in WAYS:
-        made = await api.made("POST", path_of(kind), example(kind))
+        made = await api.request("POST", path_of(kind), example(kind))
         path = f"{path_of(kind)}/{made['metadata']['name']}"
         changed = await _write(api, way, path, "metadata", {"labels": {"way": "any"}})
         assert changed["metadata"]["labels"] == {"way": "any"} and changed["spec"] == made["spec"], way
@@ -311,7 +314,7 @@ async def test_object_and_status_support_put_and_every_patch_type(
             status = pod_signer.issue(AUTHORITY, made, api.deps.clock.now())
         if status is not None:
             assert (await _write(api, way, f"{path}/status", "status", status))["status"] == status, way
-        await api.made("DELETE", path, {"preconditions": {"uid": made["metadata"]["uid"]}})
+        await api.request("DELETE", path, {"preconditions": {"uid": made["metadata"]["uid"]}})
         assert (await api.call("GET", path)).status == 404
 
 
@@ -323,9 +326,9 @@ async def test_pod_with_inline_csi_volumes_is_accepted_with_a_warning(api: Api) 
     made = await api.call("POST", path_of("Pod"), body)
     assert made.status == 201 and sum("the pod will not start" in warning for warning in made.warnings) == 2
     assert (await api.call("POST", path_of("Pod"), body)).status == 409
-    assert [each["csi"] for each in (await api.made("GET", path))["spec"]["volumes"] if "csi" in each] == sources
-    assert (await api.made("GET", path_of("Pod")))["items"] == [made.value]
-    patched = await api.made("PATCH", path, {"metadata": {"annotations": {"patched": "true"}}}, content_type=MERGE)
+    assert [each["csi"] for each in (await api.request("GET", path))["spec"]["volumes"] if "csi" in each] == sources
+    assert (await api.request("GET", path_of("Pod")))["items"] == [made.value]
+    patched = await api.request("PATCH", path, {"metadata": {"annotations": {"patched": "true"}}}, content_type=MERGE)
     assert patched["metadata"]["annotations"] == {"patched": "true"}
-    await api.made("DELETE", path)
+    await api.request("DELETE", path)
     assert (await api.call("GET", path)).status == 404

@@ -24,12 +24,12 @@ async def _running(api: Api, count: int, **spec: Any) -> None:
     for number in range(count):
         body = pod(f"p{number}", nodeName="n1")
         body["metadata"]["labels"] = {"app": "web"}
-        await api.made("POST", PODS, body)
-        await api.made(
+        await api.request("POST", PODS, body)
+        await api.request(
             "PATCH", f"{PODS}/p{number}/status", {"status": READY}, content_type="application/merge-patch+json"
         )
     body = {"metadata": {"name": "web"}, "spec": {"selector": {"matchLabels": {"app": "web"}}, **spec}}
-    await api.made("POST", BUDGETS, {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", **body})
+    await api.request("POST", BUDGETS, {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", **body})
 
 
 def _leaving(api: Api) -> list[Pod]:
@@ -53,7 +53,7 @@ async def test_blocked_eviction_succeeds_once_the_budget_is_relaxed(api: Api) ->
     await _running(api, 3, minAvailable=3)
     asked = ("POST", f"{PODS}/p0/eviction", {"apiVersion": "policy/v1", "kind": "Eviction"})
     assert (await api.call(*asked)).status == 429
-    await api.made(
+    await api.request(
         "PATCH", f"{BUDGETS}/web", {"spec": {"minAvailable": 2}}, content_type="application/merge-patch+json"
     )
     assert (await api.call(*asked)).status == 201
@@ -66,7 +66,7 @@ async def test_eviction_updates_pod_and_budget_atomically_unless_dry_run(api: Ap
     assert (await api.call("POST", f"{PODS}/p0/eviction", dry)).status == 201
     assert api.store.revision == before
     proposals = api.store.proposals
-    await api.made("POST", f"{PODS}/p0/eviction", {"apiVersion": "policy/v1", "kind": "Eviction"})
+    await api.request("POST", f"{PODS}/p0/eviction", {"apiVersion": "policy/v1", "kind": "Eviction"})
     assert api.store.proposals == proposals + 1
     (leaving,) = _leaving(api)
     assert [each.reason for each in leaving.status.conditions if each.type == "DisruptionTarget"] == [
@@ -131,5 +131,5 @@ async def test_slow_webhook_neither_blocks_other_evictions_nor_overspends_the_bu
 
 async def test_v1beta1_eviction_is_accepted(api: Api) -> None:
     await _running(api, 1, minAvailable=0)
-    await api.made("POST", f"{PODS}/p0/eviction", {"apiVersion": "policy/v1beta1", "kind": "Eviction"})
+    await api.request("POST", f"{PODS}/p0/eviction", {"apiVersion": "policy/v1beta1", "kind": "Eviction"})
     assert len(_leaving(api)) == 1

@@ -63,24 +63,24 @@ async def test_each_impersonated_attribute_requires_permission(api: Api) -> None
     }
     headers = {name: each["resourceNames"][0] for name, each in rights.items()}
     tom = Identity("tom")
-    await api.made("POST", CLUSTER_BINDINGS, binding("tom", "tom", "tom"))
+    await api.request("POST", CLUSTER_BINDINGS, binding("tom", "tom", "tom"))
     for missing in (*rights, None):
         rules = [each for name, each in rights.items() if name != missing]
-        await api.made("POST", CLUSTER_ROLES, role("tom", *rules))
+        await api.request("POST", CLUSTER_ROLES, role("tom", *rules))
         if missing is None:
             assert impersonate(tom, headers, api.store.view()).user == "vera"
         else:
             with pytest.raises(Forbidden, match='"tom" cannot impersonate'):
                 impersonate(tom, headers, api.store.view())
-        await api.made("DELETE", f"{CLUSTER_ROLES}/tom")
+        await api.request("DELETE", f"{CLUSTER_ROLES}/tom")
 
 
 async def test_request_is_authorized_as_the_impersonated_user(api: Api) -> None:
-    await api.made("POST", BINDINGS, binding("vera", "edit", "vera"))
+    await api.request("POST", BINDINGS, binding("vera", "edit", "vera"))
     vera, account = {"impersonate_user": "vera"}, {"impersonate_user": "system:serviceaccount:default:web"}
     assert (await api.call("GET", PODS, **vera)).status == 200
     assert (await api.call("GET", "/api/v1/nodes", **vera)).status == 403
-    review = await api.made("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", {}, **vera)
+    review = await api.request("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", {}, **vera)
     assert review["status"]["userInfo"] == {"username": "vera", "groups": ["system:authenticated"]}
     # Editors may impersonate the service accounts of their namespace, since they can run pods as them anyway.
     editor = ClientCertificate("vera")
@@ -102,9 +102,9 @@ async def test_access_reviews_agree_with_real_requests(api: Api) -> None:
                 "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": "view"},
                 "subjects": [{"kind": "ServiceAccount", "name": "web", "namespace": "default"}],
             }
-            await api.made("POST", f"/apis/{rbac}/v1/namespaces/default/rolebindings", body)
+            await api.request("POST", f"/apis/{rbac}/v1/namespaces/default/rolebindings", body)
         asked = await api.call("GET", "/api/v1/namespaces/default/configmaps", impersonate_user=user)
         assert asked.status == (200 if is_bound else 403)
         for path in (reviews.format(""), reviews.format("namespaces/default/local")):
-            answer = await api.made("POST", path, {"spec": {"user": user, "resourceAttributes": wanted}})
+            answer = await api.request("POST", path, {"spec": {"user": user, "resourceAttributes": wanted}})
             assert answer["status"]["allowed"] is is_bound

@@ -23,28 +23,28 @@ def job(**spec: Any) -> dict[str, Any]:
 
 
 async def test_job_selector_uses_its_uid_and_survives_put(api: Api) -> None:
-    made = await api.made("POST", JOBS, job())
+    made = await api.request("POST", JOBS, job())
     assert made["spec"]["selector"]["matchLabels"] == {UID_LABEL: made["metadata"]["uid"]}
     assert made["spec"]["template"]["metadata"]["labels"][UID_LABEL] == made["metadata"]["uid"]
-    assert await api.made("PUT", f"{JOBS}/sum", job()) == made
-    paused = await api.made("PUT", f"{JOBS}/sum", job(suspend=True))
+    assert await api.request("PUT", f"{JOBS}/sum", job()) == made
+    paused = await api.request("PUT", f"{JOBS}/sum", job(suspend=True))
     assert paused["metadata"]["generation"] == 2
     refused = await api.call("PUT", f"{JOBS}/sum", job(completions=7))
     assert refused.status == 422 and refused.value["details"]["causes"][0]["field"] == "spec.completions"
 
 
 async def test_jobs_support_the_status_successful_field_selector(api: Api) -> None:
-    await api.made("POST", JOBS, job())
-    await api.made("PUT", f"{JOBS}/sum/status", {**job(), "status": {"succeeded": 1}})
+    await api.request("POST", JOBS, job())
+    await api.request("PUT", f"{JOBS}/sum/status", {**job(), "status": {"succeeded": 1}})
     for number, count in ((0, 0), (1, 1)):
-        listed = await api.made("GET", f"{JOBS}?fieldSelector=status.successful%3D{number}")
+        listed = await api.request("GET", f"{JOBS}?fieldSelector=status.successful%3D{number}")
         assert len(listed["items"]) == count
 
 
 async def test_cron_job_template_gets_a_pod_security_warning(api: Api) -> None:
     labels = {"pod-security.kubernetes.io/warn": "baseline"}
     namespace = {"metadata": {"labels": labels}}
-    await api.made("PATCH", "/api/v1/namespaces/default", namespace, content_type="application/merge-patch+json")
+    await api.request("PATCH", "/api/v1/namespaces/default", namespace, content_type="application/merge-patch+json")
     template = job()["spec"]["template"]
     template["spec"]["hostPID"] = True
     spec = {"schedule": "@daily", "jobTemplate": {"spec": {"template": template}}}

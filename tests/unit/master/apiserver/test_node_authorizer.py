@@ -49,16 +49,16 @@ def needs(name: str) -> dict[str, Any]:
 async def api(api: Api) -> Api:
     api.store.put(Namespace(metadata=ObjectMeta(name="kube-node-lease", uid="leases")))
     for name, on in (("mine", "w1"), ("theirs", "w2")):
-        await api.made("POST", NODES, node(on))
-        await api.made("POST", LEASES, lease(on))
-        await api.made("POST", PODS, pod(name, nodeName=on, **needs(name)))
-        await api.made("POST", SECRETS, {"metadata": {"name": f"{name}-secret"}})
-        await api.made("POST", CONFIG_MAPS, config_map(f"{name}-config"))
+        await api.request("POST", NODES, node(on))
+        await api.request("POST", LEASES, lease(on))
+        await api.request("POST", PODS, pod(name, nodeName=on, **needs(name)))
+        await api.request("POST", SECRETS, {"metadata": {"name": f"{name}-secret"}})
+        await api.request("POST", CONFIG_MAPS, config_map(f"{name}-config"))
         size = {"storage": "1Gi"}
         volume = {"capacity": size, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": f"/{name}"}}
-        await api.made("POST", VOLUMES, {"metadata": {"name": f"{name}-volume"}, "spec": volume})
+        await api.request("POST", VOLUMES, {"metadata": {"name": f"{name}-volume"}, "spec": volume})
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": size}, "volumeName": f"{name}-volume"}
-        await api.made("POST", CLAIMS, {"metadata": {"name": f"{name}-claim"}, "spec": claim})
+        await api.request("POST", CLAIMS, {"metadata": {"name": f"{name}-claim"}, "spec": claim})
     return api
 
 
@@ -101,7 +101,7 @@ async def test_node_can_access_only_its_own_node_and_lease(api: Api, method: str
 
 async def test_node_can_create_only_its_own_node_and_lease(api: Api) -> None:
     for path, made in ((NODES, node), (LEASES, lease)):
-        await api.made("DELETE", f"{path}/w1")
+        await api.request("DELETE", f"{path}/w1")
         for name, status in (("w3", 403), ("w1", 201)):
             assert (await api.call("POST", path, made(name), who=NODE)).status == status
 
@@ -120,17 +120,17 @@ async def test_node_cannot_change_reserved_labels(api: Api, label: str) -> None:
     give, take = {"metadata": {"labels": {label: "x"}}}, {"metadata": {"labels": {label: None}}}
     refused = await api.call("PATCH", path, give, who=NODE, content_type=MERGE)
     assert refused.status == 403 and label in refused.value["message"]
-    await api.made("PATCH", path, give, content_type=MERGE)
+    await api.request("PATCH", path, give, content_type=MERGE)
     assert (await api.call("PATCH", path, take, who=NODE, content_type=MERGE)).status == 403
-    await api.made("DELETE", path)
+    await api.request("DELETE", path)
     assert (await api.call("POST", NODES, node("w1", labels={label: "x"}), who=NODE)).status == 403
-    await api.made("POST", NODES, node("w1", labels={"disk": "ssd", "kubernetes.io/arch": "amd64"}), who=NODE)
+    await api.request("POST", NODES, node("w1", labels={"disk": "ssd", "kubernetes.io/arch": "amd64"}), who=NODE)
 
 
 @pytest.mark.parametrize("spec", [{"unschedulable": True, "taints": []}, {"taints": []}, {"podCIDR": "10.70.0.0/16"}])
 async def test_node_cannot_change_its_taints_or_pod_cidr(api: Api, spec: dict[str, Any]) -> None:
     taint = {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
-    await api.made("PATCH", f"{NODES}/w1", taint, content_type=MERGE)
+    await api.request("PATCH", f"{NODES}/w1", taint, content_type=MERGE)
     assert (await api.call("PATCH", f"{NODES}/w1", {"spec": spec}, who=NODE, content_type=MERGE)).status == 403
 
 

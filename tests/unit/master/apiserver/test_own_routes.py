@@ -32,4 +32,4 @@ async def test_route_runs_with_the_permissions_of_its_caller(api):
     assert await statuses(authorization="Bearer nothing") == [200, 403, 403]
     assert await statuses(impersonate_user="ann") == [200, 403, 403]
     assert await statuses(who=None) == [401, 401, 401]
-    assert len((await api.made("GET", "/orchestr8/v1/trial/through"))["items"]) == 1
+    assert len((await api.request("GET", "/orchestr8/v1/trial/through"))["items"]) == 1

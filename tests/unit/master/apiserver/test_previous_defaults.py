@@ -41,7 +41,7 @@ async def store_as_the_release_did(api: Api, kind_name: str) -> tuple[str, dict[
     manifest["metadata"] = {"name": "web"}
     pod_spec(manifest).update(containers=[CONTAINER], hostNetwork=True)
     path = f"/{'apis' if kind.group else 'api'}/{kind.api_version}/namespaces/default/{kind.plural}"
-    stored = await api.made("POST", f"{path}?dryRun=All", manifest)
+    stored = await api.request("POST", f"{path}?dryRun=All", manifest)
     mounts = pod_spec(stored)["containers"][0].get("volumeMounts")
     pod_spec(stored).update(containers=[{**STORED_CONTAINER, "volumeMounts": mounts}], enableServiceLinks=True)
     for claim in stored.get("spec", {}).get("volumeClaimTemplates", ()):
@@ -56,9 +56,9 @@ async def store_as_the_release_did(api: Api, kind_name: str) -> tuple[str, dict[
 )
 async def test_no_op_put_or_label_change_keeps_the_stored_template(api: Api, kind: str) -> None:
     path, manifest = await store_as_the_release_did(api, kind)
-    before = await api.made("GET", path)
-    replaced = await api.made("PUT", path, manifest)
-    labelled = await api.made("PATCH", path, {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+    before = await api.request("GET", path)
+    replaced = await api.request("PUT", path, manifest)
+    labelled = await api.request("PATCH", path, {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
     for after in (replaced, labelled):
         assert (after.get("spec"), after.get("template")) == (before.get("spec"), before.get("template"))
 
@@ -66,18 +66,18 @@ async def test_no_op_put_or_label_change_keeps_the_stored_template(api: Api, kin
 async def test_changed_template_gets_the_current_defaults(api: Api) -> None:
     path, manifest = await store_as_the_release_did(api, "StatefulSet")
     pod_spec(manifest)["containers"] = [{**CONTAINER, "image": "i:2"}]
-    spec = pod_spec(await api.made("PUT", path, manifest))
+    spec = pod_spec(await api.request("PUT", path, manifest))
     assert spec["containers"][0]["image"] == "i:2" and "enableServiceLinks" not in spec
 
 
 async def test_a_pod_can_still_be_labelled(api: Api) -> None:
     path, _ = await store_as_the_release_did(api, "Pod")
-    await api.made("PATCH", path, {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+    await api.request("PATCH", path, {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
 
 
 async def test_new_pod_gets_the_configured_unreachable_toleration(api: Api) -> None:
     api.handler = ApiHandler(dataclasses.replace(api.deps, eviction_seconds=40))
-    tolerations = (await api.made("POST", PODS, pod()))["spec"]["tolerations"]
+    tolerations = (await api.request("POST", PODS, pod()))["spec"]["tolerations"]
     assert [(each["key"], each["tolerationSeconds"]) for each in tolerations] == [
         ("node.kubernetes.io/not-ready", 300),
         ("node.kubernetes.io/unreachable", 40),

@@ -94,7 +94,7 @@ async def test_fuzzer_detects_a_schema_mismatch() -> None:
     api = Api()
     requests = Requests(api, random.Random(0))
     await requests.learn()
-    pod = await api.made("GET", "/api/v1/namespaces/default/pods/web")
+    pod = await api.request("GET", "/api/v1/namespaces/default/pods/web")
     assert requests.values.misfits(pod) == []
     del pod["spec"]["containers"][0]["name"]
     pod["spec"]["containers"][0] |= {"image": 5, "imagee": "web:1"}

@@ -108,19 +108,19 @@ async def test_every_kind_of_write_is_accepted(api: Api, released: dict[str, Any
         ("PATCH", "?fieldManager=test&force=true", labelled, APPLY),
     ]
     for method, query, body, content_type in writes:
-        written = await api.made(method, store(api, released[case]) + query, body, content_type=content_type)
+        written = await api.request(method, store(api, released[case]) + query, body, content_type=content_type)
         assert written["metadata"]["labels"]["a"] == "b"
 
     path = store(api, released[case])
     if kind.subresource("status"):
         body = {"metadata": {"annotations": {"c": "d"}}}
-        written = await api.made("PATCH", f"{path}/status", body, content_type=MERGE)
+        written = await api.request("PATCH", f"{path}/status", body, content_type=MERGE)
         assert written["metadata"]["annotations"]["c"] == "d"
     if kind.subresource("scale"):
-        await api.made("PATCH", f"{path}/scale", {"spec": {"replicas": 7}}, content_type=MERGE)
-        assert (await api.made("GET", path))["spec"]["replicas"] == 7
-    await api.made("DELETE", f"{path}?propagationPolicy=Background")
-    await api.made("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
+        await api.request("PATCH", f"{path}/scale", {"spec": {"replicas": 7}}, content_type=MERGE)
+        assert (await api.request("GET", path))["spec"]["replicas"] == 7
+    await api.request("DELETE", f"{path}?propagationPolicy=Background")
+    await api.request("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
     assert (await api.call("GET", path)).status == 404
 
 
@@ -151,15 +151,17 @@ async def test_job_with_an_empty_selector_can_be_suspended_but_keeps_its_selecto
     path = store(api, released["empty selector"])
     other = {"spec": {"selector": {"matchLabels": {"job-name": "web"}}}}
     assert b"field is immutable" in (await api.call("PATCH", path, other, content_type=MERGE)).body
-    assert (await api.made("PATCH", path, {"spec": {"suspend": True}}, content_type=MERGE))["spec"]["suspend"]
+    assert (await api.request("PATCH", path, {"spec": {"suspend": True}}, content_type=MERGE))["spec"]["suspend"]
 
 
 async def test_a_pod_can_be_resized_and_debugged(api: Api, released: dict[str, Any]) -> None:
     path = store(api, released["Pod"])
     resources = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "200m"}}}]}
-    await api.made("PATCH", f"{path}/resize", {"spec": resources}, content_type=STRATEGIC)
+    await api.request("PATCH", f"{path}/resize", {"spec": resources}, content_type=STRATEGIC)
     debugger = {"ephemeralContainers": [{"name": "debug", "image": "tools:1"}]}
-    spec = (await api.made("PATCH", f"{path}/ephemeralcontainers", {"spec": debugger}, content_type=STRATEGIC))["spec"]
+    spec = (await api.request("PATCH", f"{path}/ephemeralcontainers", {"spec": debugger}, content_type=STRATEGIC))[
+        "spec"
+    ]
     assert spec["containers"][0]["resources"]["requests"]["cpu"] == "200m" and spec["ephemeralContainers"]
 
 
@@ -170,8 +172,8 @@ async def test_new_defaults_do_not_make_pod_security_check_a_running_pod(api: Ap
     assert objects.with_current_defaults(stored) != stored
     path = store(api, stored)
     restricted = {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}
-    await api.made("PATCH", "/api/v1/namespaces/default", restricted, content_type=MERGE)
-    await api.made("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
+    await api.request("PATCH", "/api/v1/namespaces/default", restricted, content_type=MERGE)
+    await api.request("PATCH", path, {"metadata": {"finalizers": None}}, content_type=MERGE)
 
 
 async def test_a_stored_unsupported_field_does_not_block_other_changes(api: Api) -> None:
@@ -179,15 +181,15 @@ async def test_a_stored_unsupported_field_does_not_block_other_changes(api: Api)
     api.store.put(codec.from_builtins("Node", old_worker))
     stored = codec.from_builtins("Deployment", changed_json("Deployment", "spec.template.spec.os", {"name": "windows"}))
     path = store(api, with_metadata(stored, uid="u1"))
-    await api.made("PATCH", path, {"spec": {"replicas": 0}}, content_type=MERGE)
+    await api.request("PATCH", path, {"spec": {"replicas": 0}}, content_type=MERGE)
     other = {"spec": {"template": {"spec": {"os": {"name": "plan9"}}}}}
     assert (await api.call("PATCH", path, other, content_type=MERGE)).status == 422
 
 
 async def test_a_service_keeps_a_node_port_outside_a_smaller_range(api: Api) -> None:
-    await api.made("POST", SERVICES, service(type="NodePort", ports=[{"port": 80, "nodePort": 32000}]))
+    await api.request("POST", SERVICES, service(type="NodePort", ports=[{"port": 80, "nodePort": 32000}]))
     api.handler = ApiHandler(dataclasses.replace(api.deps, node_port_range="30000-31000"))
-    await api.made("PATCH", f"{SERVICES}/web", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+    await api.request("PATCH", f"{SERVICES}/web", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
     moved = {"spec": {"ports": [{"port": 80, "nodePort": 32001}]}}
     assert (await api.call("PATCH", f"{SERVICES}/web", moved, content_type=MERGE)).status == 422
 
@@ -199,7 +201,7 @@ async def test_controllers_create_pods_that_a_webhook_mutates(api: Api, released
     sidecar = {"op": "add", "path": "/spec/containers/0", "value": {"name": "side", "image": "side:1"}}
     async with webhook(lambda question: patch(sidecar)) as hook, trio.open_nursery() as nursery:
         body = configuration(hook.client(), "Mutating", rules=[PODS])
-        await api.made("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
+        await api.request("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
         store(api, released[case])
         admit = functools.partial(admit_pods, api.deps)
         nursery.start_soon(

@@ -72,14 +72,14 @@ async def test_security_defaults_decide_when_no_external_ip_range_is_set(
 async def test_existing_external_ips_survive_removal_of_their_range(
     hosts: Api,
 ) -> None:
-    made = await hosts.made("POST", SERVICES, at(80, FREE, NODE))
+    made = await hosts.request("POST", SERVICES, at(80, FREE, NODE))
     assert made["spec"]["externalIPs"] == [FREE, NODE]
     allow(hosts, defaults="hardened")
     one = f"{SERVICES}/web"
-    await hosts.made("PATCH", one, {"spec": {"ports": [{"port": 81}]}}, content_type=MERGE)
+    await hosts.request("PATCH", one, {"spec": {"ports": [{"port": 81}]}}, content_type=MERGE)
     more = await hosts.call("PATCH", one, {"spec": {"externalIPs": [FREE, "10.0.0.4"]}}, content_type=MERGE)
     assert more.status == 403 and "10.0.0.4 is not in any range" in more.value["message"]
-    await hosts.made("PATCH", one, {"spec": {"externalIPs": [FREE]}}, content_type=MERGE)
+    await hosts.request("PATCH", one, {"spec": {"externalIPs": [FREE]}}, content_type=MERGE)
     assert hosts.store.view().get(Service, "default", "web").spec.external_ips == (FREE,)  # type: ignore[union-attr]
 
 
@@ -94,4 +94,4 @@ async def test_pod_cannot_use_a_reserved_host_port(hosts: Api, port: int, protoc
         assert answer.status == 403
         assert f"containers[0].ports[0].hostPort: port {port}/{protocol} is reserved" in answer.value["message"]
     ports[0]["protocol"] = "UDP" if protocol == "TCP" else "TCP"
-    await hosts.made("POST", PODS, wanted)
+    await hosts.request("POST", PODS, wanted)

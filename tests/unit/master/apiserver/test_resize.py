@@ -33,18 +33,20 @@ async def test_resize_changes_resources_and_increments_the_generation(api: Api) 
 
 @pytest.mark.conformance("In-place Pod Resize, read and replace endpoints")
 async def test_put_to_resize_updates_the_pod(api: Api) -> None:
-    made = await api.made("POST", PODS, pod("p", containers=[container()]))
+    made = await api.request("POST", PODS, pod("p", containers=[container()]))
     made["spec"]["containers"][0]["resources"]["requests"] = {"cpu": "200m", "memory": "64Mi"}
-    await api.made("PUT", f"{PODS}/p/resize", made)
-    resized = await api.made("GET", f"{PODS}/p/resize")
+    await api.request("PUT", f"{PODS}/p/resize", made)
+    resized = await api.request("GET", f"{PODS}/p/resize")
     assert resized["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "200m"
-    assert resized == await api.made("GET", f"{PODS}/p")
+    assert resized == await api.request("GET", f"{PODS}/p")
 
 
 async def test_pod_level_resources_can_be_resized_but_not_removed(api: Api) -> None:
-    await api.made("POST", PODS, pod("p", containers=[container()], resources={"requests": {"cpu": "200m"}}))
+    await api.request("POST", PODS, pod("p", containers=[container()], resources={"requests": {"cpu": "200m"}}))
     asked = f"{PODS}/p/resize"
-    more = await api.made("PATCH", asked, {"spec": {"resources": {"requests": {"cpu": "1"}}}}, content_type=STRATEGIC)
+    more = await api.request(
+        "PATCH", asked, {"spec": {"resources": {"requests": {"cpu": "1"}}}}, content_type=STRATEGIC
+    )
     assert more["spec"]["resources"] == {"requests": {"cpu": "1"}} and more["metadata"]["generation"] == 2
     for change, message in (
         ({"requests": {"cpu": None}}, "resource requests cannot be removed"),
@@ -93,6 +95,6 @@ async def test_invalid_resize_is_rejected(api: Api, change: dict[str, Any], mess
 async def test_pod_level_resources_are_defaulted_and_set_the_qos_class(
     api: Api, resources: Any, requests: Any, qos: str
 ) -> None:
-    made = await api.made("POST", PODS, pod(resources=resources))
+    made = await api.request("POST", PODS, pod(resources=resources))
     assert made["spec"]["resources"] == {"limits": SIZE, "requests": requests}
     assert made["status"]["qosClass"] == qos

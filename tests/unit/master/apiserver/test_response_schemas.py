@@ -64,7 +64,7 @@ async def test_crud_responses_conform_to_the_schema(api: Api, collection: str, b
 
 
 async def test_scale_and_status_follow_their_schemas(api: Api) -> None:
-    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.request("POST", DEPLOYMENTS, deployment())
     assert await checked(api, "GET", f"{DEPLOYMENTS}/web/scale") == 200
     assert await checked(api, "PATCH", f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 3}}, content_type=MERGE) == 200
     assert await checked(api, "PATCH", f"{DEPLOYMENTS}/web/status", {"status": {}}, content_type=MERGE) == 200

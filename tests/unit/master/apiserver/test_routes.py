@@ -114,7 +114,7 @@ async def test_health_and_readiness(api: Api) -> None:
 
 
 async def test_orchestr8_status_endpoint(api: Api) -> None:
-    assert await api.made("GET", "/orchestr8/v1/status") == {"leader": "m1"}
+    assert await api.request("GET", "/orchestr8/v1/status") == {"leader": "m1"}
 
 
 @pytest.mark.parametrize("path", ["/nowhere", "/api/v2", "/apis/none", "/apis/none/v1", "/openapi/v4"])

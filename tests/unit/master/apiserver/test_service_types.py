@@ -33,10 +33,10 @@ async def test_type_change_updates_cluster_ip_node_port_and_dns(api: Api, before
     def spec(kind: str) -> dict[str, Any]:
         return OUTSIDE if kind == "ExternalName" else {"type": kind, "externalName": None}
 
-    await api.made("POST", SERVICES, service(**spec(before)))
+    await api.request("POST", SERVICES, service(**spec(before)))
     for kind in (before, after):
-        await api.made("PATCH", f"{SERVICES}/web", {"spec": spec(kind)}, content_type="application/merge-patch+json")
-        stored = await api.made("GET", f"{SERVICES}/web")
+        await api.request("PATCH", f"{SERVICES}/web", {"spec": spec(kind)}, content_type="application/merge-patch+json")
+        stored = await api.request("GET", f"{SERVICES}/web")
         address = stored["spec"].get("clusterIP")
         assert bool(address) is (kind != "ExternalName")
         assert ("nodePort" in stored["spec"]["ports"][0]) is (kind == "NodePort")

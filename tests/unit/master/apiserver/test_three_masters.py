@@ -123,8 +123,8 @@ async def test_without_quorum_stale_reads_succeed_and_other_requests_get_503(aut
         for method, path, body in (("GET", f"{CONFIG_MAPS}/c", None), ("POST", CONFIG_MAPS, config_map("d"))):
             refused = await _ask(api, method, path, body)
             assert isinstance(refused, Response) and refused.status == 503, refused.body
-            said = json.loads(refused.body)["message"]
-            assert f"no quorum: {survivor} cannot reach {others}" in said and "orchestr8 master recover" in said
+            output = json.loads(refused.body)["message"]
+            assert f"no quorum: {survivor} cannot reach {others}" in output and "orchestr8 master recover" in output
 
 
 async def test_a_replaced_master_sends_every_client_to_another_master(autojump_clock: object) -> None:

@@ -21,13 +21,15 @@ SIGNER = "example.com/mesh"
 
 async def allow_ann(api: Api, name: str, *rules: dict[str, Any]) -> None:
     named = {"metadata": {"name": name}}
-    await api.made("POST", f"{RBAC}/clusterroles", named | {"rules": [each | {"apiGroups": [GROUP]} for each in rules]})
+    await api.request(
+        "POST", f"{RBAC}/clusterroles", named | {"rules": [each | {"apiGroups": [GROUP]} for each in rules]}
+    )
     binding = {"roleRef": {"kind": "ClusterRole", "name": name}, "subjects": [{"kind": "User", "name": "ann"}]}
-    await api.made("POST", f"{RBAC}/clusterrolebindings", named | binding)
+    await api.request("POST", f"{RBAC}/clusterrolebindings", named | binding)
 
 
 async def test_trust_bundle_accepts_only_ca_certificates(api: Api) -> None:
-    request = await api.made("POST", REQUESTS, example("PodCertificateRequest"))
+    request = await api.request("POST", REQUESTS, example("PodCertificateRequest"))
     leaf = pod_signer.issue(AUTHORITY, request, api.deps.clock.now())["certificateChain"]
     for text, why in (
         ("", "at least one PEM certificate"),
@@ -37,7 +39,7 @@ async def test_trust_bundle_accepts_only_ca_certificates(api: Api) -> None:
     ):
         answer = await api.call("POST", BUNDLES, {"metadata": {"name": "a"}, "spec": {"trustBundle": text}})
         assert answer.status == 422 and why in answer.value["message"]
-    await api.made("POST", BUNDLES, {"metadata": {"name": "a"}, "spec": {"trustBundle": f"our root\n{ROOT}"}})
+    await api.request("POST", BUNDLES, {"metadata": {"name": "a"}, "spec": {"trustBundle": f"our root\n{ROOT}"}})
 
 
 @pytest.mark.parametrize(
@@ -54,7 +56,7 @@ async def test_attesting_and_signing_require_signer_permission(api: Api) -> None
         api, "write", {"resources": ["clustertrustbundles", "podcertificaterequests/status"], "verbs": ["*"]}
     )
     bundle = {"metadata": {"name": "example.com:mesh:a"}, "spec": {"trustBundle": ROOT, "signerName": SIGNER}}
-    request = await api.made("POST", REQUESTS, example("PodCertificateRequest"))
+    request = await api.request("POST", REQUESTS, example("PodCertificateRequest"))
     issued = {"status": pod_signer.issue(AUTHORITY, request, api.deps.clock.now())}
 
     async def attempt() -> list[int]:
@@ -71,7 +73,7 @@ async def test_issued_certificate_must_match_the_request_and_is_immutable(api: A
     body, now = example("PodCertificateRequest"), api.deps.clock.now()
     unsigned = body | {"spec": body["spec"] | {"stubPKCS10Request": "eA=="}}
     assert "spec.stubPKCS10Request" in (await api.call("POST", REQUESTS, unsigned)).value["message"]
-    request = await api.made("POST", REQUESTS, body)
+    request = await api.request("POST", REQUESTS, body)
     good = pod_signer.issue(AUTHORITY, request, now)
 
     async def answer(status: dict[str, Any]) -> str:

@@ -30,9 +30,9 @@ def entry(number):
     )
 
 
-def write(folder, numbers):
+def write(directory, numbers):
     file, lines = (
-        RotatingFile(folder, max_bytes=400_000),
+        RotatingFile(directory, max_bytes=400_000),
         [msgspec.json.encode(entry(each)) + b"\n" for each in numbers],
     )
     for start in range(0, len(lines), 100):
@@ -92,7 +92,9 @@ async def test_search_merges_all_masters_and_reports_unavailable_ones(ask):
 
 async def test_search_requires_permission_and_rejects_invalid_filters(ask):
     role = {"rules": [{"apiGroups": ["orchestr8.io"], "resources": ["auditentries"], "verbs": ["list"]}]}
-    await ask.api.made("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", {"metadata": {"name": "a"}, **role})
+    await ask.api.request(
+        "POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", {"metadata": {"name": "a"}, **role}
+    )
     await ask.api.grant("bob", "a", "other")
     for who, query in ((VIEWER, {}), (BOB, {}), (BOB, {"namespace": "default"})):
         assert (await ask(who, **query)).status == 403

@@ -74,4 +74,4 @@ def test_replica_count_follows_the_adapter_response(followed: Any, answer: bytes
 def test_unusable_adapter_response_does_not_scale(answer: bytes | str) -> None:
     cluster = answered(QUEUE, answer)
     assert (cluster.replicas_after(), cluster.replicas_after(600)) == (2, 2)
-    assert cluster.told["ScalingActive"] == ("False", "FailedGetExternalMetric")
+    assert cluster.reported["ScalingActive"] == ("False", "FailedGetExternalMetric")

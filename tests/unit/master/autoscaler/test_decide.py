@@ -61,10 +61,10 @@ def test_scale_down_waits_for_the_stabilization_window() -> None:
     assert cluster.replicas_after() == 4
     cluster.load(0.1, 0.1, 0.1, 0.1)
     assert cluster.replicas_after(15) == 4
-    assert cluster.told["AbleToScale"] == ("True", "ScaleDownStabilized")
+    assert cluster.reported["AbleToScale"] == ("True", "ScaleDownStabilized")
     assert cluster.replicas_after(270) == 4
     assert cluster.replicas_after(30) == 1
-    assert cluster.told["AbleToScale"] == ("True", "SucceededRescale")
+    assert cluster.reported["AbleToScale"] == ("True", "SucceededRescale")
 
 
 def test_pod_without_metrics_counts_as_busy_when_scaling_down() -> None:
@@ -121,7 +121,7 @@ def test_policies_limit_the_scale_down_rate(rules: dict[str, Any], expected: lis
 def test_bounds(replicas: int, spec: dict[str, Any], wanted: int, conditions: dict[str, Any]) -> None:
     cluster = Cluster(1.0, 1.0, replicas=replicas, **spec)
     assert cluster.replicas_after() == wanted
-    assert conditions.items() <= cluster.told.items()
+    assert conditions.items() <= cluster.reported.items()
 
 
 OF_PODS = {
@@ -143,7 +143,7 @@ OF_PODS = {
 def test_unavailable_metrics_are_reported_in_the_status(loads: Any, metrics: Any, replicas: int, reason: str) -> None:
     cluster = Cluster(*loads, metrics=metrics, behavior=behavior(down=HPAScalingRules(stabilization_window_seconds=0)))
     assert cluster.replicas_after(1) == replicas
-    assert cluster.told["ScalingActive"][1] == reason
+    assert cluster.reported["ScalingActive"][1] == reason
 
 
 def test_missing_request_or_workload_is_reported_once() -> None:
@@ -155,7 +155,7 @@ def test_missing_request_or_workload_is_reported_once() -> None:
     assert cluster.look().events == ()
     cluster.remove(cluster.get(Deployment, "web"))
     (note,) = cluster.look().events
-    assert (note.reason, cluster.told) == ("FailedGetScale", {"AbleToScale": ("False", "FailedGetScale")})
+    assert (note.reason, cluster.reported) == ("FailedGetScale", {"AbleToScale": ("False", "FailedGetScale")})
 
 
 def test_status_reports_metrics_and_replicas_and_then_stays_unchanged() -> None:

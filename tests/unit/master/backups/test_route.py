@@ -33,9 +33,9 @@ PATH = "/orchestr8/v1/backups"
 
 
 class Client:
-    def __init__(self, handler: ApiHandler, store: LocalStore, folder: Path) -> None:
+    def __init__(self, handler: ApiHandler, store: LocalStore, directory: Path) -> None:
         self.store = store
-        self.folder = folder
+        self.directory = directory
         self._handler = handler
 
     async def ask(

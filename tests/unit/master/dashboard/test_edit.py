@@ -17,12 +17,12 @@ REVISION = {"deployment.kubernetes.io/revision": "3"}
 async def api():
     api = Api()
     object.__setattr__(api.deps, "routes", {"edit": edit.answer})
-    await api.made("POST", DEPLOYMENTS, deployment() | {"metadata": {"name": "web", "annotations": REVISION}})
+    await api.request("POST", DEPLOYMENTS, deployment() | {"metadata": {"name": "web", "annotations": REVISION}})
     return api
 
 
 async def edited(api, old="replicas: 2", new="replicas: 5", path=WEB):
-    opened = await api.made("GET", f"{EDIT}?path={path}")
+    opened = await api.request("GET", f"{EDIT}?path={path}")
     assert old in opened["text"]
     return opened | {"path": path, "base": opened["text"], "text": opened["text"].replace(old, new)}
 
@@ -30,21 +30,21 @@ async def edited(api, old="replicas: 2", new="replicas: 5", path=WEB):
 async def test_server_fields_are_hidden_and_preserved_and_dry_run_writes_nothing(api):
     change, revision = await edited(api), api.store.revision
     assert not any(word in change["base"] for word in ("uid", "status", "managedFields", "resourceV", "annotations"))
-    assert "uid: " in (await api.made("GET", f"{EDIT}?path={WEB}&whole=true"))["text"]
-    tried = await api.made("POST", f"{EDIT}?dryRun=All", change)
+    assert "uid: " in (await api.request("GET", f"{EDIT}?path={WEB}&whole=true"))["text"]
+    tried = await api.request("POST", f"{EDIT}?dryRun=All", change)
     assert (tried["before"], tried["after"], api.store.revision) == (change["base"], change["text"], revision)
-    await api.made("POST", EDIT, change)
-    written = await api.made("GET", WEB)
+    await api.request("POST", EDIT, change)
+    written = await api.request("GET", WEB)
     assert (written["spec"]["replicas"], written["metadata"]["annotations"]) == (5, REVISION)
 
 
 async def test_concurrent_spec_change_conflicts_but_status_change_does_not(api):
     change = await edited(api)
-    await api.made("PATCH", f"{WEB}/status", {"status": {"replicas": 2}}, content_type=MERGE)
-    await api.made("POST", f"{EDIT}?dryRun=All", change)
-    await api.made("PATCH", WEB, {"spec": {"paused": True}}, content_type=MERGE)
+    await api.request("PATCH", f"{WEB}/status", {"status": {"replicas": 2}}, content_type=MERGE)
+    await api.request("POST", f"{EDIT}?dryRun=All", change)
+    await api.request("PATCH", WEB, {"spec": {"paused": True}}, content_type=MERGE)
     assert (await api.call("POST", EDIT, change)).status == 409
-    assert (await api.made("GET", WEB))["spec"]["replicas"] == 2
+    assert (await api.request("GET", WEB))["spec"]["replicas"] == 2
 
 
 @pytest.mark.parametrize(
@@ -66,9 +66,9 @@ async def test_invalid_yaml_is_rejected_with_a_message(api, old, new, words):
 async def test_secret_is_edited_as_plain_text_by_authorized_users_only(api):
     path, viewer = "/api/v1/namespaces/other/secrets/s", ClientCertificate("vera", ("orchestr8:viewers",))
     text = "\ufeffapiVersion: v1\r\nkind: Secret\r\nmetadata: {name: s}\r\ndata: {word: b3Blbg==, raw: /w==}\r\n"
-    await api.made("POST", EDIT, {"text": text, "namespace": "other"})
-    await api.made("POST", EDIT, await edited(api, "word: open", "word: shut", path))
-    assert (await api.made("GET", path))["data"] == {"word": "c2h1dA==", "raw": "/w=="}
+    await api.request("POST", EDIT, {"text": text, "namespace": "other"})
+    await api.request("POST", EDIT, await edited(api, "word: open", "word: shut", path))
+    assert (await api.request("GET", path))["data"] == {"word": "c2h1dA==", "raw": "/w=="}
     assert (await api.call("GET", f"{EDIT}?path={path}", who=viewer)).status == 403
     assert (await api.call("POST", EDIT, await edited(api), who=viewer)).status == 403
     assert (await api.call("GET", f"{EDIT}?path={DEPLOYMENTS}")).status == 400

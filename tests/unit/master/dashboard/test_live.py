@@ -51,14 +51,14 @@ async def test_each_watch_is_authorized_separately_and_resumes_from_its_revision
     m1, m2 = masters()
     binding = await let_edit(m1, "jo", "other")
     jo = await log_in(m1, who=certificate("jo"))
-    seen = (await m1.made("POST", OWN, {"metadata": {"name": "seen"}}))["metadata"]["resourceVersion"]
+    seen = (await m1.request("POST", OWN, {"metadata": {"name": "seen"}}))["metadata"]["resourceVersion"]
     for path in (FOREIGN, OWN):
-        await m1.made("POST", path, {"metadata": {"name": "missed"}, "data": {"a": "x\n\ndata: y\r"}})
+        await m1.request("POST", path, {"metadata": {"name": "missed"}, "data": {"a": "x\n\ndata: y\r"}})
     async with stream(m2, jo, f"{FOREIGN}?resourceVersion={seen}", f"{OWN}?resourceVersion={seen}") as next_event:
         refused, missed = sorted([await next_event("watch") for _ in range(2)], key=lambda each: each["index"])
         assert (refused["event"]["type"], refused["event"]["object"]["code"]) == ("ERROR", 403)
         assert missed["event"]["object"]["data"] == {"a": "x\n\ndata: y\r"}
-        await m1.made("DELETE", binding)
+        await m1.request("DELETE", binding)
         with trio.fail_after(RECHECK_SECONDS + 1):
             assert await next_event("never") is None
 
@@ -72,7 +72,7 @@ async def test_pulse_reports_the_quorum_and_logout_closes_the_stream(autojump_cl
         assert (pulse["quorum"], pulse["revision"], pulse["time"][:10]) == (True, m1.store.revision, "2026-01-02")
         has_quorum = False
         assert (await next_event("pulse"))["quorum"] is False
-        await m1.made("DELETE", SESSION, **root.how)
+        await m1.request("DELETE", SESSION, **root.how)
         with trio.fail_after(RECHECK_SECONDS + 1):
             assert await next_event("never") is None
 

@@ -26,13 +26,15 @@ CHROMIUM = "Mozilla/5.0 (X11; Linux x86_64)"
 
 
 async def new_code(api, who=ROOT):
-    return (await api.made("POST", f"{SESSION}/link", who=who))["code"]
+    return (await api.request("POST", f"{SESSION}/link", who=who))["code"]
 
 
 async def robots_token(api):
-    await api.made("POST", ACCOUNTS, {"metadata": {"name": "robot"}})
+    await api.request("POST", ACCOUNTS, {"metadata": {"name": "robot"}})
     await let_edit(api, "system:serviceaccount:default:robot", "default")
-    return (await api.made("POST", f"{ACCOUNTS}/robot/token", {"spec": {"expirationSeconds": 600}}))["status"]["token"]
+    return (await api.request("POST", f"{ACCOUNTS}/robot/token", {"spec": {"expirationSeconds": 600}}))["status"][
+        "token"
+    ]
 
 
 async def test_login_link_works_once_on_any_master_and_writes_nothing():
@@ -114,7 +116,7 @@ async def test_session_is_invalidated_together_with_its_token(autojump_clock, en
     if end == "expires":
         await trio.sleep(600)
     elif end == "account is deleted":
-        await m1.made("DELETE", f"{ACCOUNTS}/robot")
+        await m1.request("DELETE", f"{ACCOUNTS}/robot")
     else:
         trust.use(Authorities(new, None, 1), {})
     assert await browser.status_at(m2, pods) == 401
@@ -125,7 +127,7 @@ async def test_logout_applies_on_every_master_and_its_record_expires(autojump_cl
     browser, other = await log_in(m1, who=ROOT), await log_in(m1, who=ROOT)
 
     async def link_to_m2():
-        (link,) = (await m1.made("GET", f"{SESSION}/masters", **browser.how))["masters"]
+        (link,) = (await m1.request("GET", f"{SESSION}/masters", **browser.how))["masters"]
         assert link["server"] == "https://m2:6443"
         return link["code"]
 
@@ -137,8 +139,8 @@ async def test_logout_applies_on_every_master_and_its_record_expires(autojump_cl
     assert (await open_link(m2, unused)).status == 401
 
     await trio.sleep(limits.SESSION_IDLE_SECONDS + limits.LOGIN_LINK_SECONDS + 1)
-    await m1.made("DELETE", SESSION, **(await log_in(m1, who=ROOT)).how)
-    assert len((await m1.made("GET", "/api/v1/namespaces/kube-system/configmaps/orchestr8-logouts"))["data"]) == 1
+    await m1.request("DELETE", SESSION, **(await log_in(m1, who=ROOT)).how)
+    assert len((await m1.request("GET", "/api/v1/namespaces/kube-system/configmaps/orchestr8-logouts"))["data"]) == 1
 
 
 async def test_logout_limit_is_per_user(monkeypatch):

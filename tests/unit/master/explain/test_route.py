@@ -24,11 +24,11 @@ async def api():
 
 
 async def test_why_hides_node_details_from_a_namespace_user(api):
-    await api.made("POST", "/api/v1/nodes", {"metadata": {"name": "vault-1", "labels": {"disk": "classified"}}})
-    await api.made("POST", samples.PODS, samples.pod(nodeSelector={"disk": "ssd"}))
-    whole = await api.made("GET", "/orchestr8/v1/why/default/p")
+    await api.request("POST", "/api/v1/nodes", {"metadata": {"name": "vault-1", "labels": {"disk": "classified"}}})
+    await api.request("POST", samples.PODS, samples.pod(nodeSelector={"disk": "ssd"}))
+    whole = await api.request("GET", "/orchestr8/v1/why/default/p")
     assert "vault-1" in whole["text"] and "has disk=classified" in whole["text"]
-    own = await api.made("GET", "/orchestr8/v1/why/default/p", **ANN)
+    own = await api.request("GET", "/orchestr8/v1/why/default/p", **ANN)
     assert "0 of 1 nodes fit" in own["text"] and "didn't match Pod's node affinity/selector" in own["text"]
     assert "vault-1" not in json.dumps(own) and "classified" not in json.dumps(own)
     asked = ("default/none", "other/none", "default", "default/p/more")
@@ -43,11 +43,11 @@ async def test_why_hides_node_details_from_a_namespace_user(api):
 async def test_reach_lists_only_namespaces_that_the_caller_may_read(api):
     for number, (space, name) in enumerate((("default", "a"), ("default", "b"), ("other", "c")), 1):
         pods = f"/api/v1/namespaces/{space}/pods"
-        made = await api.made("POST", pods, samples.pod(name))
-        await api.made("PUT", f"{pods}/{name}/status", {**made, "status": {"podIP": f"10.70.0.{number}"}})
+        made = await api.request("POST", pods, samples.pod(name))
+        await api.request("PUT", f"{pods}/{name}/status", {**made, "status": {"podIP": f"10.70.0.{number}"}})
 
     async def seen(**who):
-        answer = await api.made("GET", "/orchestr8/v1/reach/default/a", **who)
+        answer = await api.request("GET", "/orchestr8/v1/reach/default/a", **who)
         return [each["workload"] for each in answer["egress"]["peers"]], answer["allNamespaces"]
 
     refused = await api.call("GET", "/orchestr8/v1/reach/default/a", **ANN)

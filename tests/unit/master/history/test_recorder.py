@@ -26,8 +26,8 @@ def keys(tmp_path):
 
 
 @asynccontextmanager
-async def running(api, folder, keys, others=ALONE):
-    async with DirectoryDisk(folder / "history") as plain, trio.open_nursery() as nursery:
+async def running(api, directory, keys, others=ALONE):
+    async with DirectoryDisk(directory / "history") as plain, trio.open_nursery() as nursery:
         disk = EncryptedDisk(plain, keys)
         history = History(api.store, api.deps.clock, disk)
         nursery.start_soon(history.run, others)
@@ -39,7 +39,7 @@ async def running(api, folder, keys, others=ALONE):
 
 async def write(api, *names):
     for name in names:
-        await api.made("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"name": name}})
+        await api.request("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"name": name}})
 
 
 def compact(api):

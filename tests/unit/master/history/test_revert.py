@@ -29,18 +29,18 @@ def secret(value):
 
 
 async def image(api):
-    return (await api.made("GET", f"{DEPLOYMENTS}/web"))["spec"]["template"]["spec"]["containers"][0]["image"]
+    return (await api.request("GET", f"{DEPLOYMENTS}/web"))["spec"]["template"]["spec"]["containers"][0]["image"]
 
 
 async def test_revisions_record_user_changes_and_omit_controller_writes(api):
-    await api.made("POST", DEPLOYMENTS, deployment(), who=ANN)
-    live = await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
-    await api.made("PATCH", f"{DEPLOYMENTS}/web/status", {"status": {"replicas": 1}}, content_type=MERGE)
+    await api.request("POST", DEPLOYMENTS, deployment(), who=ANN)
+    live = await api.request("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
+    await api.request("PATCH", f"{DEPLOYMENTS}/web/status", {"status": {"replicas": 1}}, content_type=MERGE)
     api.write({**live, "spec": {**live["spec"], "replicas": 7}})
-    await api.made("PATCH", f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 3}}, content_type=MERGE, who=ANN)
-    await api.made("PUT", f"{DEPLOYMENTS}/web?dryRun=All", deployment(image="never"))
-    await api.made("POST", "/apis/coordination.k8s.io/v1/namespaces/default/leases", {"metadata": {"name": "web"}})
-    await api.made("DELETE", f"{DEPLOYMENTS}/web", who=ANN)
+    await api.request("PATCH", f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 3}}, content_type=MERGE, who=ANN)
+    await api.request("PUT", f"{DEPLOYMENTS}/web?dryRun=All", deployment(image="never"))
+    await api.request("POST", "/apis/coordination.k8s.io/v1/namespaces/default/leases", {"metadata": {"name": "web"}})
+    await api.request("DELETE", f"{DEPLOYMENTS}/web", who=ANN)
 
     expected = [
         ("Created", "ann", ""),
@@ -55,9 +55,9 @@ async def test_revisions_record_user_changes_and_omit_controller_writes(api):
 
 
 async def test_a_change_and_a_deletion_are_reverted_as_the_caller(api):
-    first = await api.made("POST", DEPLOYMENTS, deployment())
-    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
-    third = await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:3"))
+    first = await api.request("POST", DEPLOYMENTS, deployment())
+    await api.request("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
+    third = await api.request("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:3"))
     (step,) = (await api.read("revert", WEB))["steps"]
     assert "nginx:3" in step["before"] and "nginx:2" in step["after"] and await image(api) == "nginx:3"
 
@@ -67,26 +67,26 @@ async def test_a_change_and_a_deletion_are_reverted_as_the_caller(api):
     assert await image(api) == "nginx:1"
     assert (await api.revert(WEB, to=first["metadata"]["resourceVersion"]))["steps"] == []
     await api.revert(WEB, before=third["metadata"]["resourceVersion"])
-    await api.made("DELETE", f"{DEPLOYMENTS}/web")
+    await api.request("DELETE", f"{DEPLOYMENTS}/web")
     await api.revert(WEB)
     assert await image(api) == "nginx:2"
     assert (await api.lines("revisions", WEB))[-1] == ("Created", "ann", "")
 
 
 async def test_version_older_than_the_retention_period_can_be_restored(api, autojump_clock):
-    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.request("POST", DEPLOYMENTS, deployment())
     await trio.sleep(7 * 86_400 + 1)
     assert await api.lines("revisions", WEB) == []
-    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="broken"))
+    await api.request("PUT", f"{DEPLOYMENTS}/web", deployment(image="broken"))
     await api.revert(WEB)
     assert await image(api) == "nginx:1"
 
 
 async def test_revert_requires_an_up_to_date_plan(api):
-    await api.made("POST", DEPLOYMENTS, deployment())
-    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
+    await api.request("POST", DEPLOYMENTS, deployment())
+    await api.request("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
     plan = await api.read("revert", WEB)
-    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:3"))
+    await api.request("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:3"))
     for given in ({"plan": plan["plan"]}, {}):
         assert (await api.history_call("revert", WEB, method="POST", **given)).status == 409
     assert await image(api) == "nginx:3"
@@ -110,7 +110,7 @@ async def test_revert_requires_an_up_to_date_plan(api):
     ],
 )
 async def test_invalid_requests_get_an_error_message(api, what, subject, query, status, words):
-    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.request("POST", DEPLOYMENTS, deployment())
     answer = await api.history_call(what, subject, **query)
     assert (answer.status, words in answer.value["message"]) == (status, True), answer.body
 
@@ -118,8 +118,8 @@ async def test_invalid_requests_get_an_error_message(api, what, subject, query, 
 async def test_history_requires_get_permission_and_diffs_mask_secrets(api):
     path, subject = "/api/v1/namespaces/default/secrets", "secrets/default/key"
     await api.grant("bob", "edit", "other")
-    await api.made("POST", path, secret(b"first"))
-    changed = await api.made("PUT", f"{path}/key", secret(b"second"))
+    await api.request("POST", path, secret(b"first"))
+    changed = await api.request("PUT", f"{path}/key", secret(b"second"))
     revision = changed["metadata"]["resourceVersion"]
     for who in (VIEWER, BOB):
         for what in ("timeline", "revisions", "diff", "object", "revert"):
@@ -141,16 +141,16 @@ async def test_history_requires_get_permission_and_diffs_mask_secrets(api):
 
 async def test_timeline_hides_names_without_list_permission(api):
     role = {"metadata": {"name": "getter"}, "rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]}]}
-    await api.made("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", role)
+    await api.request("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", role)
     await api.grant("bob", "getter", "default")
-    await api.made("POST", "/api/v1/namespaces/default/secrets", secret(b"first"))
+    await api.request("POST", "/api/v1/namespaces/default/secrets", secret(b"first"))
     assert await api.lines("timeline", "secrets/default/key", fields=["name"], who=BOB) == [("key",)]
     assert await api.lines("timeline", fields=["name"], who=BOB) == []
 
 
 async def test_viewer_can_see_the_revert_plan_but_not_apply_it(api):
-    await api.made("POST", DEPLOYMENTS, deployment())
-    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
+    await api.request("POST", DEPLOYMENTS, deployment())
+    await api.request("PUT", f"{DEPLOYMENTS}/web", deployment(image="nginx:2"))
     plan = await api.read("revert", WEB, who=VIEWER)
     assert plan["steps"][0]["problem"] == "you do not have permission to update deployments.apps here"
     done = await api.read("revert", WEB, who=VIEWER, method="POST", plan=plan["plan"])
@@ -158,10 +158,10 @@ async def test_viewer_can_see_the_revert_plan_but_not_apply_it(api):
 
 
 async def test_recreated_namespace_hides_the_history_of_its_predecessor(api):
-    await api.made("POST", "/api/v1/namespaces/other/secrets", secret(b"first"))
-    await api.made("DELETE", "/api/v1/namespaces/other")
+    await api.request("POST", "/api/v1/namespaces/other/secrets", secret(b"first"))
+    await api.request("DELETE", "/api/v1/namespaces/other")
     api.empty_namespace("other")
-    await api.made("POST", "/api/v1/namespaces", {"metadata": {"name": "other"}})
+    await api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "other"}})
     await api.grant("bob", "admin", "other")
     assert await api.lines("revisions", "secrets/other/key", who=BOB) == []
     assert (await api.history_call("revert", "secrets/other/key", who=BOB)).status == 404
@@ -171,31 +171,31 @@ async def test_recreated_namespace_hides_the_history_of_its_predecessor(api):
 
 async def test_namespace_revert_restores_its_objects_and_reports_lost_data(api):
     core = "/api/v1/namespaces/other"
-    await api.made("POST", "/apis/apps/v1/namespaces/other/deployments", deployment())
-    await api.made("POST", f"{core}/secrets", secret(b"first"))
-    await api.made("POST", f"{core}/services", {"metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}})
-    await api.made(
+    await api.request("POST", "/apis/apps/v1/namespaces/other/deployments", deployment())
+    await api.request("POST", f"{core}/secrets", secret(b"first"))
+    await api.request("POST", f"{core}/services", {"metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}})
+    await api.request(
         "POST", f"{core}/serviceaccounts", {"metadata": {"name": "default"}, "imagePullSecrets": [{"name": "key"}]}
     )
-    await api.made("POST", f"{core}/configmaps", {"metadata": {"name": "unwanted"}})
-    await api.made("DELETE", f"{core}/configmaps/unwanted")
+    await api.request("POST", f"{core}/configmaps", {"metadata": {"name": "unwanted"}})
+    await api.request("DELETE", f"{core}/configmaps/unwanted")
     template = {"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}}
     for name in ("done", "running"):
         job = {"metadata": {"name": name}, "spec": {"template": template}}
-        job = await api.made("POST", "/apis/batch/v1/namespaces/other/jobs", job)
+        job = await api.request("POST", "/apis/batch/v1/namespaces/other/jobs", job)
         if name == "done":
             api.write({**job, "status": {"conditions": [{"type": "Complete", "status": "True"}]}})
     owner = {"apiVersion": "batch/v1", "kind": "Job", "name": "running", "uid": "u", "controller": True}
     api.write({"kind": "Pod", "metadata": {"namespace": "other", "name": "p", "ownerReferences": [owner]}, **template})
     for name in ("kept", "lost"):
         claim = {"metadata": {"name": name}, "spec": {**CLAIM, "volumeName": name}}
-        uid = (await api.made("POST", f"{core}/persistentvolumeclaims", claim))["metadata"]["uid"]
+        uid = (await api.request("POST", f"{core}/persistentvolumeclaims", claim))["metadata"]["uid"]
         if name == "kept":
             spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}}
             spec["claimRef"] = {"namespace": "other", "name": name, "uid": uid}
-            await api.made("POST", "/api/v1/persistentvolumes", {"metadata": {"name": name}, "spec": spec})
+            await api.request("POST", "/api/v1/persistentvolumes", {"metadata": {"name": name}, "spec": spec})
 
-    await api.made("DELETE", core, who=ANN)
+    await api.request("DELETE", core, who=ANN)
     early = await api.history_call("revert", "namespaces//other")
     assert (early.status, "still being deleted" in early.value["message"]) == (409, True)
     api.empty_namespace("other")
@@ -219,9 +219,9 @@ async def test_namespace_revert_restores_its_objects_and_reports_lost_data(api):
         "The claim lost will be restored EMPTY",
         "Skipped (1)",
     ]
-    assert "uid" not in (await api.made("GET", "/api/v1/persistentvolumes/kept"))["spec"]["claimRef"]
-    assert "volumeName" not in (await api.made("GET", f"{core}/persistentvolumeclaims/lost"))["spec"]
-    assert (await api.made("GET", f"{core}/secrets/key"))["data"] == secret(b"first")["data"]
+    assert "uid" not in (await api.request("GET", "/api/v1/persistentvolumes/kept"))["spec"]["claimRef"]
+    assert "volumeName" not in (await api.request("GET", f"{core}/persistentvolumeclaims/lost"))["spec"]
+    assert (await api.request("GET", f"{core}/secrets/key"))["data"] == secret(b"first")["data"]
 
     api.remove("Secret", "other", "key")  # simulate a first revert that was interrupted
     assert [each["name"] for each in (await api.revert("namespaces//other"))["steps"]] == ["key"]
@@ -229,31 +229,31 @@ async def test_namespace_revert_restores_its_objects_and_reports_lost_data(api):
 
 async def test_custom_objects_have_revisions_and_are_restored_with_their_crd(api, nursery):
     nursery.start_soon(establish_definitions, api)
-    await api.made("POST", DEFINITIONS, DEFINITION)
+    await api.request("POST", DEFINITIONS, DEFINITION)
     async with api.store.watch(api.store.revision) as established:
         await anext(established)
-    await api.made(
+    await api.request(
         "POST", PETS, {"apiVersion": "example.com/v1", "kind": "Pet", "metadata": {"name": "tom"}, "legs": 4}
     )
     for patch in ({"legs": 3}, {"status": {"mood": "sad"}}):
-        await api.made("PATCH", f"{PETS}/tom", patch, content_type=MERGE)
+        await api.request("PATCH", f"{PETS}/tom", patch, content_type=MERGE)
     assert await api.lines("revisions", "pets.example.com/default/tom", ["message"]) == [("",), ("legs: 4 → 3",)]
     await api.revert("pet/default/tom")
 
-    await api.made("DELETE", f"{DEFINITIONS}/pets.example.com")
+    await api.request("DELETE", f"{DEFINITIONS}/pets.example.com")
     api.remove("Pet.example.com", "default", "tom")
     api.remove("CustomResourceDefinition", "", "pets.example.com")
 
     await api.revert("customresourcedefinitions//pets.example.com")
-    assert (await api.made("GET", f"{PETS}/tom"))["legs"] == 4
+    assert (await api.request("GET", f"{PETS}/tom"))["legs"] == 4
 
 
 async def test_revert_keeps_fields_that_the_cluster_assigned_later(api):
     claims = "/api/v1/namespaces/default/persistentvolumeclaims"
-    claim = await api.made("POST", claims, {"metadata": {"name": "data"}, "spec": CLAIM})
+    claim = await api.request("POST", claims, {"metadata": {"name": "data"}, "spec": CLAIM})
     metadata = {**claim["metadata"], "annotations": {"pv.kubernetes.io/bound-by-controller": "yes"}}
     api.write({**claim, "metadata": metadata, "spec": {**claim["spec"], "volumeName": "v"}})
-    await api.made("PATCH", f"{claims}/data", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
+    await api.request("PATCH", f"{claims}/data", {"metadata": {"labels": {"a": "b"}}}, content_type=MERGE)
     await api.revert("persistentvolumeclaims/default/data", to=claim["metadata"]["resourceVersion"])
-    live = await api.made("GET", f"{claims}/data")
+    live = await api.request("GET", f"{claims}/data")
     assert (live["spec"]["volumeName"], "labels" in live["metadata"]) == ("v", False)

@@ -43,7 +43,7 @@ def node(**conditions):
 
 async def test_timeline_filters_by_workload_node_and_namespace(api):
     api.write(node(Ready="True"))
-    await api.made("POST", DEPLOYMENTS, deployment(), who=ANN)
+    await api.request("POST", DEPLOYMENTS, deployment(), who=ANN)
     api.write(pod("other-5f-y", node="w2"))
     api.write(pod())
     api.write(pod(node="w1"))
@@ -90,15 +90,15 @@ async def test_timeline_filters_by_workload_node_and_namespace(api):
 
 async def test_rollouts_record_author_and_healthy_time(api, autojump_clock):
     async def report(available, seconds):
-        live = await api.made("GET", f"{DEPLOYMENTS}/web")
+        live = await api.request("GET", f"{DEPLOYMENTS}/web")
         status = {"replicas": 2, "updatedReplicas": 2, "availableReplicas": available}
         api.write({**live, "status": {**status, "observedGeneration": live["metadata"]["generation"]}})
         await trio.sleep(seconds)
 
-    await api.made("POST", DEPLOYMENTS, deployment(), who=ANN)
+    await api.request("POST", DEPLOYMENTS, deployment(), who=ANN)
     for available, seconds in ((2, 100), (1, 7), (2, 20)):
         await report(available, seconds)
-    await api.made("PUT", f"{DEPLOYMENTS}/web", deployment(image="broken"))
+    await api.request("PUT", f"{DEPLOYMENTS}/web", deployment(image="broken"))
     await report(0, 50)
     await api.revert(WEB)
     await report(2, 5)
@@ -117,7 +117,7 @@ async def test_rollouts_record_author_and_healthy_time(api, autojump_clock):
 async def test_exception_while_recording_skips_only_that_entry(api, monkeypatch):
     monkeypatch.setattr(recorder, "note_of", lambda change: 1 / 0 if change.key.name == "odd" else None)
     for name in ("odd", "web"):
-        await api.made("POST", DEPLOYMENTS, deployment(name))
+        await api.request("POST", DEPLOYMENTS, deployment(name))
     assert await api.lines("timeline", fields=["name"]) == [("web",)]
 
 

@@ -31,7 +31,7 @@ async def roll_out(api, seconds, *, healthy):
     moment = Moment(api.deps.clock.now(), trio.current_time())
     for write in deployment.decide(api.store.view(), Key("Deployment", "default", "web"), moment).writes:
         api.store.put(write.obj)
-    now = await api.made("GET", WEB)
+    now = await api.request("GET", WEB)
     api.write({**now, "status": {"observedGeneration": now["metadata"]["generation"], **(WELL if healthy else {})}})
     await api.history.catch_up()
     await trio.sleep(seconds)
@@ -40,17 +40,17 @@ async def roll_out(api, seconds, *, healthy):
 async def set_image(api, image, user):
     change = {"spec": {"template": {"spec": {"containers": [{"name": "main", "image": image}]}}}}
     how = {"impersonate_user": user, "impersonate_group": "system:masters"}
-    await api.made("PATCH", WEB, change, content_type=MERGE, **how)
+    await api.request("PATCH", WEB, change, content_type=MERGE, **how)
 
 
 async def test_newest_healthy_revision_is_suggested_and_its_patch_rolls_back(autojump_clock):
     api = serving()
-    await api.made("POST", samples.DEPLOYMENTS, samples.deployment())
+    await api.request("POST", samples.DEPLOYMENTS, samples.deployment())
     await roll_out(api, 60, healthy=True)
     for number, user, healthy in ((2, "bo", True), (3, "cy", False), (4, "di", False)):
         await set_image(api, f"web:{number}", user)
         await roll_out(api, 100 * number, healthy=healthy)
-    rows = (await api.made("GET", f"{ROUTE}/deployments/web"))["revisions"]
+    rows = (await api.request("GET", f"{ROUTE}/deployments/web"))["revisions"]
     assert [(each["number"], each["healthySeconds"], each["images"]) for each in rows] == [
         (4, 0, ["web:4"]),
         (2, 200, ["web:2"]),
@@ -59,25 +59,25 @@ async def test_newest_healthy_revision_is_suggested_and_its_patch_rolls_back(aut
     ]
     assert [each["author"] for each in rows if each["number"] > 1] == ["di", "bo", "cy"]
 
-    way = await api.made("GET", f"{ROUTE}/deployments/web/2")
+    way = await api.request("GET", f"{ROUTE}/deployments/web/2")
     assert way["present"].replace("web:4", "web:2") == way["earlier"] != way["present"]
-    await api.made("PATCH", WEB, way["patch"], content_type=f"application/{way['patchType']}-patch+json")
+    await api.request("PATCH", WEB, way["patch"], content_type=f"application/{way['patchType']}-patch+json")
     await roll_out(api, 50, healthy=True)
-    now = (await api.made("GET", f"{ROUTE}/deployments/web"))["revisions"][0]
+    now = (await api.request("GET", f"{ROUTE}/deployments/web"))["revisions"][0]
     assert (now["number"], now["isCurrent"], now["healthySeconds"], now["images"]) == (5, True, 250, ["web:2"])
 
 
 async def test_route_requires_read_access_to_the_workload_and_its_revisions():
     api = serving()
     await with_revisions(api, "StatefulSet", "db:1", "db:2")
-    first = await api.made("GET", f"{APPS}/controllerrevisions/web-1")
+    first = await api.request("GET", f"{APPS}/controllerrevisions/web-1")
     odd = {**first, "metadata": {"name": "odd", "ownerReferences": first["metadata"]["ownerReferences"]}}
-    await api.made("POST", f"{APPS}/controllerrevisions", {**odd, "revision": 0, "data": {"spec": []}})
+    await api.request("POST", f"{APPS}/controllerrevisions", {**odd, "revision": 0, "data": {"spec": []}})
     for resource in ("statefulsets", "controllerrevisions"):
         refused = await api.call("GET", f"{ROUTE}/statefulsets/web", **ANN)
         assert refused.status == 403 and resource in refused.value["message"]
         await allow_ann(api, "apps", resource)
-    rows = (await api.made("GET", f"{ROUTE}/statefulsets/web", **ANN))["revisions"]
+    rows = (await api.request("GET", f"{ROUTE}/statefulsets/web", **ANN))["revisions"]
     assert [(each["number"], each["healthySeconds"]) for each in rows] == [(2, 0), (1, None)]
     for wrong in ("statefulsets/none", "statefulsets/web/7", "statefulsets/web/x", "pods/web", "statefulsets"):
         assert (await api.call("GET", f"{ROUTE}/{wrong}", **ANN)).status == 404

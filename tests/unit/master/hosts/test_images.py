@@ -36,10 +36,10 @@ def of_worker(api: Api) -> FakeWorker:
 
 async def test_blob_chunk_is_streamed_to_the_node(api: Api) -> None:
     worker, piece = of_worker(api), bytes(700_000)
-    answer = await api.made("PUT", f"{PATH}?node=w1&size=900000&offset=5", piece)
+    answer = await api.request("PUT", f"{PATH}?node=w1&size=900000&offset=5", piece)
     assert answer == {"bytes": 700_005, "complete": False}
     assert worker.opened == [("w1", "image.blob.put", {"digest": DIGEST, "size_bytes": 900000, "offset": 5})]
-    assert b"".join(worker.heard) == piece and len(worker.heard) > 1
+    assert b"".join(worker.received) == piece and len(worker.received) > 1
 
 
 async def test_blob_upload_requires_an_administrator_a_node_and_a_size(api: Api) -> None:
@@ -55,8 +55,8 @@ async def test_pod_inherits_pull_secrets_unless_it_sets_its_own(api: Api) -> Non
     account = ServiceAccount(metadata=ObjectMeta(name="puller", namespace="default"), image_pull_secrets=secrets)
     api.store.put(account)
     spec = {**POD["spec"], "serviceAccountName": "puller"}  # type: ignore[dict-item]
-    made = await api.made("POST", "/api/v1/namespaces/default/pods", {**POD, "spec": spec})
+    made = await api.request("POST", "/api/v1/namespaces/default/pods", {**POD, "spec": spec})
     assert made["spec"]["imagePullSecrets"] == [{"name": "login"}]
     own = {**POD, "metadata": {"name": "own"}, "spec": {**spec, "imagePullSecrets": [{"name": "mine"}]}}
-    made = await api.made("POST", "/api/v1/namespaces/default/pods", own)
+    made = await api.request("POST", "/api/v1/namespaces/default/pods", own)
     assert made["spec"]["imagePullSecrets"] == [{"name": "mine"}]

@@ -27,11 +27,11 @@ async def test_usage_survives_an_agent_restart_with_a_gap_for_the_downtime(autoj
         await node.start_agent()
         await until(lambda: node.masters["m1"].connections)
         await trio.sleep(5)
-        (item,) = (await s.api.made("GET", f"{USAGE}/nodes/w1?minutes=4"))["items"]
+        (item,) = (await s.api.request("GET", f"{USAGE}/nodes/w1?minutes=4"))["items"]
         assert item["memoryBytes"] == [None, 4 * GIB, None, GIB]
         assert item["diskBytes"] == [None, 50 * GIB, None, 50 * GIB]
         assert item["start"] + 3 * item["stepSeconds"] == s.clock.now().timestamp() // 60 * 60
-        (item,) = (await s.api.made("GET", f"{USAGE}/namespaces/default/pods"))["items"]
+        (item,) = (await s.api.request("GET", f"{USAGE}/namespaces/default/pods"))["items"]
         assert (item["name"], len(item["cpuCores"]), "diskBytes" in item) == ("a", 1440, False)
         assert [value is None for value in item["cpuCores"][-4:]] == [True, False, True, False]
 
@@ -40,11 +40,11 @@ async def test_unavailable_usage_is_reported_with_the_reason(autojump_clock):
     async with site() as s:
         s.older.add("w1")
         s.silent.add("w2")
-        older, silent = (await s.api.made("GET", f"{USAGE}/nodes"))["items"]
+        older, silent = (await s.api.request("GET", f"{USAGE}/nodes"))["items"]
         assert "older version" in older["unknown"] and "did not respond" in silent["unknown"]
         assert "cpuCores" not in older
         s.api.store.put(msgspec.structs.replace(pod(), spec=msgspec.structs.replace(pod().spec, node_name=None)))
-        assert (await s.api.made("GET", f"{USAGE}/pods"))["items"][0]["unknown"] == "the pod is not scheduled yet"
+        assert (await s.api.request("GET", f"{USAGE}/pods"))["items"][0]["unknown"] == "the pod is not scheduled yet"
 
 
 async def test_route_requires_metrics_permissions_and_rejects_invalid_input(autojump_clock):

@@ -20,17 +20,17 @@ async def test_route_returns_only_the_dates_of_certificates_that_ingresses_use(a
     pem = AUTHORITY.certificate_pem
     for name, content in (("site", pem), ("garbage", b"x"), ("unnamed", pem)):
         secret = {"metadata": {"name": name}, "data": {"tls.crt": base64.b64encode(content).decode()}}
-        await api.made("POST", "/api/v1/namespaces/default/secrets", secret)
+        await api.request("POST", "/api/v1/namespaces/default/secrets", secret)
     spec = {
         "defaultBackend": {"service": {"name": "web", "port": {"number": 80}}},
         "tls": [{"secretName": name} for name in ("site", "garbage", "missing")],
     }
     ingresses = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
-    await api.made("POST", ingresses, {"metadata": {"name": "web"}, "spec": spec})
+    await api.request("POST", ingresses, {"metadata": {"name": "web"}, "spec": spec})
     assert (await api.call("GET", f"{ROUTE}/default", **ANN)).status == 403
     await allow_ann(api, "networking.k8s.io", "ingresses")
-    dates = await api.made("GET", f"{ROUTE}/default", **ANN)
-    assert dates == await api.made("GET", ROUTE)
+    dates = await api.request("GET", f"{ROUTE}/default", **ANN)
+    assert dates == await api.request("GET", ROUTE)
     assert dates.pop("default/site")["validUntil"] == f"{certificates.read(pem).not_after:%Y-%m-%dT%H:%M:%SZ}"
     assert dates == {"default/garbage": None, "default/missing": None}
     assert (await api.call("GET", ROUTE, **ANN)).status == 403

@@ -15,7 +15,7 @@ from tests.support.controllers.cluster import World, node
 from tests.support.scheduler.devices import claim, claiming_pod, stored
 
 
-def told(world: World) -> set[str]:
+def reported(world: World) -> set[str]:
     (message,) = NodeAssignments("a").full_state(world.view)
     return {f"{kind} {name}" for kind, _, name in Assignments().accept(message).objects if kind != "Node"}
 
@@ -29,14 +29,14 @@ def world_with_a_pod(*features: str) -> World:
 
 
 def test_a_node_sees_only_the_claims_of_its_pods() -> None:
-    assert told(world_with_a_pod(CLAIMS_FEATURE)) == {"Namespace default", "Pod p", "ResourceClaim used"}
+    assert reported(world_with_a_pod(CLAIMS_FEATURE)) == {"Namespace default", "Pod p", "ResourceClaim used"}
 
 
 def test_older_worker_receives_a_pod_with_claims_only_when_it_is_terminating() -> None:
     world = world_with_a_pod()
-    assert told(world) == set()
+    assert reported(world) == set()
     world.put(with_metadata(world.get(Pod, "p"), deletion_timestamp=world.now.wall))
-    assert "Pod p" in told(world)
+    assert "Pod p" in reported(world)
 
 
 def test_status_report_preserves_resource_claim_statuses() -> None:

@@ -74,10 +74,10 @@ async def test_silent_host_is_dead_only_when_every_probe_fails(
     mine: bool, others: dict[str, bool | None], dead: bool, autojump_clock: trio.abc.Clock
 ) -> None:
     async with masters("m1", "m2") as made:
-        began = trio.current_time()
+        started = trio.current_time()
         async with opinion_of(made, mine, others) as opinion:
             await trio.sleep(7.9)  # the lease plus the eviction timeout
-            assert is_dead(opinion.evidence("w1"), began, trio.current_time()) == dead
+            assert is_dead(opinion.evidence("w1"), started, trio.current_time()) == dead
             assert not any(opinion.evidence(name).unanswered_at > 0 for name in others), (
                 "nobody looks for those that are well"
             )

@@ -15,8 +15,8 @@ from tests.support.volumes.world import world
 
 
 def handlers(messages: list[dict[str, Any]]) -> list[str]:
-    told = (each for message in messages for each in (*message.get("objects", ()), *message.get("put", ())))
-    return [codec.decode("RuntimeClass", each["data"]).handler for each in told if each["kind"] == "RuntimeClass"]
+    reported = (each for message in messages for each in (*message.get("objects", ()), *message.get("put", ())))
+    return [codec.decode("RuntimeClass", each["data"]).handler for each in reported if each["kind"] == "RuntimeClass"]
 
 
 def test_node_receives_the_runtime_class_of_its_pod_and_its_deletion() -> None:

@@ -187,8 +187,8 @@ async def test_pod_conditions_of_other_writers_are_preserved(autojump_clock: tri
         there = get(made, Pod, "a")
         conditions = (*there.status.conditions, PodCondition(type=gate, status="True"))
         made.store.put(msgspec.structs.replace(there, status=PodStatus(phase="Pending", conditions=conditions)))
-        said = [PodCondition(type=type_, status="False") for type_ in (gate, removed, "PodScheduled", "Ready")]
-        await worker.call("node.status", {"pods": [status("a", phase="Running", conditions=tuple(said))]})
+        output = [PodCondition(type=type_, status="False") for type_ in (gate, removed, "PodScheduled", "Ready")]
+        await worker.call("node.status", {"pods": [status("a", phase="Running", conditions=tuple(output))]})
         by_type = {each.type: each.status for each in get(made, Pod, "a").status.conditions}
         assert by_type == {"PodScheduled": "True", gate: "True", "Ready": "False"}
 
@@ -326,9 +326,9 @@ async def test_repeated_event_increments_the_count(autojump_clock: trio.abc.Cloc
             "uid": "uid-a",
             "fieldPath": "spec.containers{a}",
         }
-        said = {"regarding": regarding, "type": "Normal", "reason": "Pulled", "message": "in 0.2 s"}
+        output = {"regarding": regarding, "type": "Normal", "reason": "Pulled", "message": "in 0.2 s"}
         for _ in range(2):
-            await worker.call("node.events", {"events": [said]})
+            await worker.call("node.events", {"events": [output]})
         (event,) = made.store.view().list(Event)
         assert (event.count, event.reason, event.involved_object.uid) == (2, "Pulled", "uid-a")
         assert event.involved_object.field_path == "spec.containers{a}"

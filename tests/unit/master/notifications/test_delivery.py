@@ -11,7 +11,7 @@ from orchestr8 import limits
 from orchestr8.master.policy.address_guard import AddressGuard
 from tests.support.notifications.channels import MAIL
 from tests.support.notifications.delivery import outcome
-from tests.support.notifications.receivers import LOGIN, Mailbox, Webhook, babbler, server_tls
+from tests.support.notifications.receivers import LOGIN, Mailbox, Webhook, endless_server, server_tls
 from tests.support.ports import free_port
 
 # aiosmtpd warns about a deprecated field that it sets itself, and about a login that it does not know is over TLS.
@@ -89,7 +89,7 @@ async def test_cleartext_email_requires_the_smtp_plain_scheme():
 
 @pytest.mark.parametrize(("scheme", "line"), [("smtp+plain", b"220-KEY and more\r\n"), ("http", b"KEY\r\n")])
 async def test_server_with_another_protocol_is_disconnected_and_not_quoted(scheme, line):
-    with babbler(line) as (port, gone):
+    with endless_server(line) as (port, gone):
         assert "uses another protocol" in await outcome(f"{scheme}://127.0.0.1:{port}")
         assert await trio.to_thread.run_sync(gone.wait, 30)
 
@@ -99,6 +99,6 @@ async def test_silent_server_is_disconnected_after_the_timeout(monkeypatch):
     monkeypatch.setattr(
         socket.socket, "settimeout", lambda self, _: self.setblocking(True)
     )  # simulate a server that sends an occasional byte
-    with babbler(b"") as (port, gone):
+    with endless_server(b"") as (port, gone):
         assert "did not respond within" in await outcome(f"http://127.0.0.1:{port}")
         assert await trio.to_thread.run_sync(gone.wait, 30)

@@ -76,7 +76,7 @@ class Leader:
         return await self.api.store.propose(txn)
 
     async def add(self, name, namespace="kube-system", **keys):
-        await self.api.made("POST", f"{PATH}/{namespace}/{name}", {"url": f"https://example.org/{name}", **keys})
+        await self.api.request("POST", f"{PATH}/{namespace}/{name}", {"url": f"https://example.org/{name}", **keys})
 
     async def having(self, minutes, *hurt, **more):
         self.problems = [problem(each, since=self.api.deps.clock.now(), **more) for each in hurt]
@@ -113,7 +113,7 @@ async def test_each_channel_is_notified_once_of_matching_problems(autojump_clock
         assert story("/chosen") == [["+pod other/b"], ["-pod other/b"]]
         assert story("/own") == [["+pod default/a"], ["-pod default/a"]]
         assert {path for path, _, is_guarded in leader.outside.got if is_guarded} == {"/own"}
-        await leader.api.made("DELETE", f"{PATH}/default/own")
+        await leader.api.request("DELETE", f"{PATH}/default/own")
         await trio.sleep(MINUTE)
         assert len(record.stored_keys(leader.api.store.view())) == 3
 
@@ -143,7 +143,7 @@ async def test_channel_is_reported_after_five_failures_and_later_catches_up(auto
             " the server responded with status 500."
             " Next: orchestr8 notify test own -n default"
         )
-        assert [each["state"] for each in (await leader.api.made("GET", PATH))["channels"]] == ["Working", "Failing"]
+        assert [each["state"] for each in (await leader.api.request("GET", PATH))["channels"]] == ["Working", "Failing"]
         leader.outside.refused.clear()
         await trio.sleep(8 * MINUTE)
         assert leader.outside.story("/own") == [["+pod default/a"]]
@@ -182,9 +182,9 @@ def test_flood_of_workload_problems_does_not_hide_cluster_problems():
     notice = decide.next_notice(NotificationRecord(), by_id([*alike, *flood]), {}, NOW)
     assert sum(each.subject.namespace == "shop" for each in notice.opened.values()) == PROBLEMS_SHOWN
     assert len(notice.opened) + notice.untold == 1050
-    told = decide.after_delivery(NotificationRecord(), notice, NOW)
-    assert len(msgspec.json.encode(told)) < 2**19
-    later = decide.next_notice(told, by_id([*alike, *flood, problem("node w1")]), {}, NOW + dt.timedelta(hours=1))
+    reported = decide.after_delivery(NotificationRecord(), notice, NOW)
+    assert len(msgspec.json.encode(reported)) < 2**19
+    later = decide.next_notice(reported, by_id([*alike, *flood, problem("node w1")]), {}, NOW + dt.timedelta(hours=1))
     assert [each.hurts for each in later.opened.values()] == ["node w1"]
 
 
@@ -192,7 +192,7 @@ async def test_routes_require_secret_permissions_and_reveal_no_credentials():
     leader = Leader()
     api = leader.api
     await grant(api, "ann", "default", {"apiGroups": [""], "resources": ["secrets"], "verbs": ["*"]})
-    await api.made("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "plain"}})
+    await api.request("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "plain"}})
 
     async def statuses(namespace, **how):
         one = f"{PATH}/{namespace}/chat"
@@ -227,12 +227,12 @@ async def test_status_metrics_and_notifications_agree_during_leader_and_quorum_l
         )
         await world.stores()[0].propose(Txn("user", (), tuple(puts)))
         await until(lambda: outside.got)
-        (told,) = outside.got[0][1]["opened"]
+        (reported,) = outside.got[0][1]["opened"]
         for deps in world.api():
             (shown,) = json.loads(json.dumps((await deps.status_fn())["problems"]))
-            assert shown["since"] and {**shown, "since": told["since"]} == told
+            assert shown["since"] and {**shown, "since": reported["since"]} == reported
             text = (await ApiHandler(deps).handle(Request("GET", "/metrics", certificate=ADMIN))).body
-            assert [e.labels["hurts"] for e in samples(text) if e.name == "orchestr8_problem"] == [told["hurts"]]
+            assert [e.labels["hurts"] for e in samples(text) if e.name == "orchestr8_problem"] == [reported["hurts"]]
 
         first = outside.got[0][1]["master"]
         await until(lambda: record.stored_keys(world.stores()[0].view()))
@@ -242,5 +242,5 @@ async def test_status_metrics_and_notifications_agree_during_leader_and_quorum_l
         await world.masters[second].kill()
         await until(lambda: len(outside.got) == 3)
         (last,) = world.masters.keys() - {first, second}
-        assert outside.story("/all") == [[f"+{told['hurts']}"], [f"+master {first}"], [f"+master {last}"]]
+        assert outside.story("/all") == [[f"+{reported['hurts']}"], [f"+master {first}"], [f"+master {last}"]]
         assert outside.got[2][1]["opened"][0]["reason"] == "NoQuorum"

@@ -36,7 +36,7 @@ async def api() -> Api:
     ],
 )
 async def test_request_changes_the_membership_and_returns_the_list(api: Api, path: str, body: Any, asked: Any) -> None:
-    answer = await api.made("POST", PATH + path, body)
+    answer = await api.request("POST", PATH + path, body)
     assert api.masters.asked == [asked]
     assert answer["masters"][0]["name"] == "m1"
 

@@ -179,8 +179,8 @@ def test_age_falls_back_to_the_last_disk_write_after_a_restart() -> None:
 
 
 def test_network_line_reports_unencrypted_traffic() -> None:
-    said = NodeStatus(overlay=NodeOverlay(wireguard=False, problem="no module", mtu=1450))
-    answer = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(Node(metadata=ObjectMeta(name="w1"), status=said)))
+    output = NodeStatus(overlay=NodeOverlay(wireguard=False, problem="no module", mtu=1450))
+    answer = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(Node(metadata=ObjectMeta(name="w1"), status=output)))
     assert answer["network"]["encrypted"] is False
     assert answer["network"]["line"] == (
         "routes within a segment, VXLAN across segments, MTU 1450; traffic between nodes is NOT encrypted:"
@@ -218,5 +218,5 @@ def test_node_network_problems_in_an_encrypted_cluster_are_reported() -> None:
     late = Node(metadata=ObjectMeta(name="w2"), status=NodeStatus(conditions=(clear,)))
     line = cluster_status(LEADER, MEMBERS, ALL_THERE, holding(wanted, late))["network"]["line"]
     assert line == "WireGuard; traffic between nodes is NOT YET encrypted everywhere: w2"
-    said = {"no WireGuard: install it", "w2: lost", "ufw: mend it", "limits: raise them"}
-    assert {f"node w1: {each}. Next: orchestr8 describe node w1" for each in said} <= set(answer["warnings"])
+    output = {"no WireGuard: install it", "w2: lost", "ufw: mend it", "limits: raise them"}
+    assert {f"node w1: {each}. Next: orchestr8 describe node w1" for each in output} <= set(answer["warnings"])

@@ -48,8 +48,8 @@ def test_a_master_with_an_old_copy_of_its_disk_is_named(behind: bool, now: str) 
         if "old copy" in text
     )
     assert warning.startswith("master m3 was started") and "entry 8" in warning and "29" in warning and now in warning
-    (said,) = store_health.stale_disk_events([stale_disk])
-    assert (said.reason, said.regarding.name, said.message) == ("OldCopyOfDisk", "m3", warning)
+    (output,) = store_health.stale_disk_events([stale_disk])
+    assert (output.reason, output.regarding.name, output.message) == ("OldCopyOfDisk", "m3", warning)
 
 
 def test_the_metric_is_1_while_states_differ() -> None:
@@ -58,9 +58,9 @@ def test_the_metric_is_1_while_states_differ() -> None:
 
 
 def test_each_master_that_differs_gets_an_event() -> None:
-    assert [said.regarding.name for said in store_health.mismatch_events(UNDECIDED)] == ["m1", "m2"]
-    (said,) = store_health.mismatch_events(DIFFERS)
-    assert (said.type, said.reason, said.regarding.kind) == ("Warning", "StateDiffers", "Master")
+    assert [output.regarding.name for output in store_health.mismatch_events(UNDECIDED)] == ["m1", "m2"]
+    (output,) = store_health.mismatch_events(DIFFERS)
+    assert (output.type, output.reason, output.regarding.kind) == ("Warning", "StateDiffers", "Master")
     assert store_health.mismatch_events(AGREES) == ()
 
 
@@ -77,7 +77,7 @@ def test_status_shows_the_store_size() -> None:
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "output"),
     [
         (
             {"masters_low_on_space": ("m1",), "disk_free_bytes": 3 << 20},
@@ -89,9 +89,9 @@ def test_status_shows_the_store_size() -> None:
         ({"store_bytes": limits.STORE_BYTES}, "the store is 100% full"),
     ],
 )
-def test_each_store_problem_has_a_remedy(changes: dict[str, object], said: str) -> None:
+def test_each_store_problem_has_a_remedy(changes: dict[str, object], output: str) -> None:
     (problem,) = store_problems(replace(LEADER, stats=replace(HELD, **changes)))  # type: ignore[arg-type]
-    assert said in problem.text() and any(word in problem.remedy for word in ("free up space", "iostat", "delete"))
+    assert output in problem.text() and any(word in problem.remedy for word in ("free up space", "iostat", "delete"))
 
 
 def test_the_fsync_histogram_adds_up() -> None:

@@ -24,10 +24,10 @@ BEGUN = BEFORE.begun(ca.create(today(), is_successor=True), 1)
 STAGES = {"before": BEFORE, **{step.name: BEGUN.at_step(step) for step in Step}}
 
 
-async def master_at(folder: Path, stage: str) -> MasterTls:
+async def master_at(directory: Path, stage: str) -> MasterTls:
     """Return a master that was started before the rotation and has followed it up to ``stage``."""
-    files.save_authority(folder, BEFORE.current)
-    master = MasterTls(folder, "m1", (), Clock())
+    files.save_authority(directory, BEFORE.current)
+    master = MasterTls(directory, "m1", (), Clock())
     for name, each in STAGES.items():
         await master.use_authorities(each)
         if name == stage:
@@ -35,10 +35,10 @@ async def master_at(folder: Path, stage: str) -> MasterTls:
     return master
 
 
-def worker_at(folder: Path, stage: str) -> WorkerIdentity:
+def worker_at(directory: Path, stage: str) -> WorkerIdentity:
     own = identity(STAGES[stage].signer, certificates.node("w1"))
     trusting = files.TlsIdentity(STAGES[stage].bundle_pem, own.certificate_pem, own.key_pem)
-    return WorkerIdentity(folder, trusting, tuple, Clock(), random.Random(1))
+    return WorkerIdentity(directory, trusting, tuple, Clock(), random.Random(1))
 
 
 async def reaches(network: TlsNetwork, address: str) -> bool:

@@ -19,7 +19,7 @@ async def api() -> Api:
 
 
 async def test_viewers_list_volumes_and_only_administrators_touch_data(api: Api) -> None:
-    assert await api.made("GET", PATH, who=VIEWER) == {"volumes": [], "nodes": []}
+    assert await api.request("GET", PATH, who=VIEWER) == {"volumes": [], "nodes": []}
     for method, verb in (("GET", "backup"), ("GET", "restore"), ("POST", "move")):
         for who in (VIEWER, NODE):
             assert (await api.call(method, f"{CLAIM}/{verb}", {"node": "w2"}, who=who)).status == 403

@@ -16,8 +16,8 @@ async def test_mutating_webhook_is_applied_to_simulated_pods_as_a_dry_run(tmp_pa
         object.__setattr__(api.deps, "routes", {"whatif": WhatIf("10.70.0.0/16").answer})
         api.store.put(node("w1", cpu="4"))
         hooks = f"{CONFIGURATIONS}/mutatingwebhookconfigurations"
-        await api.made("POST", hooks, configuration(hook.client(), "Mutating", rules=[rule]))
-        await api.made("POST", samples.DEPLOYMENTS, samples.deployment(replicas=0))
+        await api.request("POST", hooks, configuration(hook.client(), "Mutating", rules=[rule]))
+        await api.request("POST", samples.DEPLOYMENTS, samples.deployment(replicas=0))
         file.write_text(yaml_values.dump(samples.deployment(replicas=3)))
         revision, result = api.store.revision, await two.cli("whatif", "apply", "-f", str(file))
         assert api.store.revision == revision

@@ -41,7 +41,7 @@ def fates(outcome):
 
 
 async def really_drain(live, name):
-    await live.made("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}}, content_type=MERGE)
+    await live.request("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}}, content_type=MERGE)
     leaving = [pod.metadata for pod in live.store.view().pods_on(name) if pod.metadata.labels["app"] != "agent"]
     for _ in range(len(leaving)):
         for pod in leaving:
@@ -159,7 +159,7 @@ async def test_scale_up_with_preemption_and_quota_matches_the_prediction(live, a
     assert "exceeded quota: q" in outcome["refusals"][0]["reason"]
     assert outcome["pods"][1]["name"].endswith("-*")
     foreseen = live.foreseen(outcome)
-    await live.made("PATCH", f"{samples.DEPLOYMENTS}/web", {"spec": {"replicas": 21}}, content_type=MERGE)
+    await live.request("PATCH", f"{samples.DEPLOYMENTS}/web", {"spec": {"replicas": 21}}, content_type=MERGE)
     await live.rest()
     assert live.placement() == foreseen
 
@@ -181,7 +181,7 @@ async def test_rollout_matches_the_prediction(live, autojump_clock, spec, cpu, e
     assert [each["fate"] for each in outcome["pods"]] == expected
     assert ([each["result"] for each in outcome["objects"]], len(outcome["services"])) == (["configured"], gaps)
     foreseen = live.foreseen(outcome)
-    await live.made("PUT", f"{samples.DEPLOYMENTS}/web", changed)
+    await live.request("PUT", f"{samples.DEPLOYMENTS}/web", changed)
     await live.rest(250)
     assert live.placement() == foreseen
 

@@ -338,11 +338,11 @@ def test_row_18_leader_without_a_majority_steps_down_in_two_seconds() -> None:
     hand = led_by_a()
     outcomes: list[ProposalOutcome] = []
     hand.propose("a", "in vain", outcomes)
-    began = hand.now
+    started = hand.now
     while hand["a"].leads:
         hand.tick("a", 0.1)
         hand.lose("ab", "ac")
-        assert hand.now < began + limits.LEADER_FALLBACK_SECONDS + 0.5
+        assert hand.now < started + limits.LEADER_FALLBACK_SECONDS + 0.5
     assert outcomes == [LeadershipLost()], "row 19: its callers are answered"
     assert not hand["a"].core._SyncObj__commandsWaitingCommit, "row 19: and forgotten"
 

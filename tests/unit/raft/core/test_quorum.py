@@ -11,7 +11,7 @@ FIVE = ("m1", "m2", "m3", "m4", "m5")
 
 
 @pytest.mark.parametrize(
-    ("voters", "reachable", "said"),
+    ("voters", "reachable", "output"),
     [
         (("m1", "m2", "m3"), (), "no quorum: m1 cannot reach m2, m3; nothing was done; what to do: start them"),
         (("m1", "m2"), (), "no quorum: m1 cannot reach m2;"),
@@ -19,10 +19,10 @@ FIVE = ("m1", "m2", "m3", "m4", "m5")
         (FIVE, ("m4", "m9"), "no quorum: m1 can reach m4 but not m2, m3, m5;"),
     ],
 )
-def test_no_quorum_error_names_the_unreachable_masters(voters, reachable, said) -> None:
+def test_no_quorum_error_names_the_unreachable_masters(voters, reachable, output) -> None:
     error = no_leader_error("m1", voters, reachable, "nothing was done")
     assert isinstance(error, NoQuorum)
-    assert error.message.startswith(said) and error.message.endswith("orchestr8 master recover")
+    assert error.message.startswith(output) and error.message.endswith("orchestr8 master recover")
 
 
 @pytest.mark.parametrize("reachable", [("m2",), ("m2", "m3")])

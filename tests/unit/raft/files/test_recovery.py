@@ -148,8 +148,8 @@ async def test_missing_snapshot_is_rejected_when_the_journal_needs_it(autojump_c
 async def test_the_real_disk_keeps_what_was_appended_replaced_and_renamed(tmp_path: Path, encrypted: bool) -> None:
     keys = EncryptionKeys(tmp_path, Random(1))
     keys.ensure_generation(1)
-    async with DirectoryDisk(tmp_path / "raft") as folder:
-        disk = EncryptedDisk(folder, keys) if encrypted else folder
+    async with DirectoryDisk(tmp_path / "raft") as directory:
+        disk = EncryptedDisk(directory, keys) if encrypted else directory
         await disk.replace("wal-1", [b"head", b"er"])
         await disk.append("wal-1", 6, b"block")
         await disk.append("wal-1", 6, b"block, longer")

@@ -85,7 +85,7 @@ async def test_leader_low_on_space_hands_over_and_recovers(autojump_clock: MockC
         await until(cluster, lambda: all(RESERVE in disk.files for disk in cluster.disks.values()))
         await cluster.propose(leader, put("before"))
         fill(cluster, leader)
-        began = trio.current_time()
+        started = trio.current_time()
         await until(cluster, lambda: cluster.leader() not in (leader, None), seconds=7.0)
         stats = cluster.stores[leader].status().stats
         assert stats is not None and stats.low_on_space and not stats.has_reserve
@@ -93,7 +93,7 @@ async def test_leader_low_on_space_hands_over_and_recovers(autojump_clock: MockC
         for number in range(20):
             await cluster.propose(leader, put(f"during{number}"))  # through the new leader
         await cluster.converge()
-        assert trio.current_time() - began < 30.0
+        assert trio.current_time() - started < 30.0
         cluster.disks[leader].other_bytes = 0
         await until(cluster, lambda: RESERVE in cluster.disks[leader].files)
         stats = cluster.stores[leader].status().stats
@@ -197,10 +197,10 @@ async def test_slow_disk_neither_deposes_a_leader_nor_delays_the_quorum(
         term = cluster.stores[leader].status().term
         follower = next(name for name in cluster.members if name != leader)
         cluster.disks[follower].sync_seconds = (0.5, 0.5)
-        began = trio.current_time()
+        started = trio.current_time()
         for number in range(30):
             await cluster.propose(leader, put(f"quick{number}"))
-        assert trio.current_time() - began < 1.0, "a quorum without the slow one"
+        assert trio.current_time() - started < 1.0, "a quorum without the slow one"
         cluster.disks[leader].sync_seconds = (0.5, 0.5)
         for number in range(30):
             await cluster.propose(leader, put(f"slow{number}"))

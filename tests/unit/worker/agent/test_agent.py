@@ -51,10 +51,10 @@ async def test_a_bound_pod_runs_with_an_address_and_is_ready(autojump_clock: Moc
 async def test_pod_starts_within_the_time_of_four_runtime_calls(autojump_clock: MockClock) -> None:
     async with world() as w:
         await w.cluster.until(lambda: bool(w.cluster.heartbeats))
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.put(pod())
         await w.cluster.until(lambda: w.cluster.phase("uid-web") == "Running")
-        assert trio.current_time() - began < 0.4
+        assert trio.current_time() - started < 0.4
 
 
 async def test_killed_container_restarts_at_once_then_after_ten_seconds(
@@ -63,18 +63,18 @@ async def test_killed_container_restarts_at_once_then_after_ten_seconds(
     async with world() as w:
         w.cluster.put(pod())
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        began = trio.current_time()
+        started = trio.current_time()
         w.runtime.kill((await w.running("uid-web"))[0].id)
         await w.cluster.until(lambda: w.cluster.restarts("uid-web") == 1 and w.cluster.ready("uid-web"))
-        assert trio.current_time() - began < 0.5
+        assert trio.current_time() - started < 0.5
 
         w.runtime.kill((await w.running("uid-web"))[0].id)
         await w.cluster.until(lambda: w.cluster.waiting("uid-web") == "CrashLoopBackOff")
         last = w.cluster.statuses["uid-web"].container_statuses[0].last_state
         assert last is not None and last.terminated is not None and last.terminated.exit_code == 137
-        began = trio.current_time()
+        started = trio.current_time()
         await w.cluster.until(lambda: w.cluster.restarts("uid-web") == 2)
-        assert 9 < trio.current_time() - began < 11
+        assert 9 < trio.current_time() - started < 11
 
 
 async def test_deleted_pod_gets_sigterm_and_is_cleaned_up(autojump_clock: MockClock) -> None:
@@ -82,10 +82,10 @@ async def test_deleted_pod_gets_sigterm_and_is_cleaned_up(autojump_clock: MockCl
         web = pod(containers=(container(script="trap 'exit 0' TERM; serve"),))
         w.cluster.put(web)
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.delete(web, w.clock)
         await w.cluster.until(lambda: w.cluster.finished == ["uid-web"])
-        assert trio.current_time() - began < 1
+        assert trio.current_time() - started < 1
         assert await w.runtime.list_sandboxes() == []
         assert w.network.addresses == {} and await w.host.pods_with_files() == frozenset()
 
@@ -95,10 +95,10 @@ async def test_a_process_that_ignores_sigterm_is_killed_after_the_grace_period(a
         web = pod()
         w.cluster.put(web)
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.delete(web, w.clock, grace_seconds=7)
         await w.cluster.until(lambda: bool(w.cluster.finished))
-        assert 7 <= trio.current_time() - began < 8
+        assert 7 <= trio.current_time() - started < 8
 
 
 async def test_second_delete_shortens_the_grace_period(autojump_clock: MockClock) -> None:
@@ -106,12 +106,12 @@ async def test_second_delete_shortens_the_grace_period(autojump_clock: MockClock
         web = pod()
         w.cluster.put(web)
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.delete(web, w.clock, grace_seconds=500)
         await trio.sleep(2)
         w.cluster.delete(web, w.clock, grace_seconds=0)
         await w.cluster.until(lambda: bool(w.cluster.finished))
-        assert trio.current_time() - began < 3
+        assert trio.current_time() - started < 3
 
 
 async def test_the_pre_stop_hook_runs_before_sigterm(autojump_clock: MockClock) -> None:
@@ -120,10 +120,10 @@ async def test_the_pre_stop_hook_runs_before_sigterm(autojump_clock: MockClock) 
         web = pod(containers=(container(script="trap 'exit 0' TERM; serve", lifecycle=hook),))
         w.cluster.put(web)
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.delete(web, w.clock)
         await w.cluster.until(lambda: bool(w.cluster.finished))
-        assert 4 < trio.current_time() - began < 5
+        assert 4 < trio.current_time() - started < 5
 
 
 async def test_a_failing_post_start_hook_stops_the_container(autojump_clock: MockClock) -> None:
@@ -143,10 +143,10 @@ async def test_hanging_post_start_hook_does_not_block_deletion(autojump_clock: M
         web = pod(containers=(container(script="trap 'exit 0' TERM; serve", lifecycle=lifecycle),))
         w.cluster.put(web)
         await w.cluster.until(lambda: "Started" in [reason for reason, _ in w.cluster.events])
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.delete(web, w.clock)
         await w.cluster.until(lambda: bool(w.cluster.finished))
-        assert 4 < trio.current_time() - began < 8, "it is stopped as any other: hook, SIGTERM, end"
+        assert 4 < trio.current_time() - started < 8, "it is stopped as any other: hook, SIGTERM, end"
 
 
 async def test_sandbox_with_lost_monitor_is_not_treated_as_a_container(
@@ -200,14 +200,14 @@ async def test_a_restarted_agent_adopts_its_containers_and_restarts_none(autojum
         await trio.sleep(2)  # by now the saved assignments show the pod as ready
         before = await w.running("uid-web")
         await w.kill_agent()
-        w.cluster.told.clear()
+        w.cluster.reported.clear()
         await w.start_agent()
-        await w.cluster.until(lambda: bool(w.cluster.told))
+        await w.cluster.until(lambda: bool(w.cluster.reported))
         await trio.sleep(60)
         assert await w.running("uid-web") == before
-        assert all(condition.status == "True" for _, _, status in w.cluster.told for condition in status.conditions), (
-            "a restart of the agent made a ready pod look unready"
-        )
+        assert all(
+            condition.status == "True" for _, _, status in w.cluster.reported for condition in status.conditions
+        ), "a restart of the agent made a ready pod look unready"
 
 
 async def test_an_exit_while_the_agent_was_down_is_seen(autojump_clock: MockClock) -> None:
@@ -250,9 +250,9 @@ async def test_readiness_probe_toggles_pod_readiness(autojump_clock: MockClock) 
         w.cluster.put(pod(containers=(container(readiness_probe=probe),)))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         w.host.http = lambda request: 503
-        began = trio.current_time()
+        started = trio.current_time()
         await w.cluster.until(lambda: not w.cluster.ready("uid-web"))
-        assert trio.current_time() - began < 1.2
+        assert trio.current_time() - started < 1.2
         w.host.http = lambda request: 200
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         assert w.cluster.restarts("uid-web") == 0
@@ -321,9 +321,9 @@ async def test_pull_in_progress_does_not_block_deletion(autojump_clock: MockCloc
         w.cluster.put(web)
         await w.cluster.until(lambda: "Pulling" in [reason for reason, _ in w.cluster.events])
         w.cluster.delete(web, w.clock)
-        began = trio.current_time()
+        started = trio.current_time()
         await w.cluster.until(lambda: bool(w.cluster.finished))
-        assert trio.current_time() - began < 1
+        assert trio.current_time() - started < 1
 
 
 async def test_container_waits_for_a_missing_config_map(autojump_clock: MockClock) -> None:
@@ -333,10 +333,10 @@ async def test_container_waits_for_a_missing_config_map(autojump_clock: MockCloc
         w.cluster.put(pod(containers=(container(script="echo $GREETING; serve", env=(variable,)),)))
         await w.cluster.until(lambda: w.cluster.waiting("uid-web") == "CreateContainerConfigError")
         conf = ConfigMap(metadata=ObjectMeta(name="conf", namespace="default"), data={"greeting": "hello"})
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.put(conf)
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        assert trio.current_time() - began < 1
+        assert trio.current_time() - started < 1
         assert await read_logs(w.connection(), uid="uid-web") == b"hello\n"
 
 
@@ -382,10 +382,10 @@ async def test_node_fails_over_to_another_master(autojump_clock: MockClock) -> N
     async with world() as w:
         await w.cluster.until(lambda: bool(w.cluster.heartbeats))
         first = w.cluster.heartbeats[-1]
-        began = trio.current_time()
+        started = trio.current_time()
         await w.stop_master(first)
         await w.cluster.until(lambda: w.cluster.heartbeats[-1] != first)
-        assert trio.current_time() - began < 2
+        assert trio.current_time() - started < 2
 
 
 async def test_node_reconnects_to_a_restarted_master_within_its_lease(
@@ -397,10 +397,10 @@ async def test_node_reconnects_to_a_restarted_master_within_its_lease(
             await w.stop_master(name)
         await trio.sleep(300)  # by now the reconnect backoff is at its maximum
         beats = len(w.cluster.heartbeats)
-        began = trio.current_time()
+        started = trio.current_time()
         await w.start_master("m2")
         await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats)
-        assert trio.current_time() - began < limits.NODE_LEASE_SECONDS / 2
+        assert trio.current_time() - started < limits.NODE_LEASE_SECONDS / 2
 
 
 async def test_node_leaves_an_isolated_master(autojump_clock: MockClock) -> None:
@@ -426,10 +426,10 @@ async def test_node_keeps_its_session_without_quorum_to_serve_logs(autojump_cloc
         w.masters["m2"].out_of_contact = False
         beats = len(w.cluster.heartbeats)
         await w.start_master("m2")
-        began = trio.current_time()
+        started = trio.current_time()
         await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats)
         await w.cluster.until(lambda: bool(w.masters["m2"].connections) and not w.masters["m1"].connections)
-        assert trio.current_time() - began < limits.NODE_LEASE_SECONDS, "it changed over before it looked dead"
+        assert trio.current_time() - started < limits.NODE_LEASE_SECONDS, "it changed over before it looked dead"
 
 
 async def test_node_resumes_reports_on_the_same_session_when_quorum_returns(
@@ -486,11 +486,11 @@ async def test_hung_runtime_makes_node_not_ready_but_heartbeats_continue(
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         before = await w.running("uid-web")
         w.runtime.hangs = True
-        began, beats = trio.current_time(), len(w.cluster.heartbeats)
+        started, beats = trio.current_time(), len(w.cluster.heartbeats)
         await w.cluster.until(lambda: w.cluster.condition("RuntimeReady") == "False")
-        assert trio.current_time() - began <= 30
+        assert trio.current_time() - started <= 30
         await w.cluster.until(lambda: w.cluster.condition("Ready") == "False")
-        assert limits.PODMAN_CALL_SECONDS <= trio.current_time() - began <= limits.PODMAN_CALL_SECONDS + 15
+        assert limits.PODMAN_CALL_SECONDS <= trio.current_time() - started <= limits.PODMAN_CALL_SECONDS + 15
         w.runtime.hangs = False
         await w.cluster.until(lambda: w.cluster.condition("Ready") == w.cluster.condition("RuntimeReady") == "True")
         assert len(w.cluster.heartbeats) - beats >= 40
@@ -538,8 +538,8 @@ async def test_masters_read_logs_and_run_commands_over_the_nodes_own_session(aut
         async with connection.stream("pod.exec", params) as stream:
             await stream.send({"channel": "stdin", "data": b"typed"})
             await stream.send({"stdin_closed": True})
-            said = [message async for message in stream]
-        assert said == [{"channel": "stdout", "data": b"typed"}, {"exit_code": 4}]
+            output = [message async for message in stream]
+        assert output == [{"channel": "stdout", "data": b"typed"}, {"exit_code": 4}]
 
 
 async def test_masters_attach_to_a_containers_input_and_output(autojump_clock: MockClock) -> None:
@@ -549,8 +549,8 @@ async def test_masters_attach_to_a_containers_input_and_output(autojump_clock: M
         async with w.connection().stream("pod.attach", {"uid": "uid-web", "stdin": True}) as stream:
             await stream.send({"channel": "stdin", "data": b"typed\n"})
             await stream.send({"stdin_closed": True})
-            said = [message async for message in stream]
-        assert said == [{"channel": "stdout", "data": b"typed\n"}, {"exit_code": 0}]
+            output = [message async for message in stream]
+        assert output == [{"channel": "stdout", "data": b"typed\n"}, {"exit_code": 0}]
 
 
 async def test_port_forward_reaches_the_pods_localhost(autojump_clock: MockClock) -> None:
@@ -638,12 +638,12 @@ async def test_agent_started_without_runtime_reports_it_and_adopts_pods_later(
         await w.kill_agent()
         w.runtime.hangs, w.runtime.available = how == "hangs", how != "gone"
         w.cluster.heartbeats.clear()
-        began = trio.current_time()
+        started = trio.current_time()
         await w.start_agent()
         await w.cluster.until(lambda: bool(w.cluster.heartbeats))
-        assert trio.current_time() - began < limits.NODE_LEASE_SECONDS
+        assert trio.current_time() - started < limits.NODE_LEASE_SECONDS
         await w.cluster.until(lambda: w.cluster.condition("RuntimeReady") == "False")
-        assert trio.current_time() - began < 30
+        assert trio.current_time() - started < 30
         w.cluster.put(pod("new"))
         await trio.sleep(60)
         assert w.network.addresses == {"uid-web": ("10.70.1.1",)}
@@ -701,9 +701,9 @@ async def test_image_change_recreates_the_container(autojump_clock: MockClock) -
         await becomes("r.lab/wbe:2")
         await w.cluster.until(lambda: w.cluster.waiting("uid-web") == "ImagePullBackOff")
         await becomes("r.lab/web:2")
-        began = trio.current_time()
+        started = trio.current_time()
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        assert trio.current_time() - began < 1, "what was wrong with the other image holds nothing up"
+        assert trio.current_time() - started < 1, "what was wrong with the other image holds nothing up"
         (running,) = await w.running("uid-web")
         assert running.image == "r.lab/web:2" and w.cluster.restarts("uid-web") == 1
         await w.kill_agent()

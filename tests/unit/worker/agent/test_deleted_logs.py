@@ -37,8 +37,8 @@ def kept(name, namespace, at, size_bytes=1):
 
 
 @contextlib.asynccontextmanager
-async def running(folder, at_seconds=0.0):
-    logs = DeletedLogs(DiskFileStore(folder), FileRuntime(), Clock(at_seconds - trio.current_time()), lambda: False)
+async def running(directory, at_seconds=0.0):
+    logs = DeletedLogs(DiskFileStore(directory), FileRuntime(), Clock(at_seconds - trio.current_time()), lambda: False)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(logs.run)
         yield logs
@@ -49,24 +49,24 @@ async def test_the_last_megabyte_is_kept_across_rotated_files_for_a_day(tmp_path
     (tmp_path / "0.log.1").write_text(entries(range(4_000)))
     (tmp_path / "0.log").write_text(entries(range(4_000, 5_000)))
     state = RuntimeContainer(id=str(tmp_path / "0.log"), name="main", attempt=0, phase=ContainerPhase.EXITED, image="")
-    folder = tmp_path / "kept"
-    async with running(folder) as logs:
+    directory = tmp_path / "kept"
+    async with running(directory) as logs:
         await logs.keep(pod("unknown"), "", {"main": [state]})
         await logs.keep(pod(), "ns", {"main": [state]})
-    whole = (folder / "uid-web").read_bytes()
+    whole = (directory / "uid-web").read_bytes()
     for name, data in {"empty": b"", "cut": whole[:-1], "zeroed": bytes(100), "noise": b"\xff" * 100}.items():
-        (folder / name).write_bytes(data)
-    async with running(folder, limits.DELETED_LOG_SECONDS - 60) as logs:
+        (directory / name).write_bytes(data)
+    async with running(directory, limits.DELETED_LOG_SECONDS - 60) as logs:
         (found,) = await logs.in_namespace("ns")
         text = b"".join([piece async for piece in logs.read(found, found.logs[0])]).decode()
     numbers = [int(line.removeprefix(f"{STAMP} ")) for line in text.splitlines()]
     assert numbers == list(range(5_000 - len(numbers), 5_000))
     assert 0.95 * limits.DELETED_LOG_BYTES < len(text) <= limits.DELETED_LOG_BYTES
-    assert ([file.name for file in folder.iterdir()], stat.S_IMODE(folder.stat().st_mode)) == (["uid-web"], 0o700)
-    async with running(folder, limits.DELETED_LOG_SECONDS + 60) as logs:
+    assert ([file.name for file in directory.iterdir()], stat.S_IMODE(directory.stat().st_mode)) == (["uid-web"], 0o700)
+    async with running(directory, limits.DELETED_LOG_SECONDS + 60) as logs:
         assert await logs.in_namespace("ns") == []
         with trio.fail_after(30):
-            while (folder / "uid-web").exists():  # noqa: ASYNC110
+            while (directory / "uid-web").exists():  # noqa: ASYNC110
                 await trio.sleep(0.01)
 
 

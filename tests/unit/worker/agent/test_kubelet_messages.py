@@ -89,8 +89,8 @@ def test_pull_backoff_message_names_the_image_and_cause() -> None:
 async def test_failed_mount_event_names_the_volume_and_missing_source(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.cluster.put(pod(volumes=(Volume(name="conf", config_map=ConfigMapVolumeSource(name="none")),)))
-        told = ("FailedMount", 'MountVolume.SetUp failed for volume "conf" : configmap "none" not found')
-        await w.cluster.until(lambda: told in w.cluster.events)
+        reported = ("FailedMount", 'MountVolume.SetUp failed for volume "conf" : configmap "none" not found')
+        await w.cluster.until(lambda: reported in w.cluster.events)
 
 
 async def test_killing_event_names_the_container(autojump_clock: MockClock) -> None:

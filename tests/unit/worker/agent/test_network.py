@@ -29,11 +29,11 @@ def settings(status: NetworkStatus | None = None, **spec: str) -> ClusterSetting
 
 
 def other() -> Node:
-    said = NodeOverlay(keys=(WireGuardKey(generation=3, public_key=KEY, port=51821),), settled_generation=3)
+    output = NodeOverlay(keys=(WireGuardKey(generation=3, public_key=KEY, port=51821),), settled_generation=3)
     return Node(
         metadata=ObjectMeta(name="w2"),
         spec=NodeSpec(pod_cidr="10.70.2.0/24", pod_cidrs=("10.70.2.0/24", "fd00:70:0:2::/64")),
-        status=NodeStatus(addresses=(NodeAddress(type="InternalIP", address="10.0.0.8"),), overlay=said),
+        status=NodeStatus(addresses=(NodeAddress(type="InternalIP", address="10.0.0.8"),), overlay=output),
     )
 
 
@@ -71,8 +71,8 @@ async def test_running_pods_survive_network_unavailable(autojump_clock: MockCloc
 async def test_node_reports_overlay_status_and_path_mtu_probes(autojump_clock: MockClock) -> None:
     async with world() as w:
         await w.cluster.until(lambda: w.cluster.condition("PathMTUVerified") == "True")
-        said = w.cluster.node_status.overlay
-        assert said is not None and said.wireguard is False and said.mode == "direct"
+        output = w.cluster.node_status.overlay
+        assert output is not None and output.wireguard is False and output.mode == "direct"
         w.network.paths = (ProbedPath(node="w2", packet_bytes=1450, passing_bytes=1400),)
         await w.cluster.until(lambda: w.cluster.condition("PathMTUVerified") == "False")
         w.network.paths = ()
@@ -102,8 +102,8 @@ async def test_node_reports_host_problems(autojump_clock: MockClock) -> None:
         await w.cluster.until(lambda: w.cluster.condition("HostFitsPods") == "True")
         w.network.findings = (HostProblem("FirewallClosesPort", "mend this"), HostProblem("LowLimit", "and this"))
         await w.cluster.until(lambda: w.cluster.condition("HostFitsPods") == "False")
-        (said,) = [each for each in w.cluster.node_status.conditions if each.type == "HostFitsPods"]
-        assert (said.reason, said.message) == ("FirewallClosesPort", "mend this\nand this")
+        (output,) = [each for each in w.cluster.node_status.conditions if each.type == "HostFitsPods"]
+        assert (output.reason, output.message) == ("FirewallClosesPort", "mend this\nand this")
         w.network.moved_to = ("m1",)  # a master runs on this host, so other nodes must reach its port
         await w.cluster.until(
             lambda: w.network.doors == (RequiredPort(protocol="tcp", port=7443, purpose="the master on this host"),)

@@ -52,16 +52,16 @@ def test_unencrypted_node_reports_the_reason() -> None:
 
 
 def test_impossible_encryption_sets_network_unavailable_with_a_fix() -> None:
-    said = rows(OverlayReport(mode="wireguard", problem="no module", refused="no WireGuard: no module"))
-    assert said["NetworkUnavailable"].startswith(
+    output = rows(OverlayReport(mode="wireguard", problem="no module", refused="no WireGuard: no module"))
+    assert output["NetworkUnavailable"].startswith(
         "True EncryptionImpossible no WireGuard: no module; this node will not start pods"
     )
-    assert "spec.network.encrypt: none" in said["NetworkUnavailable"]
+    assert "spec.network.encrypt: none" in output["NetworkUnavailable"]
 
 
 def test_lost_large_packets_are_reported_with_node_size_and_fix() -> None:
-    said = rows(ENCRYPTED, paths=(ProbedPath(node="w2", packet_bytes=1420, passing_bytes=1372),))
-    assert said["PathMTUVerified"] == (
+    output = rows(ENCRYPTED, paths=(ProbedPath(node="w2", packet_bytes=1420, passing_bytes=1372),))
+    assert output["PathMTUVerified"] == (
         "False LargePacketsLost on the path to w2: packets of 1420 bytes are lost, 1372 pass. Next: orchestr8 patch"
         """ clustersettings cluster --type merge -p '{"spec":{"network":{"mtu":1372}}}'  # or fix the MTU of the path"""
     )
@@ -69,6 +69,6 @@ def test_lost_large_packets_are_reported_with_node_size_and_fix() -> None:
 
 def test_required_encryption_selects_wireguard_without_waiting() -> None:
     spec = ClusterSettingsSpec(network=NetworkSettings(encrypt="required"))
-    wish = overlay_spec(ClusterSettings(spec=spec))
-    assert (wish.mode, wish.required) == ("wireguard", True)
+    desired = overlay_spec(ClusterSettings(spec=spec))
+    assert (desired.mode, desired.required) == ("wireguard", True)
     assert overlay_spec(DEFAULTS).mode == "direct"

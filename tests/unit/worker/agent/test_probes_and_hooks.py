@@ -71,9 +71,9 @@ async def test_pod_is_not_ready_before_the_initial_delay(autojump_clock: MockClo
         probe = Probe(**HTTP, initial_delay_seconds=30, period_seconds=1)
         w.cluster.put(pod(containers=(container(readiness_probe=probe),)))
         await w.cluster.until(lambda: w.cluster.phase("uid-web") == "Running")
-        began = trio.current_time()
+        started = trio.current_time()
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        assert trio.current_time() - began > 29 and w.cluster.restarts("uid-web") == 0
+        assert trio.current_time() - started > 29 and w.cluster.restarts("uid-web") == 0
 
 
 @pytest.mark.conformance("Pod readiness probe, failure")

@@ -70,9 +70,9 @@ def _rules(count: int) -> None:
 @pytest.mark.parametrize(("make", "count"), [(_ports, 1_500), (_ranges, 5_000), (_rules, 2_500)])
 def test_cost_is_linear_not_quadratic(make: Callable[[int], None], count: int) -> None:
     def cost(length: int) -> float:
-        began = time.process_time()
+        started = time.process_time()
         make(length)
-        return time.process_time() - began
+        return time.process_time() - started
 
     short, long = (min(cost(length) for _ in range(3)) for length in (count // TIMES_LONGER, count))
     assert long < TIMES_DEARER * short

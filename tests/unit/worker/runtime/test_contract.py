@@ -155,9 +155,9 @@ async def test_process_that_handles_sigterm_exits_with_its_own_code(
     async with open_runtime() as runtime:
         container_id = await started(runtime, "trap 'exit 5' TERM; echo ready; while true; do sleep 0.1; done")
         await wait_for_log(runtime, container_id, b"ready")
-        began = trio.current_time()
+        start_time = trio.current_time()
         await runtime.stop_container(container_id, grace_seconds=2 * ANSWER_SECONDS)
-        assert trio.current_time() - began < ANSWER_SECONDS
+        assert trio.current_time() - start_time < ANSWER_SECONDS
         assert (await runtime.inspect_container(container_id)).exit_code == 5
 
 
@@ -167,9 +167,9 @@ async def test_ignored_sigterm_becomes_sigkill_after_the_grace_period(
     async with open_runtime() as runtime:
         container_id = await started(runtime, "trap '' TERM; echo ready; while true; do sleep 0.1; done")
         await wait_for_log(runtime, container_id, b"ready")
-        began = trio.current_time()
+        start_time = trio.current_time()
         await runtime.stop_container(container_id, grace_seconds=1)
-        assert trio.current_time() - began >= 1
+        assert trio.current_time() - start_time >= 1
         assert (await runtime.inspect_container(container_id)).exit_code == 137
 
 
@@ -209,9 +209,9 @@ async def test_removing_a_sandbox_removes_its_running_containers(
     async with open_runtime() as runtime:
         container_id = await started(runtime, "trap '' TERM; while true; do sleep 0.1; done")
         (listed,) = await runtime.list_sandboxes()
-        began = trio.current_time()
+        start_time = trio.current_time()
         await runtime.remove_sandbox(listed.id)
-        assert trio.current_time() - began < 10, "the removal waited for Podman's default grace period of 10 s"
+        assert trio.current_time() - start_time < 10, "the removal waited for Podman's default grace period of 10 s"
         assert await runtime.list_sandboxes() == []
         with pytest.raises(ContainerNotFound):
             await runtime.start_container(container_id)

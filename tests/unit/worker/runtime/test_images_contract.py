@@ -73,9 +73,9 @@ async def test_mounted_image_is_kept_until_its_sandbox_is_removed(
         async with trio.open_nursery() as nursery:  # two containers of one pod do this at the same time
             nursery.start_soon(runtime.mount_image, sandbox, "data", LOADED)
             nursery.start_soon(runtime.mount_image, sandbox, "data", LOADED)
-        folder = await runtime.mount_image(sandbox, "data", LOADED)
-        assert folder.startswith("/")
-        assert await runtime.mount_image(sandbox, "again", LOADED) != folder
+        directory = await runtime.mount_image(sandbox, "data", LOADED)
+        assert directory.startswith("/")
+        assert await runtime.mount_image(sandbox, "again", LOADED) != directory
         with pytest.raises(RuntimeFailed):
             await runtime.mount_image(sandbox, "other", "localhost/not-here:1")
         assert [listed.containers for listed in await runtime.list_sandboxes()] == [()]

@@ -38,7 +38,7 @@ def test_removing_a_pod_deletes_its_logs_but_not_a_kubelets(tmp_path: Path) -> N
     assert logs.pod_uids() == {"u1", "u2"}
     logs.remove_pods({"u1", "u3"})
     assert files(tmp_path) == ["containers/db_shop_main-bb.log", "pods/shop_db_u2/main/0.log"]
-    assert sorted(folder.name for folder in (tmp_path / "pods").iterdir()) == ["other_pod_u3", "shop_db_u2"]
+    assert sorted(directory.name for directory in (tmp_path / "pods").iterdir()) == ["other_pod_u3", "shop_db_u2"]
 
 
 def test_longest_pod_name_is_truncated_to_fit(tmp_path: Path) -> None:

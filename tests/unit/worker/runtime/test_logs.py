@@ -94,15 +94,15 @@ async def test_missing_file_reads_as_empty(tmp_path: Path) -> None:
     assert await collect(tmp_path / "none.log", LogOptions()) == b""
 
 
-def put(folder: Path, number: int, at: float | None = None) -> bytes:
+def put(directory: Path, number: int, at: float | None = None) -> bytes:
     """Replace the log with a new file of one line, as conmon does.
 
     ``at`` is the modification time, which by default increases with ``number``.
     """
-    fresh = folder / "ctr.log.tmp"
+    fresh = directory / "ctr.log.tmp"
     fresh.write_bytes(entry(b"stdout", b"F", b"line %d" % number))
     os.utime(fresh, (number, number) if at is None else (at, at))
-    fresh.replace(folder / "ctr.log")
+    fresh.replace(directory / "ctr.log")
     return b"line %d\n" % number
 
 

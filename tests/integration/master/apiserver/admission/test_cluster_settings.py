@@ -42,8 +42,8 @@ def stored(api: Api) -> ClusterSettings:
 
 
 async def test_every_field_shows_its_effective_value(there: Api) -> None:
-    shown = (await there.made("GET", ONE))["spec"]
-    assert shown == defaults() == (await there.made("GET", SETTINGS))["items"][0]["spec"]
+    shown = (await there.request("GET", ONE))["spec"]
+    assert shown == defaults() == (await there.request("GET", SETTINGS))["items"][0]["spec"]
     nodes = shown["nodes"]
     assert nodes["containerLogMaxSize"] == container_spec._LOG_FILE
     assert shown["security"]["defaults"] == "kubernetes"
@@ -71,26 +71,26 @@ async def test_unknown_defaults_and_capabilities_are_rejected_with_valid_values(
 
 async def test_only_non_default_values_are_stored(there: Api) -> None:
     change = {"spec": {"nodes": {"containerLogMaxFiles": 99, "evictionHard": {"pid.available": "7"}}}}
-    shown = await there.made("PATCH", ONE, change, content_type=MERGE)
+    shown = await there.request("PATCH", ONE, change, content_type=MERGE)
     assert shown["spec"]["nodes"]["evictionHard"]["memory.available"] == "100Mi"
     assert stored(there).spec.nodes.eviction_hard == {"pid.available": "7"}
     shown["spec"]["nodes"]["containerLogMaxFiles"] = 10
-    assert (await there.made("PUT", ONE, shown))["spec"]["nodes"]["containerLogMaxFiles"] == 10
+    assert (await there.request("PUT", ONE, shown))["spec"]["nodes"]["containerLogMaxFiles"] == 10
     assert stored(there).spec.nodes.container_log_max_files is None
     assert stored(there).spec.nodes.eviction_hard == {"pid.available": "7"}
-    assert (await there.made("GET", ONE))["status"]["network"]["mode"] == "direct"
+    assert (await there.request("GET", ONE))["status"]["network"]["mode"] == "direct"
 
 
 async def test_explicit_pressure_transition_period_is_stored(there: Api) -> None:
-    assert "evictionPressureTransitionPeriod" not in (await there.made("GET", ONE))["spec"]["nodes"]
+    assert "evictionPressureTransitionPeriod" not in (await there.request("GET", ONE))["spec"]["nodes"]
     change = {"spec": {"nodes": {"evictionPressureTransitionPeriod": "5m"}}}
-    await there.made("PATCH", ONE, change, content_type=MERGE)
+    await there.request("PATCH", ONE, change, content_type=MERGE)
     assert stored(there).spec.nodes.eviction_pressure_transition_period == "5m"
 
 
 async def test_json_patch_sets_a_field_and_invalid_values_are_reported(there: Api) -> None:
     change: Any = [{"op": "add", "path": "/spec/network/mtu", "value": 1400}]
-    assert (await there.made("PATCH", ONE, change, content_type="application/json-patch+json"))["spec"]["network"][
+    assert (await there.request("PATCH", ONE, change, content_type="application/json-patch+json"))["spec"]["network"][
         "mtu"
     ]
     assert stored(there).spec.network.mtu == 1400
@@ -101,10 +101,10 @@ async def test_json_patch_sets_a_field_and_invalid_values_are_reported(there: Ap
 async def test_delete_resets_settings_except_immutable_fields(there: Api) -> None:
     ranges = {"podCIDRv6": "fd00:70::/48", "serviceCIDRv6": "fd00:96::/112"}
     wanted = {"network": {**ranges, "mtu": 1400}, "nodes": {"podPidsLimit": 99}}
-    before = await there.made("PATCH", ONE, {"spec": wanted}, content_type=MERGE)
-    gone = await there.made("DELETE", ONE)
+    before = await there.request("PATCH", ONE, {"spec": wanted}, content_type=MERGE)
+    gone = await there.request("DELETE", ONE)
     assert gone["details"]["uid"] == before["metadata"]["uid"]
-    after = await there.made("GET", ONE)
+    after = await there.request("GET", ONE)
     assert after["metadata"]["uid"] not in ("", before["metadata"]["uid"])  # lets clients detect the deletion
     assert after["spec"] == with_defaults({"spec": {"network": ranges}})["spec"]
     assert after["status"]["network"]["mode"] == "direct"
@@ -119,11 +119,11 @@ async def test_create_succeeds_only_while_settings_are_unmodified(there: Api) ->
 
 
 async def test_server_side_apply_can_restore_a_default(there: Api) -> None:
-    await there.made("PATCH", ONE, {"spec": {"nodes": {"containerLogMaxFiles": 99}}}, content_type=MERGE)
+    await there.request("PATCH", ONE, {"spec": {"nodes": {"containerLogMaxFiles": 99}}}, content_type=MERGE)
     config = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
     config["spec"] = {"nodes": {"containerLogMaxFiles": 10}}  # type: ignore[assignment]
     path = f"{ONE}?fieldManager=me&force=true"
-    applied = await there.made("PATCH", path, config, content_type="application/apply-patch+yaml")
+    applied = await there.request("PATCH", path, config, content_type="application/apply-patch+yaml")
     assert applied["spec"]["nodes"]["containerLogMaxFiles"] == 10
 
 

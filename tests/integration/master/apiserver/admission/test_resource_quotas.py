@@ -35,9 +35,9 @@ def used(api: Api) -> dict[str, str]:
 
 
 async def test_create_charges_the_quota_atomically_and_excess_is_rejected(api: Api) -> None:
-    await api.made("POST", QUOTAS, quota(pods="1"))
+    await api.request("POST", QUOTAS, quota(pods="1"))
     proposals = api.store.proposals
-    await api.made("POST", PODS, pod("a"))
+    await api.request("POST", PODS, pod("a"))
     assert (api.store.proposals, used(api)) == (proposals + 1, {"pods": "1"})
     refused = await api.call("POST", PODS, pod("b"))
     assert (refused.status, refused.value["message"]) == (
@@ -49,8 +49,8 @@ async def test_create_charges_the_quota_atomically_and_excess_is_rejected(api: A
 
 
 async def test_update_that_exceeds_the_quota_is_rejected(api: Api) -> None:
-    await api.made("POST", QUOTAS, quota(services_nodeports="0"))
-    await api.made("POST", SERVICES, service())
+    await api.request("POST", QUOTAS, quota(services_nodeports="0"))
+    await api.request("POST", SERVICES, service())
     how = {"content_type": "application/merge-patch+json"}
     assert (await api.call("PATCH", f"{SERVICES}/web", {"metadata": {"labels": {"a": "b"}}}, **how)).status == 200
     refused = await api.call("PATCH", f"{SERVICES}/web", {"spec": {"type": "NodePort"}}, **how)
@@ -74,13 +74,13 @@ async def test_update_that_exceeds_the_quota_is_rejected(api: Api) -> None:
     ],
 )
 async def test_usage_starts_at_zero_and_tracks_creation_and_deletion(api: Api, counted: str, kind: str) -> None:
-    await api.made("POST", QUOTAS, quota(**{counted: "5"}))
+    await api.request("POST", QUOTAS, quota(**{counted: "5"}))
     control(api, resource_quotas)
     (name,) = used(api)
     assert used(api) == {name: "0"}
-    created = await api.made("POST", path_of(kind), example(kind))
+    created = await api.request("POST", path_of(kind), example(kind))
     assert used(api) == {name: "1"}
-    await api.made("DELETE", f"{path_of(kind)}/{created['metadata']['name']}?propagationPolicy=Background")
+    await api.request("DELETE", f"{path_of(kind)}/{created['metadata']['name']}?propagationPolicy=Background")
     control(api, resource_quotas)
     assert used(api) == {name: "0"}
 
@@ -90,7 +90,7 @@ async def test_pod_requests_are_charged_and_released(api: Api) -> None:
     hard = {"cpu": "1", "memory": "500Mi", "ephemeral-storage": "50Gi", "requests.example.com/dongle": "3"}
     body = quota()
     body["spec"]["hard"] = hard | {"resourcequotas": "2", "pods": "5"}
-    await api.made("POST", QUOTAS, body)
+    await api.request("POST", QUOTAS, body)
     control(api, resource_quotas)
     nothing = {**dict.fromkeys(body["spec"]["hard"], "0"), "resourcequotas": "1"}
     assert used(api) == nothing
@@ -101,18 +101,18 @@ async def test_pod_requests_are_charged_and_released(api: Api) -> None:
         resources = {"requests": requests, "limits": limits}
         return pod(name, containers=[{"name": "main", "image": "a:1", "resources": resources}])
 
-    await api.made("POST", PODS, asks("a", "500m"))
+    await api.request("POST", PODS, asks("a", "500m"))
     taken = {"cpu": "500m", "memory": "252Mi", "ephemeral-storage": "30Gi", "requests.example.com/dongle": "2"}
     assert used(api) == nothing | taken | {"pods": "1"}
     assert (await api.call("POST", PODS, asks("b", "600m"))).status == 403
     assert (await api.call("PUT", f"{PODS}/a", asks("a", "100m"))).status == 422, "a pod's requests are immutable"
-    await api.made("DELETE", f"{PODS}/a")
+    await api.request("DELETE", f"{PODS}/a")
     control(api, resource_quotas)
     assert used(api) == nothing
 
 
 async def test_concurrent_writes_on_several_masters_fill_the_quota_exactly(api: Api) -> None:
-    await api.made("POST", QUOTAS, quota(count__configmaps="7"))
+    await api.request("POST", QUOTAS, quota(count__configmaps="7"))
     masters = [ApiHandler(api.deps) for _ in range(3)]
     codes: list[int] = []
 
@@ -132,8 +132,8 @@ async def test_concurrent_writes_on_several_masters_fill_the_quota_exactly(api: 
 
 
 async def test_kubectl_shows_quotas_and_limit_ranges(api: Api, tmp_path: Path) -> None:
-    await api.made("POST", QUOTAS, quota(pods="5", limits_cpu="2", count__configmaps="3"))
-    await api.made("POST", CONFIG_MAPS, config_map())
+    await api.request("POST", QUOTAS, quota(pods="5", limits_cpu="2", count__configmaps="3"))
+    await api.request("POST", CONFIG_MAPS, config_map())
     bounds = """{apiVersion: v1, kind: LimitRange, metadata: {name: bounds}, spec: {limits: [
         {type: Container, max: {cpu: "1"}, min: {cpu: 100m}, maxLimitRequestRatio: {cpu: "4"}}]}}"""
     async with kubectl_for(api, tmp_path) as kubectl:
@@ -154,9 +154,9 @@ async def test_kubectl_shows_quotas_and_limit_ranges(api: Api, tmp_path: Path) -
 
 async def test_custom_resources_are_counted_by_crd_name(api: Api) -> None:
     await crontabs.define(api)
-    await api.made("POST", crontabs.CRONTABS, crontabs.crontab("a"))
-    await api.made("POST", QUOTAS, quota(count__crontabs_stable_example_com="2"))
-    await api.made("POST", crontabs.CRONTABS, crontabs.crontab("b"))
+    await api.request("POST", crontabs.CRONTABS, crontabs.crontab("a"))
+    await api.request("POST", QUOTAS, quota(count__crontabs_stable_example_com="2"))
+    await api.request("POST", crontabs.CRONTABS, crontabs.crontab("b"))
     assert used(api) == {"count/crontabs.stable.example.com": "2"}
     refused = await api.call("POST", crontabs.CRONTABS, crontabs.crontab("c"))
     assert refused.status == 403 and "used: count/crontabs.stable.example.com=2" in refused.value["message"]
@@ -165,7 +165,7 @@ async def test_custom_resources_are_counted_by_crd_name(api: Api) -> None:
 async def test_a_quota_can_forbid_affinity_to_pods_of_other_namespaces(api: Api) -> None:
     body = quota(pods="0")
     body["spec"]["scopes"] = ["CrossNamespacePodAffinity"]
-    await api.made("POST", QUOTAS, body)
+    await api.request("POST", QUOTAS, body)
     control(api, resource_quotas)
     for term, code in (({}, 201), ({"namespaces": ["other"]}, 403), ({"namespaceSelector": {}}, 403)):
         terms = [{"topologyKey": "zone", "labelSelector": {}, **term}]

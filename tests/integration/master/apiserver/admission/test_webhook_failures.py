@@ -150,7 +150,7 @@ async def test_webhook_requests_and_errors_match_kubernetes(
     api: Api, kubernetes_server: Server, webhooks: Webhooks, name: str
 ) -> None:
     theirs, asked = _their_refusal(kubernetes_server, name), webhooks.asked.pop(name, None)
-    await api.made("POST", MUTATING, webhooks.configuration())
+    await api.request("POST", MUTATING, webhooks.configuration())
     answer = await api.call("POST", DRY_RUN, _labelled(name))
     ours = "" if answer.status == 201 else _UID.sub("UID", f"{answer.status}: {answer.value['message']}")
     assert ours == theirs

@@ -19,7 +19,7 @@ MERGE = "application/merge-patch+json"
 
 async def names(api: Api) -> set[str]:
     control(api, custom_resource_definitions, api_services)
-    return {item["metadata"]["name"] for item in (await api.made("GET", SERVICES))["items"]}
+    return {item["metadata"]["name"] for item in (await api.request("GET", SERVICES))["items"]}
 
 
 async def test_local_api_services_track_the_served_groups(api: Api) -> None:
@@ -28,23 +28,23 @@ async def test_local_api_services_track_the_served_groups(api: Api) -> None:
     assert {"v1.", "v1.apps", f"v1.{GROUP}"} <= listed and "v1beta1.metrics.k8s.io" not in listed
     table = (await api.call("GET", f"{SERVICES}/v1.apps", accept=TABLE)).value
     assert table["rows"][0]["cells"][:3] == ["v1.apps", "Local", "True"]
-    await api.made("DELETE", f"{DEFINITIONS}/crontabs.{GROUP}")
-    await api.made("DELETE", f"{SERVICES}/v1.apps")
+    await api.request("DELETE", f"{DEFINITIONS}/crontabs.{GROUP}")
+    await api.request("DELETE", f"{SERVICES}/v1.apps")
     assert await names(api) == listed - {f"v1.{GROUP}"}
 
 
 async def test_built_in_group_cannot_be_delegated(api: Api) -> None:
-    await api.made("POST", SERVICES, api_service("apps"))
-    assert (await api.made("GET", "/apis/apps/v1/deployments"))["kind"] == "DeploymentList"
+    await api.request("POST", SERVICES, api_service("apps"))
+    assert (await api.request("GET", "/apis/apps/v1/deployments"))["kind"] == "DeploymentList"
     await names(api)
-    assert "service" not in (await api.made("GET", f"{SERVICES}/v1.apps"))["spec"]
+    assert "service" not in (await api.request("GET", f"{SERVICES}/v1.apps"))["spec"]
 
 
 async def test_api_service_has_a_status_subresource(api: Api) -> None:
-    created, path = await api.made("POST", SERVICES, api_service()), f"{SERVICES}/v1.a.example"
+    created, path = await api.request("POST", SERVICES, api_service()), f"{SERVICES}/v1.a.example"
     status = {"conditions": [{"type": "Available", "status": "False", "reason": "Resting"}]}
-    assert (await api.made("PUT", path, {**created, "status": status}))["status"] == {}
-    await api.made("PATCH", f"{path}/status", {"status": status}, content_type=MERGE)
+    assert (await api.request("PUT", path, {**created, "status": status}))["status"] == {}
+    await api.request("PATCH", f"{path}/status", {"status": status}, content_type=MERGE)
     table = (await api.call("GET", path, accept=TABLE)).value
     assert table["rows"][0]["cells"][:3] == ["v1.a.example", "default/web", "False (Resting)"]
 

@@ -82,14 +82,14 @@ class ExtensionServer(Server):
 
     def _run(self, program: str, *arguments: str) -> None:
         if program == str(PROGRAM):
-            key, folder = ca.new_key(), self._folder / "service"
+            key, directory = ca.new_key(), self._directory / "service"
             subject = certificates.master("web", ["web.default.svc"])
             signed = certificates.issue(AUTHORITY, key.public_key(), subject, dt.datetime.now(dt.UTC))
-            files.save_identity(folder, files.TlsIdentity(AUTHORITY.certificate_pem, signed, ca.key_to_pem(key)))
-            (folder / "front-proxy.crt").write_bytes(front_proxy.identity(AUTHORITY).ca_pem)
+            files.save_identity(directory, files.TlsIdentity(AUTHORITY.certificate_pem, signed, ca.key_to_pem(key)))
+            (directory / "front-proxy.crt").write_bytes(front_proxy.identity(AUTHORITY).ca_pem)
             arguments += (
-                f"--tls-sni-cert-key={folder}/tls.crt,{folder}/tls.key:web.default.svc",
-                f"--requestheader-client-ca-file={folder}/front-proxy.crt",
+                f"--tls-sni-cert-key={directory}/tls.crt,{directory}/tls.key:web.default.svc",
+                f"--requestheader-client-ca-file={directory}/front-proxy.crt",
                 "--requestheader-allowed-names=front-proxy-client",
                 "--requestheader-username-headers=X-Remote-User",
                 "--requestheader-uid-headers=X-Remote-Uid",
@@ -138,7 +138,7 @@ async def test_delegating_server_uses_our_front_proxy_ca_and_authorization(api: 
     published(api)
     port = free_port()
     behind_service(api, port)
-    await api.made("POST", SERVICES, api_service(insecureSkipTLSVerify=True))
+    await api.request("POST", SERVICES, api_service(insecureSkipTLSVerify=True))
     async with kubectl_for(api, tmp_path) as kubectl, trio.open_nursery() as nursery:
         await kubectl("create", "clusterrolebinding", "a", "--clusterrole=system:auth-delegator", "--user=extension")
         reader = "--role=extension-apiserver-authentication-reader"

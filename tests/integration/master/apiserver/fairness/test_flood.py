@@ -65,10 +65,10 @@ def master(tmp_path: Path) -> Iterator[Path]:
 class Client:
     """One connection of an administrator. It reads each response in full and discards the body."""
 
-    def __init__(self, folder: Path, user: str) -> None:
-        authority = files.load_authority(folder / "master" / "pki")
+    def __init__(self, directory: Path, user: str) -> None:
+        authority = files.load_authority(directory / "master" / "pki")
         assert authority is not None
-        file = folder / f"{user}.kubeconfig"
+        file = directory / f"{user}.kubeconfig"
         file.write_text(
             kubeconfig.render(
                 authority, CertificateSubject(user, ADMINS), [f"https://{HOST}:6443"], dt.datetime.now(dt.UTC)

@@ -38,7 +38,7 @@ EDITOR = ClientCertificate("vera")
 @pytest.fixture
 async def api(api: Api) -> Api:
     """Give Vera the edit role, and create a pod whose commands never exit."""
-    await api.made("POST", BINDINGS, binding("vera", "edit", "vera"))
+    await api.request("POST", BINDINGS, binding("vera", "edit", "vera"))
     status = PodStatus(phase="Running", container_statuses=(ContainerStatus(name="main", container_id="podman://1"),))
     spec = PodSpec(containers=(Container(name="main"),), node_name="w1")
     api.store.put(Pod(metadata=ObjectMeta(name="p", namespace="default", uid="u"), spec=spec, status=status))
@@ -81,7 +81,7 @@ async def test_stream_closes_within_30_seconds_of_losing_permission(
         administrators = await opened(api, nursery, what)
         await trio.sleep(300)
         assert not hers.ended.is_set()
-        await api.made("DELETE", f"{BINDINGS}/vera")
+        await api.request("DELETE", f"{BINDINGS}/vera")
         with trio.fail_after(30):
             await hers.ended.wait()
             await in_her_name.ended.wait()
@@ -106,14 +106,14 @@ async def test_stream_survives_token_expiry_but_not_account_deletion(api: Api, a
             return None
 
     use(api, verifier=verify)
-    await api.made("POST", BINDINGS, binding("web", "edit", "system:serviceaccount:default:web"))
+    await api.request("POST", BINDINGS, binding("web", "edit", "system:serviceaccount:default:web"))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(api.handler.run)
         its = await opened(api, nursery, EXEC, who=None, authorization=f"Bearer {token}")
         await trio.sleep(1200)
         assert not its.ended.is_set()
         assert (await api.call("GET", PODS, who=None, authorization=f"Bearer {token}")).status == 401
-        await api.made("DELETE", "/api/v1/namespaces/default/serviceaccounts/web")
+        await api.request("DELETE", "/api/v1/namespaces/default/serviceaccounts/web")
         with trio.fail_after(30):
             await its.ended.wait()
         nursery.cancel_scope.cancel()

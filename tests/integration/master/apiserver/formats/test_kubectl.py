@@ -59,7 +59,7 @@ class Recorder:
 
 
 @asynccontextmanager
-async def kubectl(recorder: Recorder, folder: Path) -> AsyncIterator[Callable[[str], Awaitable[bytes]]]:
+async def kubectl(recorder: Recorder, directory: Path) -> AsyncIterator[Callable[[str], Awaitable[bytes]]]:
     """Run a command line of kubectl against ``recorder`` and return its output."""
     now = dt.datetime.now(dt.UTC)
     authority, key = ca.create(now), ca.new_key()
@@ -75,7 +75,7 @@ async def kubectl(recorder: Recorder, folder: Path) -> AsyncIterator[Callable[[s
         async def run(command: str) -> bytes:
             where = f"--server=https://127.0.0.1:{port}"
             done = await trio.run_process(
-                [*program, where, *command.split()], env={"HOME": str(folder)}, capture_stdout=True
+                [*program, where, *command.split()], env={"HOME": str(directory)}, capture_stdout=True
             )
             return done.stdout
 

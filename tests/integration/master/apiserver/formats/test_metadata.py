@@ -156,8 +156,8 @@ async def test_concurrent_watches_each_get_their_requested_format(api: Api, auto
         for accepted in (JSON, accept(JSON), accept(PROTOBUF)):
             nursery.start_soon(watch, accepted)
         await trio.testing.wait_all_tasks_blocked()
-        await api.made("POST", MAPS, {"metadata": {"name": "a", "labels": MAP["metadata"]["labels"]}})
-        await api.made("DELETE", f"{MAPS}/a")
+        await api.request("POST", MAPS, {"metadata": {"name": "a", "labels": MAP["metadata"]["labels"]}})
+        await api.request("DELETE", f"{MAPS}/a")
     for accepted, kind in (
         (JSON, "ConfigMap"),
         *((accept(each), "PartialObjectMetadata") for each in (JSON, PROTOBUF)),

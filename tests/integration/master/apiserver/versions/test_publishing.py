@@ -26,11 +26,11 @@ KEEP = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 async def published(api: Api, group: str = GROUP) -> dict[str, set[str]]:
     """Return the group's kinds in OpenAPI v3 by version, and assert that OpenAPI v2 has the same kinds."""
-    index = (await api.made("GET", "/openapi/v3"))["paths"]
+    index = (await api.request("GET", "/openapi/v3"))["paths"]
     kinds_by_version = {}
     for place, where in index.items():
         if place.startswith(f"apis/{group}/"):
-            schemas = (await api.made("GET", where["serverRelativeURL"]))["components"]["schemas"]
+            schemas = (await api.request("GET", where["serverRelativeURL"]))["components"]["schemas"]
             kinds = {
                 each["kind"]
                 for schema in schemas.values()
@@ -38,7 +38,7 @@ async def published(api: Api, group: str = GROUP) -> dict[str, set[str]]:
             }
             kinds_by_version[place.rpartition("/")[2]] = {kind for kind in kinds if kind in ("CronTab", "Box")}
     prefix = ".".join(reversed(group.split(".")))
-    in_v2 = {name for name in (await api.made("GET", "/openapi/v2"))["definitions"] if name.startswith(prefix)}
+    in_v2 = {name for name in (await api.request("GET", "/openapi/v2"))["definitions"] if name.startswith(prefix)}
     assert {name for name in in_v2 if not name.endswith("List")} == {
         f"{prefix}.{name}.{kind}" for name, kinds in kinds_by_version.items() for kind in kinds
     }
@@ -71,10 +71,10 @@ async def test_every_group_is_published(api: Api) -> None:
 async def test_unserved_or_renamed_version_is_unpublished(api: Api) -> None:
     await define(api, definition(version(), version("v2", storage=False)))
     where = f"{DEFINITIONS}/crontabs.{GROUP}"
-    await api.made("PUT", where, definition(version(), version("v2", storage=False, served=False)))
+    await api.request("PUT", where, definition(version(), version("v2", storage=False, served=False)))
     control(api)
     assert (await published(api)).keys() == {"v1"}
-    await api.made("PUT", where, definition(version(), version("v3", storage=False)))
+    await api.request("PUT", where, definition(version(), version("v3", storage=False)))
     control(api)
     assert (await published(api)).keys() == {"v1", "v3"}
 

@@ -38,19 +38,19 @@ def _listens(port: int) -> bool:
 @pytest.fixture(scope="module")
 def pebble(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
     """Start pebble and yield the ACME settings that point to it."""
-    folder, now, key = tmp_path_factory.mktemp("pebble"), dt.datetime.now(dt.UTC), ca.new_key()
+    directory, now, key = tmp_path_factory.mktemp("pebble"), dt.datetime.now(dt.UTC), ca.new_key()
     authority = ca.create(now)
-    (folder / "crt").write_bytes(
+    (directory / "crt").write_bytes(
         certificates.issue(authority, key.public_key(), certificates.master("ca", [HOST]), now)
     )
-    (folder / "key").write_bytes(ca.key_to_pem(key))
+    (directory / "key").write_bytes(ca.key_to_pem(key))
     port = free_port(HOST)
     settings = {"listenAddress": f"{HOST}:{port}", "certificate": "crt", "privateKey": "key"}
     accounts = {"externalAccountBindingRequired": True, "externalAccountMACKeys": {"customer": KEY}}
-    (folder / "json").write_text(json.dumps({"pebble": {**settings, **accounts}}))
+    (directory / "json").write_text(json.dumps({"pebble": {**settings, **accounts}}))
     environment = {**os.environ, "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_VA_ALWAYS_VALID": "1", "PEBBLE_WFE_NONCEREJECT": "0"}
     command = ["pebble", "-config", "json", "-dnsserver", f"{HOST}:1"]
-    with subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.DEVNULL) as process:
+    with subprocess.Popen(command, cwd=directory, env=environment, stdout=subprocess.DEVNULL) as process:
         try:
             until("pebble listens", lambda: _listens(port), holds=bool)
             yield {"directory": f"https://{HOST}:{port}/dir", "caBundle": authority.certificate_pem.decode()}

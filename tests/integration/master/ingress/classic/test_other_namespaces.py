@@ -51,12 +51,12 @@ def pair(namespace: str, name: str, *hosts: str, key: Any = None) -> dict[str, A
 @pytest.fixture(params=["haproxy", "caddy"])
 def served(request, serve, tmp_path):
     if request.param == "caddy":
-        return functools.partial(by_caddy, folder=tmp_path)
+        return functools.partial(by_caddy, directory=tmp_path)
     return lambda view: nullcontext(functools.partial(routes.shown, serve(view)))
 
 
 @contextmanager
-def by_caddy(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
+def by_caddy(view: View, directory: Path) -> Iterator[Callable[[str], str]]:
     """Run real Caddy on the loopback interface.
 
     Yield a function that returns the common name of the certificate served for a host, or "" if there is none.
@@ -66,10 +66,10 @@ def by_caddy(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
     config["admin"] = {"disabled": True}
     for each, port in zip(config["apps"]["http"]["servers"].values(), ports, strict=True):
         each["listen"] = [f"127.0.0.1:{port}"]
-    (folder / "caddy.json").write_text(json.dumps(config))
-    command = ["/usr/bin/caddy", "run", "--config", str(folder / "caddy.json")]
-    environment = {"HOME": str(folder), "XDG_DATA_HOME": str(folder)}
-    with (folder / "log").open("wb") as log, subprocess.Popen(command, env=environment, stderr=log) as proxy:
+    (directory / "caddy.json").write_text(json.dumps(config))
+    command = ["/usr/bin/caddy", "run", "--config", str(directory / "caddy.json")]
+    environment = {"HOME": str(directory), "XDG_DATA_HOME": str(directory)}
+    with (directory / "log").open("wb") as log, subprocess.Popen(command, env=environment, stderr=log) as proxy:
 
         def shown(host: str) -> str:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -83,7 +83,7 @@ def by_caddy(view: View, folder: Path) -> Iterator[Callable[[str], str]]:
             return str(certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value)
 
         def listens() -> bool:
-            assert proxy.poll() is None, (folder / "log").read_text()
+            assert proxy.poll() is None, (directory / "log").read_text()
             with socket.socket() as tried:
                 return tried.connect_ex(("127.0.0.1", ports[1])) == 0
 

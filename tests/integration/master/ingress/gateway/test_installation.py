@@ -42,7 +42,7 @@ def test_crds_are_installed_only_when_enabled_and_existing_ones_are_kept(monkeyp
         with monkeypatch.context() as patched:
             patched.delattr(installation, "PACKED")
             lab.configure(ingress={"enabled": True})
-            assert lab.view.count(KIND) == 1 and lab.has_missed_nothing()
+            assert lab.view.count(KIND) == 1 and lab.is_converged()
         lab.configure(gateway={"enabled": True})
         assert sorted(each.name for each in lab.view.stored_list(KIND)) == sorted(installation.NAMES)
         assert lab.view.stored(KIND, "", GRANTS) is theirs and version_of(lab, ROUTES) == installation.VERSION
@@ -51,7 +51,7 @@ def test_crds_are_installed_only_when_enabled_and_existing_ones_are_kept(monkeyp
             "SupportedVersion": "not UnsupportedVersion",
         }
         monkeypatch.delattr(installation, "PACKED")
-        assert lab.has_missed_nothing()
+        assert lab.is_converged()
 
 
 def test_bundled_crds_have_the_stated_version_and_round_trip_unchanged(lab):

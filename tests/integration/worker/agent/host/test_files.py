@@ -48,20 +48,20 @@ def test_encrypted_file_is_unreadable_without_the_key(files: HostFiles, tmp_path
 
 def test_volume_files_update_atomically_and_old_ones_are_removed(files: HostFiles) -> None:
     first = {"a": VolumeFile(b"1", 0o644), "sub/b": VolumeFile(b"2", 0o400)}
-    folder = Path(files.write_files("uid", "conf", first, False))
-    assert (folder / "a").read_bytes() == b"1" and (folder / "sub/b").stat().st_mode & 0o777 == 0o400
-    inode = (folder / "..data").lstat().st_ino
-    assert files.write_files("uid", "conf", first, False) == str(folder)
-    assert (folder / "..data").lstat().st_ino == inode, "the same files were written again"
+    directory = Path(files.write_files("uid", "conf", first, False))
+    assert (directory / "a").read_bytes() == b"1" and (directory / "sub/b").stat().st_mode & 0o777 == 0o400
+    inode = (directory / "..data").lstat().st_ino
+    assert files.write_files("uid", "conf", first, False) == str(directory)
+    assert (directory / "..data").lstat().st_ino == inode, "the same files were written again"
     files.write_files("uid", "conf", {"a": VolumeFile(b"new", 0o644)}, False)
-    assert (folder / "a").read_bytes() == b"new"
-    assert sorted(entry.name for entry in folder.iterdir() if not entry.name.startswith("..")) == ["a"]
-    assert len([entry for entry in folder.iterdir() if entry.name.startswith("..")]) == 2
+    assert (directory / "a").read_bytes() == b"new"
+    assert sorted(entry.name for entry in directory.iterdir() if not entry.name.startswith("..")) == ["a"]
+    assert len([entry for entry in directory.iterdir() if entry.name.startswith("..")]) == 2
 
 
 def test_secrets_live_in_memory(files: HostFiles) -> None:
-    folder = files.write_files("uid", "key", {"token": VolumeFile(b"x", 0o400)}, True)
-    assert folder.startswith("/dev/shm/")
+    directory = files.write_files("uid", "key", {"token": VolumeFile(b"x", 0o400)}, True)
+    assert directory.startswith("/dev/shm/")
 
 
 def test_remove_pod_deletes_all_its_files(files: HostFiles) -> None:
@@ -75,6 +75,6 @@ def test_remove_pod_deletes_all_its_files(files: HostFiles) -> None:
 
 
 def test_empty_dir_keeps_its_contents(files: HostFiles) -> None:
-    folder = Path(files.empty_dir("uid", "scratch", False, 0))
-    (folder / "kept").write_text("x")
-    assert files.empty_dir("uid", "scratch", False, 0) == str(folder) and (folder / "kept").exists()
+    directory = Path(files.empty_dir("uid", "scratch", False, 0))
+    (directory / "kept").write_text("x")
+    assert files.empty_dir("uid", "scratch", False, 0) == str(directory) and (directory / "kept").exists()

@@ -250,8 +250,8 @@ async def test_sub_path_with_a_non_utf8_name_is_unmounted(volumes: LinuxVolumes)
 
 
 def test_concurrent_pods_create_a_volume_only_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    folders, begun = VolumeDirectories(tmp_path), list[str]()
-    both, make = threading.Barrier(2), folders.new_files
+    directories, begun = VolumeDirectories(tmp_path), list[str]()
+    both, make = threading.Barrier(2), directories.new_files
 
     def next_beside_another(name: str) -> Path:
         begun.append(name)
@@ -259,7 +259,7 @@ def test_concurrent_pods_create_a_volume_only_once(tmp_path: Path, monkeypatch: 
             both.wait(0.2)  # times out if only one thread gets here
         return make(name)
 
-    monkeypatch.setattr(folders, "new_files", next_beside_another)
+    monkeypatch.setattr(directories, "new_files", next_beside_another)
     with ThreadPoolExecutor() as pool:
-        first, second = pool.map(lambda _: folders.ensure("pv", True), range(2))
+        first, second = pool.map(lambda _: directories.ensure("pv", True), range(2))
     assert first == second and begun == ["pv"]

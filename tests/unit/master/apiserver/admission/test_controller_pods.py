@@ -21,7 +21,7 @@ from tests.support.apiserver.versions.webhook import CONFIGURATIONS, configurati
 
 async def _controlled(api: Api, replicas: int) -> None:
     """Run all controllers until the Deployment has its pods or a FailedCreate event appears."""
-    await api.made("POST", DEPLOYMENTS, deployment(replicas=replicas))
+    await api.request("POST", DEPLOYMENTS, deployment(replicas=replicas))
     entry = functools.partial(admit_pods, api.deps)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(
@@ -42,7 +42,7 @@ async def test_webhook_injects_sidecar_into_every_pod_of_a_deployment(api: Api) 
     sidecar = {"op": "add", "path": "/spec/containers/-", "value": {"name": "side", "image": "side:1"}}
     async with webhook(lambda question: patch(sidecar)) as hook:
         body = configuration(hook.client(), "Mutating", rules=[PODS])
-        await api.made("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
+        await api.request("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
         await _controlled(api, 2)
     pods = api.store.view().list(Pod)
     assert [[container.name for container in pod.spec.containers] for pod in pods] == [["main", "side"]] * 2
@@ -53,7 +53,7 @@ async def test_webhook_injects_sidecar_into_every_pod_of_a_deployment(api: Api) 
 async def test_rejected_pod_is_reported_in_an_event_on_its_owner(api: Api) -> None:
     async with webhook(lambda question: {"allowed": False, "status": {"message": "no"}}) as hook:
         body = configuration(hook.client(), rules=[PODS])
-        await api.made("POST", f"{CONFIGURATIONS}/validatingwebhookconfigurations", body)
+        await api.request("POST", f"{CONFIGURATIONS}/validatingwebhookconfigurations", body)
         await _controlled(api, 1)
     assert api.store.view().list(Pod) == []
     event = next(event for event in api.store.view().list(Event) if event.reason == "FailedCreate")
@@ -64,7 +64,7 @@ async def test_pod_made_invalid_by_a_webhook_is_not_created(api: Api) -> None:
     nameless = {"op": "replace", "path": "/spec/containers/0/name", "value": "No Name"}
     async with webhook(lambda question: patch(nameless)) as hook:
         body = configuration(hook.client(), "Mutating", rules=[PODS])
-        await api.made("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
+        await api.request("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
         await _controlled(api, 1)
     assert api.store.view().list(Pod) == []
 
@@ -74,9 +74,11 @@ async def test_policy_timeout_rejects_the_pod_without_crashing_the_leader(
 ) -> None:
     monkeypatch.setattr(limits, "RULES_CPU_SECONDS", -1)
     spec = {"matchConstraints": {"resourceRules": [PODS]}, "validations": [{"expression": "true"}]}
-    await api.made("POST", f"{CONFIGURATIONS}/validatingadmissionpolicies", {"metadata": {"name": "p"}, "spec": spec})
+    await api.request(
+        "POST", f"{CONFIGURATIONS}/validatingadmissionpolicies", {"metadata": {"name": "p"}, "spec": spec}
+    )
     bound = {"policyName": "p", "validationActions": ["Deny"]}
     body = {"metadata": {"name": "p"}, "spec": bound}
-    await api.made("POST", f"{CONFIGURATIONS}/validatingadmissionpolicybindings", body)
+    await api.request("POST", f"{CONFIGURATIONS}/validatingadmissionpolicybindings", body)
     await _controlled(api, 1)
     assert api.store.view().list(Pod) == []

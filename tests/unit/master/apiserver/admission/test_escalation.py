@@ -20,12 +20,12 @@ def rule(verbs: str, resources: str, group: str = "", **more: Any) -> dict[str, 
 @pytest.fixture
 async def api(api: Api) -> Api:
     """Make Vera admin of the default namespace. Her only other permission is to write cluster roles and bindings."""
-    await api.made("POST", BINDINGS, binding("vera", "admin", "vera"))
+    await api.request("POST", BINDINGS, binding("vera", "admin", "vera"))
     writes = role(
         "writer", rule("create update patch", "clusterroles clusterrolebindings", "rbac.authorization.k8s.io")
     )
-    await api.made("POST", CLUSTER_ROLES, writes)
-    await api.made("POST", CLUSTER_BINDINGS, binding("writer", "writer", "vera"))
+    await api.request("POST", CLUSTER_ROLES, writes)
+    await api.request("POST", CLUSTER_BINDINGS, binding("writer", "writer", "vera"))
     return api
 
 
@@ -65,17 +65,17 @@ async def test_user_can_grant_only_permissions_they_have(
 async def test_escalate_and_bind_verbs_allow_granting_more(
     api: Api, verb: str, resource: str, path: str, body: dict[str, Any]
 ) -> None:
-    await api.made("POST", BINDINGS, binding("more", "more", "vera", kind="Role"))
+    await api.request("POST", BINDINGS, binding("more", "more", "vera", kind="Role"))
     for names, status in ((["other"], 403), (["strong", "cluster-admin"], 201)):
         right = rule(verb, resource, "rbac.authorization.k8s.io", resourceNames=names)
-        await api.made("POST", ROLES, role("more", right))
+        await api.request("POST", ROLES, role("more", right))
         assert (await api.call("POST", path, body, who=VERA)).status == status
-        await api.made("DELETE", f"{ROLES}/more")
+        await api.request("DELETE", f"{ROLES}/more")
 
 
 async def test_updates_are_checked_only_if_they_grant_permissions(api: Api) -> None:
-    await api.made("POST", ROLES, role("strong", rule("get", "nodes")))
-    await api.made("POST", BINDINGS, binding("strong", "cluster-admin", "root"))
+    await api.request("POST", ROLES, role("strong", rule("get", "nodes")))
+    await api.request("POST", BINDINGS, binding("strong", "cluster-admin", "root"))
 
     async def change(path: str, patch: dict[str, Any]) -> int:
         return (await api.call("PATCH", path, patch, who=VERA, content_type=MERGE)).status
@@ -88,7 +88,7 @@ async def test_updates_are_checked_only_if_they_grant_permissions(api: Api) -> N
 
 
 async def test_adding_an_aggregation_label_counts_as_escalation(api: Api) -> None:
-    await api.made("POST", CLUSTER_ROLES, role("strong", rule("*", "secrets")))
+    await api.request("POST", CLUSTER_ROLES, role("strong", rule("*", "secrets")))
     labels = {"metadata": {"labels": {"rbac.authorization.k8s.io/aggregate-to-admin": "true"}}}
     answer = await api.call("PATCH", f"{CLUSTER_ROLES}/strong", labels, who=VERA, content_type=MERGE)
     assert answer.status == 403
@@ -96,4 +96,4 @@ async def test_adding_an_aggregation_label_counts_as_escalation(api: Api) -> Non
 
 async def test_binding_a_missing_role_requires_bind_permission(api: Api) -> None:
     assert (await api.call("POST", BINDINGS, binding("b", "none", "tom", kind="Role"), who=VERA)).status == 404
-    await api.made("POST", BINDINGS, binding("b", "none", "tom", kind="Role"))
+    await api.request("POST", BINDINGS, binding("b", "none", "tom", kind="Role"))

@@ -16,7 +16,7 @@ CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"
 async def bound(api: Api, sort: str, **bounds: dict[str, str]) -> None:
     spec = {"limits": [{"type": sort, **bounds}]}
     body = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": sort.lower()}, "spec": spec}
-    await api.made("POST", LIMITS, body)
+    await api.request("POST", LIMITS, body)
 
 
 def container(name: str = "main", **resources: dict[str, str]) -> dict[str, Any]:
@@ -26,7 +26,7 @@ def container(name: str = "main", **resources: dict[str, str]) -> dict[str, Any]
 @pytest.mark.conformance("LimitRange, resources")
 async def test_pod_without_resources_gets_defaults_and_matching_qos_class(api: Api) -> None:
     await bound(api, "Container", default={"cpu": "500m", "memory": "1Gi"}, defaultRequest={"cpu": "100m"})
-    made = await api.made("POST", PODS, pod("p", containers=[container(), container("own", limits={"cpu": "2"})]))
+    made = await api.request("POST", PODS, pod("p", containers=[container(), container("own", limits={"cpu": "2"})]))
     main, own = (each["resources"] for each in made["spec"]["containers"])
     assert main == {"limits": {"cpu": "500m", "memory": "1Gi"}, "requests": {"cpu": "100m", "memory": "1Gi"}}
     assert (own["limits"]["cpu"], own["requests"]["cpu"]) == ("2", "2")
@@ -100,7 +100,7 @@ async def test_claim_size_is_checked_on_creation(api: Api) -> None:
 
 async def test_resize_out_of_range_is_rejected(api: Api) -> None:
     await bound(api, "Container", max={"cpu": "1"})
-    await api.made("POST", PODS, pod("p", containers=[container(limits={"cpu": "500m"})]))
+    await api.request("POST", PODS, pod("p", containers=[container(limits={"cpu": "500m"})]))
     patch = {
         "spec": {"containers": [{"name": "main", "resources": {"limits": {"cpu": "2"}, "requests": {"cpu": "2"}}}]}
     }

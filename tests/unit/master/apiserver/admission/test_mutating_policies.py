@@ -26,8 +26,8 @@ def patches(expression: str) -> dict[str, Any]:
 async def put_in_force(api: Api, *mutations: dict[str, Any], name: str = "p", binding: Any = None, **spec: Any) -> None:
     policy = {"matchConstraints": {"resourceRules": [RULE]}, "mutations": list(mutations), **spec}
     policy = {"reinvocationPolicy": "Never", **policy}
-    await api.made("POST", POLICIES, {"metadata": {"name": name}, "spec": policy})
-    await api.made("POST", BINDINGS, {"metadata": {"name": name}, "spec": {"policyName": name, **(binding or {})}})
+    await api.request("POST", POLICIES, {"metadata": {"name": name}, "spec": policy})
+    await api.request("POST", BINDINGS, {"metadata": {"name": name}, "spec": {"policyName": name, **(binding or {})}})
 
 
 SIDECAR = """Object{spec: Object.spec{template: Object.spec.template{spec: Object.spec.template.spec{
@@ -35,7 +35,7 @@ SIDECAR = """Object{spec: Object.spec{template: Object.spec.template{spec: Objec
 
 
 async def test_mutations_are_applied_in_order(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map("mesh", version="7"))
+    await api.request("POST", CONFIG_MAPS, config_map("mesh", version="7"))
     await put_in_force(
         api,
         merges(SIDECAR),
@@ -46,12 +46,12 @@ async def test_mutations_are_applied_in_order(api: Api) -> None:
         paramKind={"apiVersion": "v1", "kind": "ConfigMap"},
         binding={"paramRef": {"name": "mesh", "parameterNotFoundAction": "Deny"}},
     )
-    made = await api.made("POST", DEPLOYMENTS, deployment())
+    made = await api.request("POST", DEPLOYMENTS, deployment())
     containers = made["spec"]["template"]["spec"]["containers"]
     assert {each["name"]: each["image"] for each in containers}["mesh"] == "mesh:7" and len(containers) == 2
     assert containers[-1]["terminationMessagePath"]  # defaults were applied to the added container
     assert made["metadata"]["labels"] == {"containers": "2"}
-    await api.made("DELETE", f"{CONFIG_MAPS}/mesh")
+    await api.request("DELETE", f"{CONFIG_MAPS}/mesh")
     refused = await api.call("POST", DEPLOYMENTS, deployment("other"))
     assert refused.status == 422 and "no params of kind ConfigMap found" in refused.value["message"]
 
@@ -72,8 +72,8 @@ async def test_failed_mutation_follows_the_failure_policy(api: Api, mutation: An
     assert refused.status == 422 and message in refused.value["message"]
     if "greater" not in message:  # failurePolicy does not cover a result that fails validation
         ignoring = {"spec": {"failurePolicy": "Ignore"}}
-        await api.made("PATCH", f"{POLICIES}/p", ignoring, content_type="application/merge-patch+json")
-        assert (await api.made("POST", DEPLOYMENTS, deployment()))["spec"]["replicas"] == 2
+        await api.request("PATCH", f"{POLICIES}/p", ignoring, content_type="application/merge-patch+json")
+        assert (await api.request("POST", DEPLOYMENTS, deployment()))["spec"]["replicas"] == 2
 
 
 @pytest.mark.conformance("MutatingAdmissionPolicy (annotations)")
@@ -81,7 +81,7 @@ async def test_annotations_are_merged_with_existing_ones(api: Api) -> None:
     await put_in_force(api, merges("Object{metadata: Object.metadata{annotations: {'mutated-by': 'a-policy'}}}"))
     sent = deployment()
     sent["metadata"]["annotations"] = {"mine": "1"}
-    made = await api.made("POST", DEPLOYMENTS, sent)
+    made = await api.request("POST", DEPLOYMENTS, sent)
     assert made["metadata"]["annotations"] == {"mine": "1", "mutated-by": "a-policy"}
 
 
@@ -89,10 +89,10 @@ async def test_annotations_are_merged_with_existing_ones(api: Api) -> None:
 async def test_only_objects_that_match_the_conditions_are_mutated(api: Api) -> None:
     condition = {"name": "few", "expression": "object.spec.replicas < 3"}
     await put_in_force(api, merges("Object{spec: Object.spec{replicas: 3}}"), matchConditions=[condition])
-    assert (await api.made("POST", DEPLOYMENTS, deployment("a", replicas=1)))["spec"]["replicas"] == 3
-    assert (await api.made("POST", DEPLOYMENTS, deployment("b", replicas=4)))["spec"]["replicas"] == 4
+    assert (await api.request("POST", DEPLOYMENTS, deployment("a", replicas=1)))["spec"]["replicas"] == 3
+    assert (await api.request("POST", DEPLOYMENTS, deployment("b", replicas=4)))["spec"]["replicas"] == 4
     lowered = {"spec": {"replicas": 1}}
-    changed = await api.made("PATCH", f"{DEPLOYMENTS}/b", lowered, content_type="application/merge-patch+json")
+    changed = await api.request("PATCH", f"{DEPLOYMENTS}/b", lowered, content_type="application/merge-patch+json")
     assert changed["spec"]["replicas"] == 3
 
 
@@ -105,6 +105,6 @@ async def test_if_needed_policy_is_reinvoked_after_a_webhook(api: Api) -> None:
         rule = {"rules": [RULE], "clientConfig": hook.client()}
         about = {"name": "w.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"]}
         body = {"metadata": {"name": "w"}, "webhooks": [{**about, **rule}]}
-        await api.made("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
-        spec = (await api.made("POST", DEPLOYMENTS, deployment()))["spec"]
+        await api.request("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
+        spec = (await api.request("POST", DEPLOYMENTS, deployment()))["spec"]
     assert (spec["replicas"], spec["minReadySeconds"]) == (3, 9)

@@ -21,13 +21,13 @@ async def test_only_administrators_can_write_protected_configmaps(name: str) -> 
     api, anna = Api(), ClientCertificate("anna", ())
     await api.call("POST", "/api/v1/namespaces", {"metadata": {"name": UPGRADE_KEY.namespace}})
     rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["*"]}
-    await api.made("POST", f"{RBAC}/clusterroles", {"metadata": {"name": "maps"}, "rules": [rule]})
+    await api.request("POST", f"{RBAC}/clusterroles", {"metadata": {"name": "maps"}, "rules": [rule]})
     binding = {"roleRef": {"kind": "ClusterRole", "name": "maps"}, "subjects": [{"kind": "User", "name": "anna"}]}
-    await api.made("POST", f"{RBAC}/clusterrolebindings", {"metadata": {"name": "maps"}, **binding})
+    await api.request("POST", f"{RBAC}/clusterrolebindings", {"metadata": {"name": "maps"}, **binding})
     record = {"metadata": {"name": name}}
     assert (await api.call("POST", PATH, {"metadata": {"name": "other"}}, who=anna)).status == 201
     assert (await api.call("POST", PATH, record, who=anna)).status == 403
-    await api.made("POST", PATH, record)
+    await api.request("POST", PATH, record)
     assert (await api.call("PUT", f"{PATH}/{name}", {**record, "data": {"a": "b"}}, who=anna)).status == 403
     assert (await api.call("DELETE", f"{PATH}/{name}", who=anna)).status == 403
     await api.call("DELETE", PATH, who=anna)

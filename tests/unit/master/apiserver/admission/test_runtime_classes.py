@@ -23,13 +23,13 @@ async def _with_classes(api: Api) -> None:
     }
     for name, fields in {"rich": rich, "plain": {"handler": "runc"}, "kata": {"handler": "kata"}}.items():
         body = {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": name}, **fields}
-        await api.made("POST", CLASSES, body)
+        await api.request("POST", CLASSES, body)
 
 
 @pytest.mark.conformance("RuntimeClass Overhead field must be respected.")
 async def test_pod_gets_overhead_and_scheduling_from_its_class(api: Api) -> None:
     await _with_classes(api)
-    made = await api.made("POST", PODS, pod(runtimeClassName="rich", nodeSelector={"zone": "a"}))
+    made = await api.request("POST", PODS, pod(runtimeClassName="rich", nodeSelector={"zone": "a"}))
     assert made["spec"]["overhead"] == {"cpu": "10m"}
     assert made["spec"]["nodeSelector"] == {"disk": "ssd", "zone": "a"}
     assert ON_SSD in made["spec"]["tolerations"]
@@ -57,9 +57,9 @@ async def test_missing_or_conflicting_class_is_rejected_with_a_reason(api: Api, 
 )
 async def test_class_is_usable_until_it_is_deleted(api: Api) -> None:
     await _with_classes(api)
-    made = await api.made("POST", PODS, pod(runtimeClassName="kata"))
+    made = await api.request("POST", PODS, pod(runtimeClassName="kata"))
     assert "overhead" not in made["spec"]
-    await api.made("DELETE", f"{CLASSES}/kata")
+    await api.request("DELETE", f"{CLASSES}/kata")
     refused = await api.call("POST", PODS, pod("q", runtimeClassName="kata"))
     assert refused.status == 403 and 'RuntimeClass "kata" not found' in refused.value["message"]
 

@@ -19,9 +19,9 @@ async def put_in_force(api: Api, *validations: dict[str, Any], binding: Any = No
     policy = {"matchConstraints": {"resourceRules": [RULE]}, "validations": list(validations), **spec}
     bound = {"policyName": "few", "validationActions": ["Deny"], **(binding or {})}
     kind = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicy"}
-    await api.made("POST", POLICIES, {**kind, "metadata": {"name": "few"}, "spec": policy})
+    await api.request("POST", POLICIES, {**kind, "metadata": {"name": "few"}, "spec": policy})
     kind["kind"] += "Binding"
-    await api.made("POST", BINDINGS, {**kind, "metadata": {"name": "here"}, "spec": bound})
+    await api.request("POST", BINDINGS, {**kind, "metadata": {"name": "here"}, "spec": bound})
 
 
 FEW = {"expression": "object.spec.replicas <= 3"}
@@ -48,7 +48,7 @@ async def test_warn_binding_admits_the_request_with_a_warning(api: Api) -> None:
 
 @pytest.mark.conformance("ValidatingAdmissionPolicy (variables)")
 async def test_parameters_variables_and_messages(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map("most", replicas="2"))
+    await api.request("POST", CONFIG_MAPS, config_map("most", replicas="2"))
     await put_in_force(
         api,
         {
@@ -62,7 +62,7 @@ async def test_parameters_variables_and_messages(api: Api) -> None:
     refused = await api.call("POST", DEPLOYMENTS, deployment(replicas=3))
     assert refused.status == 422 and refused.value["message"].endswith("denied request: asked 3")
     assert (await api.call("POST", DEPLOYMENTS, deployment(replicas=2))).status == 201
-    await api.made("DELETE", f"{CONFIG_MAPS}/most")
+    await api.request("DELETE", f"{CONFIG_MAPS}/most")
     refused = await api.call("POST", DEPLOYMENTS, deployment("other"))
     assert "no params of kind ConfigMap found" in refused.value["message"]
 

@@ -58,11 +58,11 @@ async def test_listed_webhooks_apply_until_their_collection_is_deleted(api: Api,
         for number in range(3):
             body = configuration(hook.client(), kind, sideEffects="None")
             body["metadata"] = {"name": f"hook-{number}", "labels": {"set": "mine"}}
-            await api.made("POST", path_of(kind), body)
-        listed = await api.made("GET", f"{path_of(kind)}?labelSelector=set=mine")
+            await api.request("POST", path_of(kind), body)
+        listed = await api.request("GET", f"{path_of(kind)}?labelSelector=set=mine")
         assert [each["metadata"]["name"] for each in listed["items"]] == ["hook-0", "hook-1", "hook-2"]
         assert await is_in_force(api, kind)
-        await api.made("DELETE", f"{path_of(kind)}?labelSelector=set=mine")
+        await api.request("DELETE", f"{path_of(kind)}?labelSelector=set=mine")
         assert not await is_in_force(api, kind)
 
 
@@ -75,13 +75,13 @@ async def test_listed_webhooks_apply_until_their_collection_is_deleted(api: Api,
 )
 async def test_updated_or_patched_webhook_uses_its_new_rules(api: Api, kind: str, decide: Any) -> None:
     async with webhook(decide) as hook:
-        made = await api.made("POST", path_of(kind), configuration(hook.client(), kind))
+        made = await api.request("POST", path_of(kind), configuration(hook.client(), kind))
         made["webhooks"][0]["rules"][0]["operations"] = ["UPDATE"]
         one = f"{path_of(kind)}/{made['metadata']['name']}"
-        await api.made("PUT", one, made)
+        await api.request("PUT", one, made)
         assert not await is_in_force(api, kind)
         operations = [{"op": "replace", "path": "/webhooks/0/rules/0/operations", "value": ["CREATE"]}]
-        await api.made("PATCH", one, operations, content_type="application/json-patch+json")
+        await api.request("PATCH", one, operations, content_type="application/json-patch+json")
         assert await is_in_force(api, kind)
 
 
@@ -110,11 +110,13 @@ async def test_match_conditions_are_stored_and_must_compile(api: Api, kind: str)
 
     client = {"url": "https://127.0.0.1:1/"}
     body = configuration(client, kind, matchConditions=conditions("object.metadata.name == 'a'"))
-    made = await api.made("POST", path_of(kind), body)
+    made = await api.request("POST", path_of(kind), body)
     made["webhooks"][0]["matchConditions"] = conditions("object.metadata.name == 'b'")
     one = f"{path_of(kind)}/{made['metadata']['name']}"
-    made = await api.made("PUT", one, made)
-    assert (await api.made("GET", one))["webhooks"][0]["matchConditions"] == conditions("object.metadata.name == 'b'")
+    made = await api.request("PUT", one, made)
+    assert (await api.request("GET", one))["webhooks"][0]["matchConditions"] == conditions(
+        "object.metadata.name == 'b'"
+    )
     made["webhooks"][0]["matchConditions"] = conditions("... [] bad expression")
     refused = await api.call("PUT", one, made)
     assert refused.status == 422 and "compilation failed" in refused.value["message"]
@@ -124,10 +126,10 @@ async def test_match_conditions_are_stored_and_must_compile(api: Api, kind: str)
 async def test_match_condition_excludes_an_object_by_name(api: Api) -> None:
     condition = {"name": "not-that-one", "expression": "object.metadata.name != 'skip-me'"}
     async with webhook(_mark) as hook:
-        await api.made(
+        await api.request(
             "POST", path_of("Mutating"), configuration(hook.client(), "Mutating", matchConditions=[condition])
         )
-        made = [await api.made("POST", CONFIG_MAPS, config_map(name)) for name in ("skip-me", "other")]
+        made = [await api.request("POST", CONFIG_MAPS, config_map(name)) for name in ("skip-me", "other")]
     assert [each.get("data") for each in made] == [None, {"seen": "1"}]
 
 
@@ -144,8 +146,8 @@ async def test_a_later_webhook_sees_what_an_earlier_one_added(api: Api) -> None:
         body = configuration(first.client(), "Mutating")
         after = configuration(second.client(), "Mutating", name="second.example.com")
         body["webhooks"] += after["webhooks"]
-        await api.made("POST", path_of("Mutating"), body)
-        made = await api.made("POST", CONFIG_MAPS, config_map(start="yes"))
+        await api.request("POST", path_of("Mutating"), body)
+        made = await api.request("POST", CONFIG_MAPS, config_map(start="yes"))
     assert made["data"] == {"start": "yes", "stage-1": "yes", "stage-2": "yes"}
 
 
@@ -158,14 +160,14 @@ async def test_pods_and_config_maps_are_denied_except_in_excluded_namespaces(api
     elsewhere = {"matchExpressions": [{"key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": ["other"]}]}
     async with webhook(judge) as hook:
         body = configuration(hook.client(), rules=rules, namespaceSelector=elsewhere)
-        await api.made("POST", path_of("Validating"), body)
+        await api.request("POST", path_of("Validating"), body)
         for path, made in ((PODS, pod()), (CONFIG_MAPS, config_map("p"))):
             made["metadata"]["labels"] = {"good": "no"}
             refused = await api.call("POST", path, made)
             assert refused.status == 400 and "denied the request: no" in refused.value["message"]
             assert (await api.call("POST", path.replace("default", "other"), made)).status == 201
             made["metadata"]["labels"] = {"good": "yes"}
-            await api.made("POST", path, made)
+            await api.request("POST", path, made)
             change = {"metadata": {"labels": {"good": "no"}}}
             assert (await api.call("PATCH", f"{path}/p", change, content_type=MERGE)).status == 400
 
@@ -175,7 +177,7 @@ async def test_slow_webhook_fails_the_request_unless_failure_policy_is_ignore(ap
     async def ask(name: str, **how: Any) -> tuple[int, str]:
         selector = {"matchLabels": {"hook": name}}
         body = configuration(hook.client(), objectSelector=selector, **how)
-        await api.made("POST", path_of("Validating"), {**body, "metadata": {"name": name}})
+        await api.request("POST", path_of("Validating"), {**body, "metadata": {"name": name}})
         answer = await api.call("POST", CONFIG_MAPS, config_map(name, {"hook": name}))
         return answer.status, answer.value.get("message", "")
 
@@ -200,9 +202,9 @@ async def test_slow_webhook_fails_the_request_unless_failure_policy_is_ignore(ap
 @pytest.mark.conformance("Admission webhook, deny attach")
 async def test_webhook_can_deny_attach(api: Api) -> None:
     rule = {**EVERYTHING, "operations": ["CONNECT"], "resources": ["pods/attach"]}
-    await api.made("POST", PODS, pod(nodeName="w1"))
+    await api.request("POST", PODS, pod(nodeName="w1"))
     async with webhook(_deny) as hook:
-        await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
+        await api.request("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
         refused = await api.call("GET", f"{PODS}/p/attach?container=main&stdin=true")
     assert refused.status == 400 and "denied the request: no" in refused.value["message"]
     (asked,) = hook.asked
@@ -212,11 +214,11 @@ async def test_webhook_can_deny_attach(api: Api) -> None:
 
 
 async def test_review_has_the_subresource_kind_and_numeric_ports(api: Api) -> None:
-    await api.made("POST", PODS, pod(nodeName="w1"))
+    await api.request("POST", PODS, pod(nodeName="w1"))
     deployments = "/apis/apps/v1/namespaces/default/deployments"
-    name = (await api.made("POST", deployments, example("Deployment")))["metadata"]["name"]
+    name = (await api.request("POST", deployments, example("Deployment")))["metadata"]["name"]
     async with webhook(_deny) as hook:
-        await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[EVERYTHING]))
+        await api.request("POST", path_of("Validating"), configuration(hook.client(), rules=[EVERYTHING]))
         await api.call("GET", f"{PODS}/p/portforward?ports=80,81&ports=82&ports=http")
         await api.call("POST", f"{PODS}/p/eviction", {"apiVersion": "policy/v1", "kind": "Eviction"})
         await api.call("PATCH", f"{deployments}/{name}/scale", {"spec": {"replicas": 7}}, content_type=MERGE)
@@ -230,9 +232,9 @@ async def test_review_has_the_subresource_kind_and_numeric_ports(api: Api) -> No
 
 async def test_webhook_can_deny_pod_proxy_requests(api: Api) -> None:
     rule = {**EVERYTHING, "operations": ["CONNECT"], "resources": ["pods/proxy"]}
-    await api.made("POST", PODS, pod("proxy", nodeName="w1"))
+    await api.request("POST", PODS, pod("proxy", nodeName="w1"))
     async with webhook(_deny) as hook:
-        await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
+        await api.request("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
         refused = await api.call("GET", f"{PODS}/proxy:80/proxy/admin/?stdin=maybe")
     assert refused.status == 400 and "denied the request: no" in refused.value["message"]
     asked = hook.asked[0]["object"]
@@ -242,10 +244,10 @@ async def test_webhook_can_deny_pod_proxy_requests(api: Api) -> None:
 @pytest.mark.conformance("Admission webhook, deny custom resource create and delete")
 async def test_webhook_can_deny_custom_resource_create_update_and_delete(api: Api) -> None:
     await define(api)
-    await api.made("POST", CRONTABS, crontab())
+    await api.request("POST", CRONTABS, crontab())
     async with webhook(_deny) as hook:
         rule = {**EVERYTHING, "apiGroups": [GROUP], "resources": ["*"]}
-        await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
+        await api.request("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
         answers = [
             await api.call("POST", CRONTABS, crontab("other")),
             await api.call("PATCH", f"{CRONTABS}/c", {"spec": {"replicas": 2}}, content_type=MERGE),
@@ -259,7 +261,7 @@ async def test_webhook_can_deny_custom_resource_create_update_and_delete(api: Ap
 async def test_webhook_can_deny_a_crd(api: Api) -> None:
     async with webhook(_deny) as hook:
         rule = {**EVERYTHING, "operations": ["CREATE"], "resources": ["customresourcedefinitions"]}
-        await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
+        await api.request("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
         assert (await api.call("POST", DEFINITIONS, definition())).status == 400
 
 
@@ -268,11 +270,11 @@ async def test_custom_resources_are_mutated_across_a_storage_version_change(api:
     await define(api, definition(version(), version("v2", storage=False)))
     async with webhook(lambda question: patch({"op": "add", "path": "/spec/image", "value": "seen"})) as hook:
         rule = {**EVERYTHING, "operations": ["CREATE", "UPDATE"], "apiGroups": [GROUP], "resources": ["crontabs"]}
-        await api.made("POST", path_of("Mutating"), configuration(hook.client(), "Mutating", rules=[rule]))
-        await api.made("POST", CRONTABS, crontab())
-        await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", definition(version(storage=False), version("v2")))
+        await api.request("POST", path_of("Mutating"), configuration(hook.client(), "Mutating", rules=[rule]))
+        await api.request("POST", CRONTABS, crontab())
+        await api.request("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", definition(version(storage=False), version("v2")))
         control(api)
-        changed = await api.made("PATCH", f"{CRONTABS}/c", {"spec": {"replicas": 2}}, content_type=MERGE)
+        changed = await api.request("PATCH", f"{CRONTABS}/c", {"spec": {"replicas": 2}}, content_type=MERGE)
     assert changed["spec"] == {"replicas": 2, "image": "seen"}
 
 
@@ -280,8 +282,8 @@ async def test_custom_resources_are_mutated_across_a_storage_version_change(api:
 async def test_webhooks_are_not_called_for_webhook_configurations(api: Api) -> None:
     async with webhook(_deny) as hook:
         rule = {**EVERYTHING, "resources": ["*"]}
-        await api.made("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
-        await api.made("POST", path_of("Mutating"), configuration(hook.client(), "Mutating", rules=[rule]))
-        await api.made("DELETE", f"{path_of('Mutating')}/mutating-hook")
-        await api.made("DELETE", f"{path_of('Validating')}/validating-hook")
+        await api.request("POST", path_of("Validating"), configuration(hook.client(), rules=[rule]))
+        await api.request("POST", path_of("Mutating"), configuration(hook.client(), "Mutating", rules=[rule]))
+        await api.request("DELETE", f"{path_of('Mutating')}/mutating-hook")
+        await api.request("DELETE", f"{path_of('Validating')}/validating-hook")
     assert hook.asked == []

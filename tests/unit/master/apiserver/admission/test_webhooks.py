@@ -31,11 +31,13 @@ def _deny(question: dict[str, Any]) -> dict[str, Any]:
 
 async def test_a_webhook_sees_each_write_and_may_warn(api: Api) -> None:
     async with webhook(_allow) as hook:
-        await api.made("POST", VALIDATING, configuration(hook.client()))
+        await api.request("POST", VALIDATING, configuration(hook.client()))
         answer = await api.call("POST", CONFIG_MAPS, config_map(a="1"))
         assert answer.status == 201 and answer.warnings == ['299 - "careful"']
-        await api.made("PATCH", f"{CONFIG_MAPS}/c", {"data": {"a": "2"}}, content_type="application/merge-patch+json")
-        await api.made("DELETE", f"{CONFIG_MAPS}/c?dryRun=All")
+        await api.request(
+            "PATCH", f"{CONFIG_MAPS}/c", {"data": {"a": "2"}}, content_type="application/merge-patch+json"
+        )
+        await api.request("DELETE", f"{CONFIG_MAPS}/c?dryRun=All")
     created, updated, deleted = hook.asked
     assert created["operation"] == "CREATE" and created["object"]["data"] == {"a": "1"} and created["oldObject"] is None
     assert (updated["oldObject"]["data"], updated["object"]["data"]) == ({"a": "1"}, {"a": "2"})
@@ -48,14 +50,14 @@ async def test_review_includes_the_extra_user_attributes(api: Api) -> None:
     as_vera = {"impersonate_user": "vera", "impersonate_group": "system:masters", "impersonate_extra_team": "blue"}
     on_team = [{"name": "team", "expression": "'blue' in request.userInfo.extra['team']"}]
     async with webhook(_allow) as hook:
-        await api.made("POST", VALIDATING, configuration(hook.client(), matchConditions=on_team))
-        await api.made("POST", CONFIG_MAPS, config_map(), **as_vera)
+        await api.request("POST", VALIDATING, configuration(hook.client(), matchConditions=on_team))
+        await api.request("POST", CONFIG_MAPS, config_map(), **as_vera)
     assert [each["userInfo"]["extra"] for each in hook.asked] == [{"team": ["blue"]}]
 
 
 async def test_denial_returns_the_webhook_status_and_is_not_retried(api: Api) -> None:
     async with webhook(_deny) as hook:
-        await api.made("POST", VALIDATING, configuration(hook.client()))
+        await api.request("POST", VALIDATING, configuration(hook.client()))
         answer = await api.call("POST", CONFIG_MAPS, config_map())
     assert (answer.status, answer.value["reason"]) == (403, "Forbidden")
     assert answer.value["message"] == 'admission webhook "hook.example.com" denied the request: not today'
@@ -65,12 +67,12 @@ async def test_denial_returns_the_webhook_status_and_is_not_retried(api: Api) ->
 
 @pytest.mark.conformance("Admission webhook, fail closed")
 async def test_unreachable_webhook_fails_the_request_unless_ignored(api: Api) -> None:
-    made = await api.made("POST", VALIDATING, configuration(NOWHERE))
+    made = await api.request("POST", VALIDATING, configuration(NOWHERE))
     answer = await api.call("POST", CONFIG_MAPS, config_map())
     why = 'failed calling webhook "hook.example.com": failed to call webhook: Post "https://127.0.0.1:1/?timeout=10s": '
     assert answer.status == 500 and why in answer.value["message"]
     made["webhooks"][0]["failurePolicy"] = "Ignore"
-    await api.made("PUT", f"{VALIDATING}/validating-hook", made)
+    await api.request("PUT", f"{VALIDATING}/validating-hook", made)
     assert (await api.call("POST", CONFIG_MAPS, config_map())).status == 201
 
 
@@ -78,7 +80,7 @@ async def test_unreachable_webhook_fails_the_request_unless_ignored(api: Api) ->
     "client", [{"url": f"https://{'x' * 70}.com/"}, {**NOWHERE, "caBundle": "/w=="}], ids=["a label too long", "no PEM"]
 )
 async def test_ignore_policy_covers_an_unusable_client_config(api: Api, client: dict[str, Any]) -> None:
-    await api.made("POST", VALIDATING, configuration(client, failurePolicy="Ignore"))
+    await api.request("POST", VALIDATING, configuration(client, failurePolicy="Ignore"))
     assert (await api.call("POST", CONFIG_MAPS, config_map())).status == 201
 
 
@@ -98,8 +100,8 @@ async def test_mutation_runs_before_validation_and_pruning(api: Api) -> None:
         {"op": "replace", "path": "/spec/replicas", "value": 3}, {"op": "add", "path": "/spec/x", "value": 1}
     )
     async with webhook(lambda question: changes) as hook:
-        await api.made("POST", MUTATING, configuration(hook.client(), "Mutating", rules=[rule]))
-        made = await api.made("POST", CRONTABS, crontab(replicas=30))  # invalid unless the webhook lowers it
+        await api.request("POST", MUTATING, configuration(hook.client(), "Mutating", rules=[rule]))
+        made = await api.request("POST", CRONTABS, crontab(replicas=30))  # invalid unless the webhook lowers it
     assert made["spec"] == {"replicas": 3}
     assert made["metadata"]["uid"] == hook.asked[0]["object"]["metadata"]["uid"]
 
@@ -112,8 +114,8 @@ async def test_earlier_webhook_is_reinvoked_after_a_later_mutation(api: Api) -> 
         one = configuration(first.client(), "Mutating", reinvocationPolicy="IfNeeded")
         two = configuration(second.client(), "Mutating")
         one["webhooks"].append({**two["webhooks"][0], "name": "second.example.com"})
-        await api.made("POST", MUTATING, one)
-        await api.made("POST", CONFIG_MAPS, config_map())
+        await api.request("POST", MUTATING, one)
+        await api.request("POST", CONFIG_MAPS, config_map())
     assert [question["object"].get("data") for question in first.asked] == [None, {"seen": "1"}]
     assert len(second.asked) == 1
 
@@ -135,8 +137,8 @@ async def test_webhook_is_called_only_for_matching_requests(
     api: Api, narrowing: dict[str, Any], is_asked: bool
 ) -> None:
     async with webhook(_allow) as hook:
-        await api.made("POST", VALIDATING, configuration(hook.client(), **narrowing))
-        await api.made("POST", CONFIG_MAPS, config_map(labels={"tier": "web"}, a="1"))
+        await api.request("POST", VALIDATING, configuration(hook.client(), **narrowing))
+        await api.request("POST", CONFIG_MAPS, config_map(labels={"tier": "web"}, a="1"))
     assert bool(hook.asked) is is_asked
 
 
@@ -163,8 +165,8 @@ async def test_a_webhook_behind_a_service_is_reached_through_the_worker_of_its_p
                 yield _Forwarded(stream)
 
         api.deps.sessions.open_stream = open_stream  # type: ignore[method-assign]
-        await api.made("POST", VALIDATING, configuration(hook.client(name="hook", namespace="default")))
-        await api.made("POST", CONFIG_MAPS, config_map())
+        await api.request("POST", VALIDATING, configuration(hook.client(name="hook", namespace="default")))
+        await api.request("POST", CONFIG_MAPS, config_map())
     assert opened == [("w1", "pod.port_forward", {"uid": "uid-1", "port": 8443, "address": "10.70.0.2"})]
     assert len(hook.asked) == 1
 

@@ -43,7 +43,7 @@ ALICE = ClientCertificate("alice", ("cooks",))
 async def aggregating(api: Api, group: str = "a.example", version: str = "v1") -> AsyncIterator[Pods]:
     async with serving(api) as front, leading(api):
         front.pods.tls.load_verify_locations(cadata=front_proxy.identity(AUTHORITY).ca_pem.decode())
-        await api.made("POST", SERVICES, api_service(group, version, insecureSkipTLSVerify=True))
+        await api.request("POST", SERVICES, api_service(group, version, insecureSkipTLSVerify=True))
         await until_reason(api, "Passed", f"{version}.{group}")
         yield front.pods
 
@@ -73,10 +73,10 @@ async def test_backend_gets_the_authenticated_user_and_no_spoofed_headers(api: A
     claims = {"x_remote_user": "root", "x_remote_group": "wheel", "x_remote_uid": "0", "x_remote_extra_scopes": "all"}
     async with aggregating(api):
         how: dict[str, Any] = {"authorization": "Bearer secret", "connection": "x-remote-user", **claims}
-        heard = (await call(api, "POST", f"{THINGS}?dryRun=All", {"a": 1}, **how)).value
-        assert (heard["method"], heard["path"], heard["query"]) == ("POST", THINGS, "dryRun=All")
-        assert json.loads(heard["body"]) == {"a": 1}
-        assert {name: text for name, text in heard["headers"].items() if name.startswith(("x-remote", "auth"))} == {
+        received = (await call(api, "POST", f"{THINGS}?dryRun=All", {"a": 1}, **how)).value
+        assert (received["method"], received["path"], received["query"]) == ("POST", THINGS, "dryRun=All")
+        assert json.loads(received["body"]) == {"a": 1}
+        assert {name: text for name, text in received["headers"].items() if name.startswith(("x-remote", "auth"))} == {
             "x-remote-user": "tom",
             "x-remote-group": "system:masters, system:authenticated",
         }
@@ -125,11 +125,11 @@ async def test_available_condition_tracks_service_endpoints_and_backend(api: Api
         await until_reason(api, "Passed")
         api.store.put(EndpointSlice(metadata=service()[1].metadata, address_type="IPv4"))
         await until_reason(api, "MissingEndpoints")
-        await api.made("DELETE", "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/web")
+        await api.request("DELETE", "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/web")
         await until_reason(api, "EndpointsNotFound")
-        await api.made("DELETE", "/api/v1/namespaces/default/services/web")
+        await api.request("DELETE", "/api/v1/namespaces/default/services/web")
         assert await until_reason(api, "ServiceNotFound") == 'service/web in "default" is not present'
-        await api.made("DELETE", f"{SERVICES}/v1.a.example")
+        await api.request("DELETE", f"{SERVICES}/v1.a.example")
         assert (await call(api, "GET", THINGS)).status == (await call(api, "GET", "/apis/a.example")).status == 404
 
 
@@ -138,7 +138,7 @@ async def test_backend_certificate_is_verified_against_the_ca_bundle(
     api: Api, autojump_clock: object, bundle: bytes
 ) -> None:
     async with serving(api) as front, leading(api):
-        await api.made("POST", SERVICES, api_service(caBundle=base64.b64encode(bundle).decode()))
+        await api.request("POST", SERVICES, api_service(caBundle=base64.b64encode(bundle).decode()))
         await until_reason(api, "FailedDiscoveryCheck")
         assert not front.pods.ports
 
@@ -154,7 +154,7 @@ async def test_metrics_server_replaces_the_built_in_metrics_api(api: Api, autoju
         assert [(each["resource"], each["subresources"][0]["subresource"]) for each in version["resources"]] == [
             ("pods", "hits")
         ]
-        await api.made("DELETE", f"{SERVICES}/v1beta1.metrics.k8s.io")
+        await api.request("DELETE", f"{SERVICES}/v1beta1.metrics.k8s.io")
         assert (await call(api, "GET", nodes)).value["kind"] == "NodeMetricsList"
 
 

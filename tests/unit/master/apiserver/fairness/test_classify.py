@@ -58,13 +58,13 @@ async def test_user_over_the_stream_limit_gets_429_when_streams_are_scarce(
     monkeypatch.setattr(limits, "HTTP_STREAMS_PER_USER", 1)
     monkeypatch.setattr(limits, "HTTP_STREAMS_FREE", 3)
 
-    async def heard(data: bytes) -> None:
+    async def received(data: bytes) -> None:
         pass
 
     async def watch(user: str) -> int:
         answer = await api.ask("GET", f"{PODS}?watch=1", who=ClientCertificate(user, ("system:masters",)))
         if isinstance(answer, StreamResponse):
-            nursery.start_soon(answer.run, heard)
+            nursery.start_soon(answer.run, received)
             await trio.testing.wait_all_tasks_blocked()
             return 200
         assert isinstance(answer, Response)

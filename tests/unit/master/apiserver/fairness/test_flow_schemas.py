@@ -26,14 +26,14 @@ QUEUE = {"type": "Queue", "queuing": {"handSize": 1, "queueLengthLimit": 2}}
 async def add_level(api: Api, name: str, shares: int = 20, response: dict[str, Any] = QUEUE) -> None:
     limited = {"type": "Limited", "limited": {"nominalConcurrencyShares": shares, "limitResponse": response}}
     spec = {"type": "Exempt"} if name == "exempt" else limited
-    await api.made("POST", path_of("PriorityLevelConfiguration"), {"metadata": {"name": name}, "spec": spec})
+    await api.request("POST", path_of("PriorityLevelConfiguration"), {"metadata": {"name": name}, "spec": spec})
 
 
 async def add_schema(api: Api, level: str, subject: dict[str, Any] = OF_DEV, **spec: Any) -> None:
     paths = {"verbs": ["get"], "nonResourceURLs": ["/openapi/*"]}
     rules = [{"subjects": [subject], "resourceRules": [LISTS], "nonResourceRules": [paths]}]
     spec |= {"priorityLevelConfiguration": {"name": level}, "rules": rules}
-    await api.made("POST", path_of("FlowSchema"), {"metadata": {"name": level}, "spec": spec})
+    await api.request("POST", path_of("FlowSchema"), {"metadata": {"name": level}, "spec": spec})
 
 
 def flow_of(api: Api, who: Identity, url: str = CONFIG_MAPS) -> RequestFlow:

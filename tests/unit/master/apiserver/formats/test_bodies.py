@@ -48,17 +48,17 @@ async def test_invalid_json_body_gets_400_and_changes_nothing(api: Api, body: by
 
 
 async def test_kind_and_version_may_be_left_out(api: Api) -> None:
-    assert (await api.made("POST", CONFIG_MAPS, {"metadata": {"name": "c"}}))["kind"] == "ConfigMap"
+    assert (await api.request("POST", CONFIG_MAPS, {"metadata": {"name": "c"}}))["kind"] == "ConfigMap"
 
 
 async def test_large_body_is_parsed_correctly_in_a_thread(api: Api) -> None:
-    made = await api.made("POST", CONFIG_MAPS, config_map(a="x" * 500_000))
+    made = await api.request("POST", CONFIG_MAPS, config_map(a="x" * 500_000))
     assert len(made["data"]["a"]) == 500_000
 
 
 async def test_yaml_is_read(api: Api) -> None:
     text = b"kind: ConfigMap\nmetadata: {name: c}\ndata:\n  a: '1'\n  day: '2024-01-31'\n"
-    assert (await api.made("POST", CONFIG_MAPS, text, content_type=YAML))["data"] == {"a": "1", "day": "2024-01-31"}
+    assert (await api.request("POST", CONFIG_MAPS, text, content_type=YAML))["data"] == {"a": "1", "day": "2024-01-31"}
 
 
 async def test_unsupported_content_type_gets_415_with_supported_types(api: Api) -> None:
@@ -136,13 +136,13 @@ async def test_protobuf_request_gets_a_json_response(api: Api) -> None:
     made = await api.call("POST", CONFIG_MAPS, packed(config_map(a="b")), content_type=PROTOBUF, accept=accept)
     assert made.status == 201 and made.content_type == "application/json" and made.value["data"] == {"a": "b"}
     changed = packed({**made.value, "data": {"a": "c"}})
-    assert (await api.made("PUT", f"{CONFIG_MAPS}/c", changed, content_type=PROTOBUF))["data"] == {"a": "c"}
+    assert (await api.request("PUT", f"{CONFIG_MAPS}/c", changed, content_type=PROTOBUF))["data"] == {"a": "c"}
     options = packed({"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {"uid": "another"}})
     assert (await api.call("DELETE", f"{CONFIG_MAPS}/c", options, content_type=PROTOBUF)).status == 409
 
 
 async def test_a_status_is_written_in_protobuf(api: Api) -> None:
-    made = await api.made("POST", DEPLOYMENTS, deployment())
+    made = await api.request("POST", DEPLOYMENTS, deployment())
     state = {
         "replicas": 2,
         "conditions": [
@@ -150,7 +150,7 @@ async def test_a_status_is_written_in_protobuf(api: Api) -> None:
         ],
     }
     body = packed({**made, "status": state})
-    assert (await api.made("PUT", f"{DEPLOYMENTS}/web/status", body, content_type=PROTOBUF))["status"] == state
+    assert (await api.request("PUT", f"{DEPLOYMENTS}/web/status", body, content_type=PROTOBUF))["status"] == state
 
 
 async def test_unknown_protobuf_field_is_subject_to_field_validation(api: Api) -> None:

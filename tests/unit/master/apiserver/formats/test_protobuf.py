@@ -67,8 +67,8 @@ def _one(known: protobuf_schema.ProtobufField, rng: random.Random, depth: int) -
 @pytest.mark.parametrize(("version", "kind"), KINDS)
 def test_every_kind_decodes_to_its_json_form(version: str, kind: str) -> None:
     for seed in range(5):
-        said = {"apiVersion": version, "kind": kind, **made(version, kind, random.Random(seed), 7)}
-        assert protobuf.decode(packed(said)) == said
+        output = {"apiVersion": version, "kind": kind, **made(version, kind, random.Random(seed), 7)}
+        assert protobuf.decode(packed(output)) == output
 
 
 SCHEMA: dict[str, Any] = {

@@ -248,8 +248,8 @@ async def test_an_error_before_the_first_byte_of_a_stream_is_a_status() -> None:
 async def test_mid_stream_error_omits_the_final_chunk() -> None:
     async with connected(Server()) as client:
         await client.send(b"GET /broken HTTP/1.1\r\nHost: a\r\n\r\n")
-        told = await client.rest()
-    assert b"half of it" in told and not told.endswith(b"0\r\n\r\n")
+        reported = await client.rest()
+    assert b"half of it" in reported and not reported.endswith(b"0\r\n\r\n")
 
 
 async def test_request_can_be_pipelined_behind_a_stream() -> None:
@@ -290,8 +290,8 @@ async def test_connections_over_the_limit_get_429(monkeypatch: pytest.MonkeyPatc
     async with connected(server) as first:
         assert (await first.ask("GET", "/1"))[0] == 200
         async with connected(server) as second:
-            told = await second.rest()
-        assert b"429" in told[:20] and b"retry-after: 1" in told.lower()
+            reported = await second.rest()
+        assert b"429" in reported[:20] and b"retry-after: 1" in reported.lower()
         assert (await first.ask("GET", "/1"))[0] == 200
 
 

@@ -66,12 +66,12 @@ async def listening(authority: ca.Authority, seen: Seen) -> AsyncIterator[int]:
         stopping.set()
 
 
-def _client(authority: ca.Authority, identity: TlsIdentity | None, folder: Path) -> ssl.SSLContext:
+def _client(authority: ca.Authority, identity: TlsIdentity | None, directory: Path) -> ssl.SSLContext:
     context = ssl.create_default_context(cadata=authority.certificate_pem.decode())
     context.set_alpn_protocols(["h2", "http/1.1"])
     if identity is not None:
-        (folder / "pair.pem").write_bytes(identity.certificate_pem + b"\n" + identity.key_pem)
-        context.load_cert_chain(folder / "pair.pem")
+        (directory / "pair.pem").write_bytes(identity.certificate_pem + b"\n" + identity.key_pem)
+        context.load_cert_chain(directory / "pair.pem")
     return context
 
 
@@ -294,7 +294,7 @@ async def test_shutdown_finishes_busy_streams_cleanly(
 ) -> None:
     """After a truncated stream, clients would report an error instead of reconnecting to another master."""
     monkeypatch.setattr(limits, "HTTP_CLOSE_SECONDS", 60)  # these clients do read, but slowly on a busy machine
-    told: list[bytes] = []
+    reported: list[bytes] = []
     flowing = [trio.Event() for _ in range(8)]
 
     class Watched(Seen):
@@ -313,7 +313,7 @@ async def test_shutdown_finishes_busy_streams_cleanly(
             while data := await stream.receive_some(65536):
                 end = (end + bytes(data))[-40:]
                 flows.set()
-            told.append(end)
+            reported.append(end)
 
     context = _client(authority, None, tmp_path)
     async with trio.open_nursery() as clients:
@@ -322,4 +322,4 @@ async def test_shutdown_finishes_busy_streams_cleanly(
                 clients.start_soon(watch, port, flows)
             for flows in flowing:
                 await flows.wait()
-    assert [end[-7:] for end in told] == [b"\r\n0\r\n\r\n"] * 8
+    assert [end[-7:] for end in reported] == [b"\r\n0\r\n\r\n"] * 8

@@ -35,14 +35,14 @@ from tests.support.apiserver.local_api import Api
 
 
 async def decided(api: Api, condition: dict[str, Any]) -> Any:
-    made = await api.made("GET", f"{PATH}/r")
+    made = await api.request("GET", f"{PATH}/r")
     made["status"] = {"conditions": [condition]}
     return await api.call("PUT", f"{PATH}/r/approval", made)
 
 
 @pytest.mark.conformance("CertificateSigningRequest API")
 async def test_approved_request_is_signed_at_once_with_the_requested_lifetime(api: Api) -> None:
-    made = await api.made("POST", PATH, asks("jo", "devs", "ops", expirationSeconds=3600))
+    made = await api.request("POST", PATH, asks("jo", "devs", "ops", expirationSeconds=3600))
     assert made["spec"]["username"] == "kubernetes-admin"
     status = (await decided(api, APPROVED)).value["status"]
     pem = base64.b64decode(status["certificate"])
@@ -55,7 +55,7 @@ async def test_approved_request_is_signed_at_once_with_the_requested_lifetime(ap
 
 
 async def test_a_denied_request_is_not_signed(api: Api) -> None:
-    await api.made("POST", PATH, asks())
+    await api.request("POST", PATH, asks())
     status = (await decided(api, {"type": "Denied", "status": "True"})).value["status"]
     assert "certificate" not in status and status["conditions"][0]["type"] == "Denied"
 
@@ -83,11 +83,11 @@ async def test_approving_or_signing_requires_permission_for_the_signer(
     ]
     if signer:
         rules.append({"verbs": [verb], "apiGroups": [GROUP], "resources": ["signers"], "resourceNames": [signer]})
-    await api.made("POST", f"{RBAC}/clusterroles", {"metadata": {"name": "ann"}, "rules": rules})
+    await api.request("POST", f"{RBAC}/clusterroles", {"metadata": {"name": "ann"}, "rules": rules})
     subject = {"kind": "User", "name": "ann"}
     bound = {"metadata": {"name": "ann"}, "roleRef": {"kind": "ClusterRole", "name": "ann"}, "subjects": [subject]}
-    await api.made("POST", f"{RBAC}/clusterrolebindings", bound)
-    made = await api.made("POST", PATH, asks(signer=asked))
+    await api.request("POST", f"{RBAC}/clusterrolebindings", bound)
+    made = await api.request("POST", PATH, asks(signer=asked))
     if verb == "sign" and asked != CLIENT:
         made["status"] = {"certificate": made["spec"]["request"]}
         answer = await api.call("PUT", f"{PATH}/r/status", made, who=ANN)
@@ -154,18 +154,18 @@ async def test_approve_permission_covers_neither_signing_nor_other_signers(api: 
         {"apiGroups": [group], "resources": requests, "verbs": ["*"]},
         {"apiGroups": [group], "resources": ["signers"], "resourceNames": ["example.com/*"], "verbs": ["approve"]},
     ]
-    await api.made("POST", f"{rights}/clusterroles", {"metadata": {"name": "r"}, "rules": rules})
+    await api.request("POST", f"{rights}/clusterroles", {"metadata": {"name": "r"}, "rules": rules})
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "r"}
     eve = {"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "eve"}
     body = {"metadata": {"name": "r"}, "roleRef": role, "subjects": [eve]}
-    await api.made("POST", f"{rights}/clusterrolebindings", body)
+    await api.request("POST", f"{rights}/clusterrolebindings", body)
 
     async def written(signer: str, subresource: str, **status: Any) -> int:
-        made = await api.made("POST", PATH, asks(signer=signer), who=ClientCertificate("eve"))
+        made = await api.request("POST", PATH, asks(signer=signer), who=ClientCertificate("eve"))
         answer = await api.call(
             "PUT", f"{PATH}/r/{subresource}", {**made, "status": status}, who=ClientCertificate("eve")
         )
-        await api.made("DELETE", f"{PATH}/r")
+        await api.request("DELETE", f"{PATH}/r")
         return answer.status
 
     assert await written("example.com/own", "approval", conditions=[APPROVED]) == 200
@@ -175,7 +175,7 @@ async def test_approve_permission_covers_neither_signing_nor_other_signers(api: 
 
 
 async def test_requests_are_deleted_an_hour_after_the_decision(api: Api) -> None:
-    await api.made("POST", PATH, asks())
+    await api.request("POST", PATH, asks())
     await decided(api, APPROVED)
     key, now = Key("CertificateSigningRequest", "", "r"), api.deps.clock.now()
     assert api.store.view().get(CertificateSigningRequest, "", "r") is not None

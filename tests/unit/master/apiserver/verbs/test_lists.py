@@ -18,7 +18,7 @@ def _names(answer: Answered) -> list[str]:
 
 async def _make(api: Api, *names: str) -> None:
     for name in names:
-        await api.made("POST", CONFIG_MAPS, config_map(name, {"n": name}))
+        await api.request("POST", CONFIG_MAPS, config_map(name, {"n": name}))
 
 
 async def test_a_list_names_its_kind_and_revision(api: Api) -> None:
@@ -71,7 +71,7 @@ async def test_pages_form_one_snapshot_despite_concurrent_writes(api: Api) -> No
         remaining.append(meta["remainingItemCount"])
         path = f"{CONFIG_MAPS}?limit=2&continue={meta['continue']}"
         await _make(api, f"new{len(seen)}")
-        await api.made("DELETE", f"{CONFIG_MAPS}/g?propagationPolicy=Background") if len(seen) == 2 else None
+        await api.request("DELETE", f"{CONFIG_MAPS}/g?propagationPolicy=Background") if len(seen) == 2 else None
     assert seen == list("abcdefg") and remaining == [5, 3, 1]
 
 
@@ -89,7 +89,7 @@ async def test_filtered_pagination_ends_at_the_last_match(api: Api) -> None:
 async def test_pagination_continues_across_namespaces(api: Api) -> None:
     for namespace in ("default", "other"):
         for name in ("a", "b"):
-            await api.made("POST", f"/api/v1/namespaces/{namespace}/configmaps", config_map(name))
+            await api.request("POST", f"/api/v1/namespaces/{namespace}/configmaps", config_map(name))
     first = await api.call("GET", "/api/v1/configmaps?limit=3")
     second = await api.call("GET", f"/api/v1/configmaps?limit=3&continue={first.value['metadata']['continue']}")
     assert _names(first) + _names(second) == ["a", "b", "a", "b"]
@@ -111,7 +111,7 @@ async def test_expired_continue_token_gets_410_with_a_fresh_token(
         api.store.put(again)
     if changes == 1:  # in an idle cluster, the snapshot expires 5 to 10 minutes after the first page
         await trio.sleep(300)
-        second = await api.made("GET", f"{CONFIG_MAPS}?limit=1&continue={token}")
+        second = await api.request("GET", f"{CONFIG_MAPS}?limit=1&continue={token}")
         await trio.sleep(300)
         assert (await api.call("GET", f"{CONFIG_MAPS}?continue={second['metadata']['continue']}")).status == 410
     answer = await api.call("GET", f"{CONFIG_MAPS}?limit=1&continue={token}")
@@ -135,7 +135,7 @@ async def test_expired_continue_token_gets_410_with_a_fresh_token(
 async def test_expired_list_continues_at_a_newer_version_in_an_idle_cluster(autojump_clock: object, api: Api) -> None:
     """Kubernetes behaves this way because its nodes write heartbeats. Our nodes write none."""
     await _make(api, "a", "b")
-    first = (await api.made("GET", f"{CONFIG_MAPS}?limit=1"))["metadata"]
+    first = (await api.request("GET", f"{CONFIG_MAPS}?limit=1"))["metadata"]
     await trio.sleep(limits.LIST_CONTINUE_SECONDS + 5)
     expired = (await api.call("GET", f"{CONFIG_MAPS}?continue={first['continue']}")).value["metadata"]
     rest = (await api.call("GET", f"{CONFIG_MAPS}?continue={expired['continue']}")).value["metadata"]
@@ -193,14 +193,14 @@ async def test_label_selectors(api: Api, selector: str, wanted: str) -> None:
 )
 async def test_field_selectors(api: Api, selector: str, wanted: str) -> None:
     for name in "abc":
-        await api.made("POST", PODS, pod(name, **({"nodeName": "w1"} if name == "a" else {})))
+        await api.request("POST", PODS, pod(name, **({"nodeName": "w1"} if name == "a" else {})))
     for path in (PODS, "/api/v1/pods"):
         assert _names(await api.call("GET", f"{path}?fieldSelector={selector}")) == list(wanted)
 
 
 async def test_large_list_is_streamed_in_full(api: Api) -> None:
     for index in range(12):
-        await api.made("POST", CONFIG_MAPS, config_map(f"c{index:02}", a="x" * 200_000))
+        await api.request("POST", CONFIG_MAPS, config_map(f"c{index:02}", a="x" * 200_000))
     answer = await api.call("GET", CONFIG_MAPS)
     assert _names(answer) == [f"c{index:02}" for index in range(12)]
     assert len(answer.body) > 2 * limits.MIB

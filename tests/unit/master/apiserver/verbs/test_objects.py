@@ -43,14 +43,14 @@ async def test_create_fills_in_what_the_server_owns(api: Api) -> None:
 
 
 async def test_create_drops_a_status_and_fills_in_defaults(api: Api) -> None:
-    made = await api.made("POST", PODS, {**pod(), "status": {"phase": "Running", "podIP": "10.0.0.1"}})
+    made = await api.request("POST", PODS, {**pod(), "status": {"phase": "Running", "podIP": "10.0.0.1"}})
     assert made["status"]["phase"] == "Pending" and "podIP" not in made["status"]
     assert made["spec"]["restartPolicy"] == "Always" and made["spec"]["serviceAccountName"] == "default"
     assert made["metadata"]["generation"] == 1
 
 
 async def test_create_of_a_name_that_is_taken_is_a_conflict(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map())
+    await api.request("POST", CONFIG_MAPS, config_map())
     answer = await api.call("POST", CONFIG_MAPS, config_map())
     assert answer.status == 409 and answer.value["reason"] == "AlreadyExists"
     assert answer.value["message"] == 'configmaps "c" already exists'
@@ -70,14 +70,14 @@ async def test_generate_name_tries_again_when_its_name_is_taken(api: Api) -> Non
 
     object.__setattr__(api.deps, "names", SameThenOther())
     body = {**config_map(), "metadata": {"generateName": "c-"}}
-    names = [(await api.made("POST", CONFIG_MAPS, body))["metadata"]["name"] for _ in range(2)]
+    names = [(await api.request("POST", CONFIG_MAPS, body))["metadata"]["name"] for _ in range(2)]
     assert names == ["c-aaaaa", "c-bbbbb"]
 
 
 async def test_create_requires_an_existing_active_namespace(api: Api) -> None:
     absent = await api.call("POST", "/api/v1/namespaces/none/configmaps", config_map())
     assert absent.status == 404 and absent.value["message"] == 'namespaces "none" not found'
-    await api.made("DELETE", "/api/v1/namespaces/other")
+    await api.request("DELETE", "/api/v1/namespaces/other")
     going = await api.call("POST", "/api/v1/namespaces/other/configmaps", config_map())
     assert going.status == 403 and "being terminated" in going.value["message"]
 
@@ -89,11 +89,11 @@ async def test_create_with_a_mismatched_namespace_is_rejected(api: Api) -> None:
 
 async def test_a_dry_run_does_everything_but_write(api: Api) -> None:
     before = api.store.revision
-    made = await api.made("POST", f"{DEPLOYMENTS}?dryRun=All", deployment())
+    made = await api.request("POST", f"{DEPLOYMENTS}?dryRun=All", deployment())
     assert made["metadata"]["uid"] and made["spec"]["strategy"]["type"] == "RollingUpdate"
     assert api.store.revision == before
     assert (await api.call("POST", f"{CONFIG_MAPS}?dryRun=Some", config_map())).status == 422
-    await api.made("POST", CONFIG_MAPS, config_map())
+    await api.request("POST", CONFIG_MAPS, config_map())
     assert (await api.call("POST", f"{CONFIG_MAPS}?dryRun=All", config_map())).status == 409
     assert (await api.call("DELETE", f"{CONFIG_MAPS}/c?dryRun=All")).status == 200
     assert (await api.call("GET", f"{CONFIG_MAPS}/c")).status == 200
@@ -165,7 +165,7 @@ async def test_invalid_sysctl_names_are_rejected(api: Api) -> None:
 
 
 async def test_create_response_has_the_allocated_cluster_ip_and_node_port(api: Api) -> None:
-    made = await api.made("POST", SERVICES, service(type="NodePort"))
+    made = await api.request("POST", SERVICES, service(type="NodePort"))
     assert made["spec"]["clusterIP"].startswith("10.96.") and made["spec"]["clusterIPs"] == [made["spec"]["clusterIP"]]
     assert 30000 <= made["spec"]["ports"][0]["nodePort"] <= 32767
     taken = await api.call("POST", SERVICES, service("two", clusterIP=made["spec"]["clusterIP"]))
@@ -182,20 +182,20 @@ async def test_oversized_object_error_names_the_field(api: Api) -> None:
 
 
 async def test_update_with_a_stale_resource_version_is_a_conflict(api: Api) -> None:
-    made = await api.made("POST", CONFIG_MAPS, config_map(a="1"))
-    await api.made("PUT", f"{CONFIG_MAPS}/c", {**made, "data": {"a": "2"}})
+    made = await api.request("POST", CONFIG_MAPS, config_map(a="1"))
+    await api.request("PUT", f"{CONFIG_MAPS}/c", {**made, "data": {"a": "2"}})
     late = await api.call("PUT", f"{CONFIG_MAPS}/c", {**made, "data": {"a": "3"}})
     assert late.status == 409 and late.value["reason"] == "Conflict"
     assert "the object has been modified" in late.value["message"]
     del made["metadata"]["resourceVersion"]
-    assert (await api.made("PUT", f"{CONFIG_MAPS}/c", {**made, "data": {"a": "4"}}))["data"] == {"a": "4"}
+    assert (await api.request("PUT", f"{CONFIG_MAPS}/c", {**made, "data": {"a": "4"}}))["data"] == {"a": "4"}
 
 
 async def test_an_update_cannot_change_what_the_server_owns(api: Api) -> None:
-    made = await api.made("POST", DEPLOYMENTS, deployment())
+    made = await api.request("POST", DEPLOYMENTS, deployment())
     forged = {**made, "status": {"replicas": 9}}
     forged["metadata"] = {**made["metadata"], "creationTimestamp": "2000-01-01T00:00:00Z", "generation": 99}
-    assert await api.made("PUT", f"{DEPLOYMENTS}/web", forged) == made
+    assert await api.request("PUT", f"{DEPLOYMENTS}/web", forged) == made
     forged["metadata"] = {**made["metadata"], "uid": "another"}
     assert (await api.call("PUT", f"{DEPLOYMENTS}/web", forged)).status == 409
     forged["metadata"] = {**made["metadata"], "name": "other"}
@@ -203,17 +203,17 @@ async def test_an_update_cannot_change_what_the_server_owns(api: Api) -> None:
 
 
 async def test_generation_grows_with_the_spec_and_nothing_else(api: Api) -> None:
-    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.request("POST", DEPLOYMENTS, deployment())
 
     async def patched(body: Any, path: str = "") -> int:
-        changed = await api.made("PATCH", f"{DEPLOYMENTS}/web{path}", body, content_type=MERGE)
+        changed = await api.request("PATCH", f"{DEPLOYMENTS}/web{path}", body, content_type=MERGE)
         return changed["metadata"]["generation"]  # type: ignore[no-any-return]
 
     assert await patched({"metadata": {"labels": {"a": "b"}}}) == 1
     assert await patched({"spec": {"replicas": 5}}) == 2
     assert await patched({"spec": {"replicas": 5}}) == 2
     assert await patched({"status": {"replicas": 1}, "spec": {"replicas": 7}}, "/status") == 2
-    now = await api.made("GET", f"{DEPLOYMENTS}/web")
+    now = await api.request("GET", f"{DEPLOYMENTS}/web")
     assert now["spec"]["replicas"] == 5 and now["status"]["replicas"] == 1
 
 
@@ -221,12 +221,12 @@ async def test_generation_grows_with_the_spec_and_nothing_else(api: Api) -> None
 async def test_the_generation_of_a_pod_counts_each_change_of_its_spec_and_its_deletion(api: Api) -> None:
     body = pod(nodeName="w1")
     body["metadata"]["generation"] = 100
-    assert (await api.made("POST", PODS, body))["metadata"]["generation"] == 1
+    assert (await api.request("POST", PODS, body))["metadata"]["generation"] == 1
     for number in range(2, 501):
         image = [{"op": "replace", "path": "/spec/containers/0/image", "value": f"registry/main:{number}"}]
-        changed = await api.made("PATCH", f"{PODS}/p", image, content_type=JSON_PATCH)
+        changed = await api.request("PATCH", f"{PODS}/p", image, content_type=JSON_PATCH)
         assert changed["metadata"]["generation"] == number
-    assert (await api.made("DELETE", f"{PODS}/p"))["metadata"]["generation"] == 501
+    assert (await api.request("DELETE", f"{PODS}/p"))["metadata"]["generation"] == 501
 
 
 @pytest.mark.parametrize(
@@ -243,23 +243,23 @@ async def test_empty_data_key_is_rejected(api: Api, kind: str) -> None:
 
 
 async def test_no_op_update_writes_nothing(api: Api) -> None:
-    made = await api.made("POST", CONFIG_MAPS, config_map(a="1"))
+    made = await api.request("POST", CONFIG_MAPS, config_map(a="1"))
     before = api.store.revision
-    assert await api.made("PUT", f"{CONFIG_MAPS}/c", made) == made
-    assert await api.made("PATCH", f"{CONFIG_MAPS}/c", {"data": {"a": "1"}}, content_type=MERGE) == made
+    assert await api.request("PUT", f"{CONFIG_MAPS}/c", made) == made
+    assert await api.request("PATCH", f"{CONFIG_MAPS}/c", {"data": {"a": "1"}}, content_type=MERGE) == made
     assert api.store.revision == before
 
 
 async def test_strategic_json_and_merge_patches(api: Api) -> None:
-    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.request("POST", DEPLOYMENTS, deployment())
     path = f"{DEPLOYMENTS}/web"
     env = {"spec": {"template": {"spec": {"containers": [{"name": "main", "env": [{"name": "A", "value": "1"}]}]}}}}
-    container = (await api.made("PATCH", path, env, content_type=STRATEGIC))["spec"]["template"]["spec"]["containers"][
-        0
-    ]
+    container = (await api.request("PATCH", path, env, content_type=STRATEGIC))["spec"]["template"]["spec"][
+        "containers"
+    ][0]
     assert container["image"] == "registry/main:1" and container["env"] == [{"name": "A", "value": "1"}]
     replace = [{"op": "replace", "path": "/spec/replicas", "value": 9}]
-    assert (await api.made("PATCH", path, replace, content_type=JSON_PATCH))["spec"]["replicas"] == 9
+    assert (await api.request("PATCH", path, replace, content_type=JSON_PATCH))["spec"]["replicas"] == 9
     assert (await api.call("PATCH", path, {}, content_type="application/patch")).status == 415
     failed = [{"op": "test", "path": "/spec/replicas", "value": 1}]
     assert (await api.call("PATCH", path, failed, content_type=JSON_PATCH)).status == 422
@@ -270,10 +270,10 @@ async def test_strategic_json_and_merge_patches(api: Api) -> None:
 
 @pytest.mark.parametrize("content_type", [MERGE, STRATEGIC])
 async def test_a_patch_changes_the_parts_that_it_names_and_no_others(api: Api, content_type: str) -> None:
-    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.request("POST", DEPLOYMENTS, deployment())
     path = f"{DEPLOYMENTS}/web"
-    before = await api.made("PATCH", f"{path}/status", {"status": {"replicas": 2}}, content_type=content_type)
-    labelled = await api.made("PATCH", path, {"metadata": {"labels": {"a": "b"}}}, content_type=content_type)
+    before = await api.request("PATCH", f"{path}/status", {"status": {"replicas": 2}}, content_type=content_type)
+    labelled = await api.request("PATCH", path, {"metadata": {"labels": {"a": "b"}}}, content_type=content_type)
     assert labelled["metadata"]["labels"]["a"] == "b" and labelled["metadata"]["generation"] == 1
     assert (labelled["spec"], labelled["status"]) == (before["spec"], before["status"])
     assert labelled["status"]["replicas"] == 2
@@ -281,28 +281,28 @@ async def test_a_patch_changes_the_parts_that_it_names_and_no_others(api: Api, c
 
 
 async def test_a_patch_that_replaces_the_whole_object_keeps_no_part_of_it(api: Api) -> None:
-    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.request("POST", DEPLOYMENTS, deployment())
     patch = {"$patch": "replace", "metadata": {"name": "web"}}
     assert (await api.call("PATCH", f"{DEPLOYMENTS}/web", patch, content_type=STRATEGIC)).status == 422
 
 
 async def test_patch_with_a_stale_resource_version_is_a_conflict(api: Api) -> None:
-    made = await api.made("POST", CONFIG_MAPS, config_map(a="1"))
+    made = await api.request("POST", CONFIG_MAPS, config_map(a="1"))
     body = {"metadata": {"resourceVersion": made["metadata"]["resourceVersion"]}, "data": {"a": "2"}}
     assert (await api.call("PATCH", f"{CONFIG_MAPS}/c", body, content_type=MERGE)).status == 200
     assert (await api.call("PATCH", f"{CONFIG_MAPS}/c", body, content_type=MERGE)).status == 409
 
 
 async def test_change_to_an_immutable_field_is_rejected(api: Api) -> None:
-    await api.made("POST", DEPLOYMENTS, deployment())
+    await api.request("POST", DEPLOYMENTS, deployment())
     selector = {"spec": {"selector": {"matchLabels": {"app": "x"}}, "template": {"metadata": {"labels": {"app": "x"}}}}}
     answer = await api.call("PATCH", f"{DEPLOYMENTS}/web", selector, content_type=MERGE)
     assert answer.status == 422 and "spec.selector" in answer.value["message"]
 
 
 async def test_a_replaced_service_keeps_its_address(api: Api) -> None:
-    made = await api.made("POST", SERVICES, service())
-    replaced = await api.made("PUT", f"{SERVICES}/web", service(selector={"a": "b"}))
+    made = await api.request("POST", SERVICES, service())
+    replaced = await api.request("PUT", f"{SERVICES}/web", service(selector={"a": "b"}))
     assert replaced["spec"]["clusterIP"] == made["spec"]["clusterIP"]
 
 
@@ -316,23 +316,23 @@ def _stored(**data: str) -> Any:
 async def test_patch_on_a_lagging_follower_uses_the_latest_state(api: Api) -> None:
     api.store.lagging = True
     api.store.put(_stored(a="1"))
-    assert (await api.made("PATCH", f"{CONFIG_MAPS}/c", {"data": {"b": "2"}}, content_type=MERGE))["data"] == {
+    assert (await api.request("PATCH", f"{CONFIG_MAPS}/c", {"data": {"b": "2"}}, content_type=MERGE))["data"] == {
         "a": "1",
         "b": "2",
     }
     api.store.put(_stored(a="9"))
     # This master still sees b=2, but must not conclude that the patch changes nothing.
-    assert (await api.made("PATCH", f"{CONFIG_MAPS}/c", {"data": {"b": "2"}}, content_type=MERGE))["data"] == {
+    assert (await api.request("PATCH", f"{CONFIG_MAPS}/c", {"data": {"b": "2"}}, content_type=MERGE))["data"] == {
         "a": "9",
         "b": "2",
     }
 
 
 async def test_patch_is_retried_after_a_concurrent_write(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map(a="1"))
+    await api.request("POST", CONFIG_MAPS, config_map(a="1"))
     api.store.lagging = True
     api.store.put(_stored(a="7"))
-    assert (await api.made("PATCH", f"{CONFIG_MAPS}/c", {"data": {"b": "2"}}, content_type=MERGE))["data"] == {
+    assert (await api.request("PATCH", f"{CONFIG_MAPS}/c", {"data": {"b": "2"}}, content_type=MERGE))["data"] == {
         "a": "7",
         "b": "2",
     }
@@ -342,8 +342,8 @@ async def test_patch_is_retried_after_a_concurrent_write(api: Api) -> None:
 
 
 async def test_delete_returns_the_uid_of_the_deleted_object(api: Api) -> None:
-    made = await api.made("POST", CONFIG_MAPS, config_map())
-    gone = await api.made("DELETE", f"{CONFIG_MAPS}/c")
+    made = await api.request("POST", CONFIG_MAPS, config_map())
+    gone = await api.request("DELETE", f"{CONFIG_MAPS}/c")
     assert gone["status"] == "Success"
     assert gone["details"] == {"name": "c", "kind": "configmaps", "uid": made["metadata"]["uid"]}
     assert (await api.call("DELETE", f"{CONFIG_MAPS}/c")).status == 404
@@ -351,45 +351,45 @@ async def test_delete_returns_the_uid_of_the_deleted_object(api: Api) -> None:
 
 @pytest.mark.conformance("Pods, lifecycle")
 async def test_scheduled_pod_is_deleted_gracefully(api: Api) -> None:
-    await api.made("POST", PODS, pod(nodeName="w1"))
-    marked = await api.made(
+    await api.request("POST", PODS, pod(nodeName="w1"))
+    marked = await api.request(
         "DELETE", f"{PODS}/p", {"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 7}
     )
     assert marked["metadata"]["deletionGracePeriodSeconds"] == 7
     assert marked["metadata"]["deletionTimestamp"] == "2026-01-02T03:04:12Z"
     assert (await api.call("GET", f"{PODS}/p")).status == 200
-    assert (await api.made("DELETE", f"{PODS}/p?gracePeriodSeconds=0"))["metadata"]["name"] == "p"
+    assert (await api.request("DELETE", f"{PODS}/p?gracePeriodSeconds=0"))["metadata"]["name"] == "p"
     assert (await api.call("GET", f"{PODS}/p")).status == 404
 
 
 async def test_removing_the_last_finalizer_deletes_the_object(api: Api) -> None:
     body = {**config_map(), "metadata": {"name": "c", "finalizers": ["a.example/b"]}}
-    await api.made("POST", CONFIG_MAPS, body)
-    assert (await api.made("DELETE", f"{CONFIG_MAPS}/c"))["metadata"]["deletionTimestamp"]
-    last = await api.made("PATCH", f"{CONFIG_MAPS}/c", {"metadata": {"finalizers": None}}, content_type=MERGE)
+    await api.request("POST", CONFIG_MAPS, body)
+    assert (await api.request("DELETE", f"{CONFIG_MAPS}/c"))["metadata"]["deletionTimestamp"]
+    last = await api.request("PATCH", f"{CONFIG_MAPS}/c", {"metadata": {"finalizers": None}}, content_type=MERGE)
     assert "finalizers" not in last["metadata"]  # otherwise the finalizer's controller would clean up again
     assert (await api.call("GET", f"{CONFIG_MAPS}/c")).status == 404
 
 
 async def test_preconditions_of_a_delete(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map())
+    await api.request("POST", CONFIG_MAPS, config_map())
     options = {"kind": "DeleteOptions", "apiVersion": "v1", "preconditions": {"uid": "another"}}
     assert (await api.call("DELETE", f"{CONFIG_MAPS}/c", options)).status == 409
 
 
 async def test_foreground_and_orphan_leave_a_finalizer_for_the_collector(api: Api) -> None:
     for name, policy, finalizer in (("a", "Foreground", "foregroundDeletion"), ("b", "Orphan", "orphan")):
-        await api.made("POST", DEPLOYMENTS, deployment(name))
-        marked = await api.made("DELETE", f"{DEPLOYMENTS}/{name}?propagationPolicy={policy}")
+        await api.request("POST", DEPLOYMENTS, deployment(name))
+        marked = await api.request("DELETE", f"{DEPLOYMENTS}/{name}?propagationPolicy={policy}")
         assert marked["metadata"]["finalizers"] == [finalizer]
     assert (await api.call("DELETE", f"{DEPLOYMENTS}/a?propagationPolicy=Sideways")).status == 422
 
 
 async def test_delete_of_a_collection_follows_the_selector(api: Api) -> None:
     for name in ("a", "b", "c"):
-        await api.made("POST", CONFIG_MAPS, config_map(name, {"n": name}))
-    await api.made("DELETE", f"{CONFIG_MAPS}?labelSelector=n in (a,b)")
-    left = await api.made("GET", CONFIG_MAPS)
+        await api.request("POST", CONFIG_MAPS, config_map(name, {"n": name}))
+    await api.request("DELETE", f"{CONFIG_MAPS}?labelSelector=n in (a,b)")
+    left = await api.request("GET", CONFIG_MAPS)
     assert [item["metadata"]["name"] for item in left["items"]] == ["c"]
 
 
@@ -398,9 +398,9 @@ async def test_the_namespaces_of_the_system_cannot_be_deleted(api: Api) -> None:
 
 
 async def test_namespace_is_deleted_once_its_finalizer_is_removed(api: Api) -> None:
-    marked = await api.made("DELETE", "/api/v1/namespaces/other")
+    marked = await api.request("DELETE", "/api/v1/namespaces/other")
     assert marked["status"]["phase"] == "Terminating"
-    await api.made("PUT", "/api/v1/namespaces/other/finalize", {**marked, "spec": {"finalizers": []}})
+    await api.request("PUT", "/api/v1/namespaces/other/finalize", {**marked, "spec": {"finalizers": []}})
     assert (await api.call("GET", "/api/v1/namespaces/other")).status == 404
 
 
@@ -408,12 +408,12 @@ async def test_namespace_is_deleted_once_its_finalizer_is_removed(api: Api) -> N
 
 
 async def test_scale_reads_and_writes_only_the_replicas(api: Api) -> None:
-    await api.made("POST", DEPLOYMENTS, deployment())
-    scale = await api.made("GET", f"{DEPLOYMENTS}/web/scale")
+    await api.request("POST", DEPLOYMENTS, deployment())
+    scale = await api.request("GET", f"{DEPLOYMENTS}/web/scale")
     assert scale["kind"] == "Scale" and scale["spec"]["replicas"] == 2 and scale["status"]["selector"] == "app=web"
-    scaled = await api.made("PATCH", f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 4}}, content_type=MERGE)
+    scaled = await api.request("PATCH", f"{DEPLOYMENTS}/web/scale", {"spec": {"replicas": 4}}, content_type=MERGE)
     assert scaled["spec"]["replicas"] == 4
-    assert (await api.made("GET", f"{DEPLOYMENTS}/web"))["metadata"]["generation"] == 2
+    assert (await api.request("GET", f"{DEPLOYMENTS}/web"))["metadata"]["generation"] == 2
     late = await api.call("PUT", f"{DEPLOYMENTS}/web/scale", {**scale, "spec": {"replicas": 1}})
     assert late.status == 409
     down = {"spec": {"replicas": -1}}
@@ -421,7 +421,7 @@ async def test_scale_reads_and_writes_only_the_replicas(api: Api) -> None:
 
 
 async def test_a_pod_is_bound_once(api: Api) -> None:
-    await api.made("POST", PODS, pod())
+    await api.request("POST", PODS, pod())
     binding = {
         "apiVersion": "v1",
         "kind": "Binding",
@@ -429,20 +429,20 @@ async def test_a_pod_is_bound_once(api: Api) -> None:
         "target": {"kind": "Node", "name": "w1"},
     }
     assert (await api.call("POST", f"{PODS}/p/binding", binding)).status == 201
-    bound = await api.made("GET", f"{PODS}/p")
+    bound = await api.request("GET", f"{PODS}/p")
     assert bound["spec"]["nodeName"] == "w1"
     assert {each["type"]: each["status"] for each in bound["status"]["conditions"]} == {"PodScheduled": "True"}
     assert (await api.call("POST", f"{PODS}/p/binding", binding)).status == 409
 
 
 async def test_eviction_deletes_the_pod_gracefully(api: Api) -> None:
-    await api.made("POST", PODS, pod(nodeName="w1"))
+    await api.request("POST", PODS, pod(nodeName="w1"))
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p", "namespace": "default"}}
     dry = {**eviction, "deleteOptions": {"dryRun": ["All"]}}
     assert (await api.call("POST", f"{PODS}/p/eviction", dry)).status == 201
-    assert "deletionTimestamp" not in (await api.made("GET", f"{PODS}/p"))["metadata"]
+    assert "deletionTimestamp" not in (await api.request("GET", f"{PODS}/p"))["metadata"]
     assert (await api.call("POST", f"{PODS}/p/eviction", eviction)).status == 201
-    leaving = await api.made("GET", f"{PODS}/p")
+    leaving = await api.request("GET", f"{PODS}/p")
     assert leaving["metadata"]["deletionGracePeriodSeconds"] == 30
     assert [(each["type"], each["reason"]) for each in leaving["status"]["conditions"]] == [
         ("DisruptionTarget", "EvictionByEvictionAPI")

@@ -19,15 +19,15 @@ async def api() -> Api:
 
 @pytest.mark.conformance("ServiceAccount, create and review token")
 async def test_token_can_be_requested_and_reviewed(api):
-    status = (await api.made("POST", PATH, {"spec": {"audiences": ["vault"], "expirationSeconds": 1200}}))["status"]
+    status = (await api.request("POST", PATH, {"spec": {"audiences": ["vault"], "expirationSeconds": 1200}}))["status"]
     ends = dt.datetime.fromisoformat(status["expirationTimestamp"]).timestamp()
     assert 1190 < ends - EPOCH_SECONDS < 1210
     review = {"spec": {"token": status["token"], "audiences": ["vault", "other"]}}
-    review_status = (await api.made("POST", REVIEWS, review))["status"]
+    review_status = (await api.request("POST", REVIEWS, review))["status"]
     assert review_status["authenticated"] and review_status["audiences"] == ["vault"]
     assert review_status["user"]["username"] == "system:serviceaccount:default:web"
     assert "system:authenticated" in review_status["user"]["groups"]
-    review_status = (await api.made("POST", REVIEWS, {"spec": {"token": status["token"]}}))["status"]
+    review_status = (await api.request("POST", REVIEWS, {"spec": {"token": status["token"]}}))["status"]
     assert not review_status.get("authenticated") and "is for vault" in review_status["error"]
 
 
@@ -37,7 +37,7 @@ async def test_token_request_for_a_missing_account_gets_404(api):
 
 @pytest.mark.conformance("OIDC Discovery (ServiceAccountIssuerDiscovery)")
 async def test_oidc_discovery_publishes_the_signing_key(api):
-    configuration = await api.made("GET", "/.well-known/openid-configuration")
+    configuration = await api.request("GET", "/.well-known/openid-configuration")
     assert configuration["jwks_uri"].startswith(configuration["issuer"])
-    (key,) = (await api.made("GET", "/openid/v1/jwks"))["keys"]
+    (key,) = (await api.request("GET", "/openid/v1/jwks"))["keys"]
     assert (key["kty"], key["crv"], key["alg"]) == ("EC", "P-256", "ES256")

@@ -16,26 +16,26 @@ from tests.support.apiserver.watch import MERGE, TABLE, watching
 
 
 async def _revision(api: Api) -> str:
-    return str((await api.made("GET", CONFIG_MAPS))["metadata"]["resourceVersion"])
+    return str((await api.request("GET", CONFIG_MAPS))["metadata"]["resourceVersion"])
 
 
 @pytest.mark.conformance("watch-configmaps-from-resource-version")
 async def test_a_watch_from_a_list_sees_every_change_once(api: Api) -> None:
     start = await _revision(api)
-    await api.made("POST", CONFIG_MAPS, config_map("before"))
+    await api.request("POST", CONFIG_MAPS, config_map("before"))
     async with watching(api, f"{CONFIG_MAPS}?resourceVersion={start}") as seen:
-        await api.made("POST", CONFIG_MAPS, config_map("c"))
-        await api.made("PATCH", f"{CONFIG_MAPS}/c", {"data": {"a": "1"}}, content_type=MERGE)
-        await api.made("POST", PODS, pod())
-        await api.made("POST", "/api/v1/namespaces/other/configmaps", config_map("elsewhere"))
-        await api.made("DELETE", f"{CONFIG_MAPS}/c")
+        await api.request("POST", CONFIG_MAPS, config_map("c"))
+        await api.request("PATCH", f"{CONFIG_MAPS}/c", {"data": {"a": "1"}}, content_type=MERGE)
+        await api.request("POST", PODS, pod())
+        await api.request("POST", "/api/v1/namespaces/other/configmaps", config_map("elsewhere"))
+        await api.request("DELETE", f"{CONFIG_MAPS}/c")
         assert await seen.settle() == [("ADDED", "before"), ("ADDED", "c"), ("MODIFIED", "c"), ("DELETED", "c")]
 
 
 async def test_a_deletion_carries_the_last_state_at_the_revision_of_the_deletion(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map("c", a="1"))
+    await api.request("POST", CONFIG_MAPS, config_map("c", a="1"))
     async with watching(api, f"{CONFIG_MAPS}?resourceVersion={await _revision(api)}") as seen:
-        await api.made("DELETE", f"{CONFIG_MAPS}/c")
+        await api.request("DELETE", f"{CONFIG_MAPS}/c")
         await trio.testing.wait_all_tasks_blocked()
         (event,) = seen.events
     assert event["object"]["data"] == {"a": "1"}
@@ -44,15 +44,15 @@ async def test_a_deletion_carries_the_last_state_at_the_revision_of_the_deletion
 
 @pytest.mark.parametrize("query", ["", "?resourceVersion=0"])
 async def test_watch_without_a_revision_starts_with_existing_objects(api: Api, query: str) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map("a"))
+    await api.request("POST", CONFIG_MAPS, config_map("a"))
     async with watching(api, f"{CONFIG_MAPS}{query}") as seen:
         assert await seen.settle() == [("ADDED", "a")]
-        await api.made("POST", CONFIG_MAPS, config_map("b"))
+        await api.request("POST", CONFIG_MAPS, config_map("b"))
         assert await seen.settle() == [("ADDED", "b")]
 
 
 async def test_initial_events_end_with_an_annotated_bookmark(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map("a"))
+    await api.request("POST", CONFIG_MAPS, config_map("a"))
     query = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
     async with watching(api, f"{CONFIG_MAPS}?{query}") as seen:
         await trio.testing.wait_all_tasks_blocked()
@@ -68,18 +68,18 @@ async def test_watch_sees_a_write_made_right_after_its_response_starts(api: Api)
 
         async def write_once() -> None:
             seen.slow = None
-            await api.made("POST", CONFIG_MAPS, config_map("at-once"))
+            await api.request("POST", CONFIG_MAPS, config_map("at-once"))
 
         seen.slow = write_once
         assert await seen.settle() == [("ADDED", "at-once")]
 
 
 async def test_a_watch_without_initial_events_starts_now(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map("a"))
+    await api.request("POST", CONFIG_MAPS, config_map("a"))
     query = "sendInitialEvents=false&resourceVersionMatch=NotOlderThan"
     async with watching(api, f"{CONFIG_MAPS}?{query}") as seen:
         assert await seen.settle() == []
-        await api.made("POST", CONFIG_MAPS, config_map("b"))
+        await api.request("POST", CONFIG_MAPS, config_map("b"))
         assert await seen.settle() == [("ADDED", "b")]
 
 
@@ -92,11 +92,11 @@ async def test_parameters_that_contradict_each_other_are_invalid(api: Api, query
 async def test_objects_that_start_or_stop_matching_are_added_or_deleted(api: Api) -> None:
     start = await _revision(api)
     async with watching(api, f"{CONFIG_MAPS}?labelSelector=n=yes&resourceVersion={start}") as seen:
-        await api.made("POST", CONFIG_MAPS, config_map("c", {"n": "no"}))
+        await api.request("POST", CONFIG_MAPS, config_map("c", {"n": "no"}))
         for value in ("yes", "yes", "no"):
             patch = {"metadata": {"labels": {"n": value}}, "data": {"again": str(api.store.revision)}}
-            await api.made("PATCH", f"{CONFIG_MAPS}/c", patch, content_type=MERGE)
-        await api.made("DELETE", f"{CONFIG_MAPS}/c")
+            await api.request("PATCH", f"{CONFIG_MAPS}/c", patch, content_type=MERGE)
+        await api.request("DELETE", f"{CONFIG_MAPS}/c")
         assert await seen.settle() == [("ADDED", "c"), ("MODIFIED", "c"), ("DELETED", "c")]
 
 
@@ -106,10 +106,10 @@ async def test_concurrent_watches_see_matching_changes_in_the_same_order(api: Ap
     one, both = f"{CONFIG_MAPS}?{start}&labelSelector=n=a", f"{CONFIG_MAPS}?{start}&labelSelector=n in (a,b)"
     async with watching(api, one) as only_a, watching(api, both) as first, watching(api, both) as second:
         for name in "abc":
-            await api.made("POST", CONFIG_MAPS, config_map(name, {"n": name}))
+            await api.request("POST", CONFIG_MAPS, config_map(name, {"n": name}))
         for name in "ba":
-            await api.made("PATCH", f"{CONFIG_MAPS}/{name}", {"data": {"x": "1"}}, content_type=MERGE)
-            await api.made("DELETE", f"{CONFIG_MAPS}/{name}")
+            await api.request("PATCH", f"{CONFIG_MAPS}/{name}", {"data": {"x": "1"}}, content_type=MERGE)
+            await api.request("DELETE", f"{CONFIG_MAPS}/{name}")
         await trio.testing.wait_all_tasks_blocked()
         assert first.events == second.events
         assert await only_a.settle() == [("ADDED", "a"), ("MODIFIED", "a"), ("DELETED", "a")]
@@ -126,33 +126,33 @@ async def test_concurrent_watches_see_matching_changes_in_the_same_order(api: Ap
 @pytest.mark.conformance("watch-configmaps-closed-and-restarted")
 async def test_watch_resumes_from_the_last_seen_revision(api: Api) -> None:
     async with watching(api, CONFIG_MAPS) as seen:
-        await api.made("POST", CONFIG_MAPS, config_map("a"))
+        await api.request("POST", CONFIG_MAPS, config_map("a"))
         await trio.testing.wait_all_tasks_blocked()
         last = seen.events[-1]["object"]["metadata"]["resourceVersion"]
-    await api.made("PATCH", f"{CONFIG_MAPS}/a", {"data": {"x": "1"}}, content_type=MERGE)
-    await api.made("DELETE", f"{CONFIG_MAPS}/a")
+    await api.request("PATCH", f"{CONFIG_MAPS}/a", {"data": {"x": "1"}}, content_type=MERGE)
+    await api.request("DELETE", f"{CONFIG_MAPS}/a")
     async with watching(api, f"{CONFIG_MAPS}?resourceVersion={last}") as seen:
         assert await seen.settle() == [("MODIFIED", "a"), ("DELETED", "a")]
 
 
 async def test_a_field_selector_follows_a_pod_to_its_node(api: Api) -> None:
-    await api.made("POST", PODS, pod())
+    await api.request("POST", PODS, pod())
     async with watching(api, "/api/v1/pods?fieldSelector=spec.nodeName=w1") as seen:
         binding = {"apiVersion": "v1", "kind": "Binding", "target": {"kind": "Node", "name": "w1"}}
-        await api.made("POST", f"{PODS}/p/binding", binding)
+        await api.request("POST", f"{PODS}/p/binding", binding)
         assert await seen.settle() == [("ADDED", "p")]
 
 
 async def test_one_object_can_be_watched_by_its_name(api: Api) -> None:
     async with watching(api, f"{CONFIG_MAPS}?fieldSelector=metadata.name=b") as seen:
         for name in "abc":
-            await api.made("POST", CONFIG_MAPS, config_map(name))
+            await api.request("POST", CONFIG_MAPS, config_map(name))
         assert await seen.settle() == [("ADDED", "b")]
 
 
 async def test_idle_watch_gets_bookmarks(autojump_clock: object, api: Api) -> None:
     async with watching(api, f"{CONFIG_MAPS}?allowWatchBookmarks=true") as seen:
-        await api.made("POST", PODS, pod())
+        await api.request("POST", PODS, pod())
         await trio.sleep(limits.WATCH_BOOKMARK_SECONDS + 1)
         await trio.testing.wait_all_tasks_blocked()
         (event,) = seen.events
@@ -191,7 +191,7 @@ async def test_slow_watcher_gets_410_and_does_not_block_writes(api: Api) -> None
     async with watching(api, f"{CONFIG_MAPS}?resourceVersion={start}") as slow:
         await trio.testing.wait_all_tasks_blocked()
         slow.slow = stuck.wait
-        await api.made("POST", CONFIG_MAPS, config_map("c"))
+        await api.request("POST", CONFIG_MAPS, config_map("c"))
         await trio.testing.wait_all_tasks_blocked()
         _fill_history(api)
         stuck.set()
@@ -199,11 +199,11 @@ async def test_slow_watcher_gets_410_and_does_not_block_writes(api: Api) -> None
 
 
 async def test_table_watch_sends_column_definitions_once(api: Api) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map("a"))
+    await api.request("POST", CONFIG_MAPS, config_map("a"))
     async with watching(api, CONFIG_MAPS, accept=TABLE) as seen:
         await trio.testing.wait_all_tasks_blocked()
-        await api.made("POST", CONFIG_MAPS, config_map("b"))
-        await api.made("DELETE", f"{CONFIG_MAPS}/b")
+        await api.request("POST", CONFIG_MAPS, config_map("b"))
+        await api.request("DELETE", f"{CONFIG_MAPS}/b")
         await trio.testing.wait_all_tasks_blocked()
         tables = [(event["type"], event["object"]) for event in seen.events]
     assert [kind for kind, _ in tables] == ["ADDED", "ADDED", "DELETED"]
@@ -213,7 +213,7 @@ async def test_table_watch_sends_column_definitions_once(api: Api) -> None:
 
 
 async def test_deletion_is_encoded_once_for_all_watches(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
-    await api.made("POST", CONFIG_MAPS, config_map("c"))
+    await api.request("POST", CONFIG_MAPS, config_map("c"))
     encoded: list[str] = []
     encode = codec.encode
 
@@ -224,7 +224,7 @@ async def test_deletion_is_encoded_once_for_all_watches(api: Api, monkeypatch: p
     async with watching(api, CONFIG_MAPS) as one, watching(api, CONFIG_MAPS) as two:
         await one.settle()
         await two.settle()
-        await api.made("DELETE", f"{CONFIG_MAPS}/c")
+        await api.request("DELETE", f"{CONFIG_MAPS}/c")
         monkeypatch.setattr("orchestr8.master.apiserver.verbs.watch.codec.encode", counting)
         assert await one.settle() == await two.settle() == [("DELETED", "c")]
     assert encoded.count("ConfigMap") == 1

@@ -39,7 +39,7 @@ async def test_status_and_scale_have_managers_of_their_own(api: Api) -> None:
     refused = await apply(api, {"spec": {"replicas": 3}}, "scaler", "/scale")
     assert refused.status == 409 and ".spec.replicas" in refused.value["message"]
     assert (await apply(api, {"spec": {"replicas": 3}}, "scaler", "/scale", force="true")).status == 200
-    stored = await api.made("GET", f"{CRONTABS}/c")
+    stored = await api.request("GET", f"{CRONTABS}/c")
     assert stored["spec"] == {"replicas": 3} and managed(stored)["scaler"] == {"f:spec": {"f:replicas": {}}}
 
 

@@ -28,12 +28,12 @@ FAILED = f"conversion webhook for {GROUP}/v2, Kind=CronTab failed: "
 async def test_object_is_stored_in_one_version_and_served_in_all(api: Api) -> None:
     async with webhook(converted) as hook:
         await define_converted(api, hook)
-        made = await api.made("POST", V1, old())
+        made = await api.request("POST", V1, old())
         kept = api.store.view().stored(f"CronTab.{GROUP}", "default", "c")
         assert made["apiVersion"] == f"{GROUP}/v1" and made["spec"] == {"hostPort": "web:80"}
         assert kept is not None and kept.obj.api_version == f"{GROUP}/v2"
-        assert (await api.made("GET", f"{V2}/c"))["spec"] == {"host": "web", "port": "80"}
-        assert (await api.made("GET", f"{V1}/c")) == made
+        assert (await api.request("GET", f"{V2}/c"))["spec"] == {"host": "web", "port": "80"}
+        assert (await api.request("GET", f"{V1}/c")) == made
         row = (await api.call("GET", f"{V1}/c?includeObject=Object", accept=TABLE)).value["rows"][0]
         assert row["object"]["spec"] == {"hostPort": "web:80"}
 
@@ -41,20 +41,20 @@ async def test_object_is_stored_in_one_version_and_served_in_all(api: Api) -> No
 async def test_every_write_verb_works_in_a_non_storage_version(api: Api) -> None:
     async with webhook(converted) as hook:
         await define_converted(api, hook)
-        read = await api.made("POST", V1, old())
+        read = await api.request("POST", V1, old())
         read["spec"]["hostPort"] = "web:81"
-        assert (await api.made("PUT", f"{V1}/c", read))["spec"] == {"hostPort": "web:81"}
-        await api.made("PATCH", f"{V1}/c", {"spec": {"hostPort": "web:82"}}, content_type=MERGE)
-        assert (await api.made("GET", f"{V2}/c"))["spec"]["port"] == "82"
+        assert (await api.request("PUT", f"{V1}/c", read))["spec"] == {"hostPort": "web:81"}
+        await api.request("PATCH", f"{V1}/c", {"spec": {"hostPort": "web:82"}}, content_type=MERGE)
+        assert (await api.request("GET", f"{V2}/c"))["spec"]["port"] == "82"
         config = {**old(), "metadata": {}}
-        applied = await api.made("PATCH", f"{V1}/c?fieldManager=me&force=true", config, content_type=APPLY)
+        applied = await api.request("PATCH", f"{V1}/c?fieldManager=me&force=true", config, content_type=APPLY)
         assert applied["spec"] == {"hostPort": "web:80"}
-        assert (await api.made("PATCH", f"{V1}/c/status", {"status": {"replicas": 3}}, content_type=MERGE))["status"]
-        scale = await api.made("PATCH", f"{V1}/c/scale", {"spec": {"replicas": 2}}, content_type=MERGE)
+        assert (await api.request("PATCH", f"{V1}/c/status", {"status": {"replicas": 3}}, content_type=MERGE))["status"]
+        scale = await api.request("PATCH", f"{V1}/c/scale", {"spec": {"replicas": 2}}, content_type=MERGE)
         assert (scale["spec"], scale["status"]) == ({"replicas": 2}, {"replicas": 3})
-        assert await api.made("GET", f"{V1}/c/scale") == scale
-        assert (await api.made("GET", f"{V2}/c"))["spec"] == {"host": "web", "port": "80", "replicas": 2}
-        await api.made("DELETE", f"{V1}/c")
+        assert await api.request("GET", f"{V1}/c/scale") == scale
+        assert (await api.request("GET", f"{V2}/c"))["spec"] == {"host": "web", "port": "80", "replicas": 2}
+        await api.request("DELETE", f"{V1}/c")
     assert (await api.call("GET", f"{V2}/c")).status == 404
 
 
@@ -72,9 +72,9 @@ async def test_apply_conflicts_are_detected_across_versions(api: Api) -> None:
         assert [entry["manager"] for entry in forced["metadata"]["managedFields"]] == ["two"]
         refused = await applies(V1, old(), "one")
         assert (refused.status, refused.value["details"]["causes"][0]["field"]) == (409, ".spec.host")
-        read = await api.made("GET", f"{V1}/c")
-        await api.made("PUT", f"{V1}/c?fieldManager=three", {**read, "spec": {"hostPort": "web:81"}})
-        left = (await api.made("GET", f"{V2}/c"))["metadata"]["managedFields"]
+        read = await api.request("GET", f"{V1}/c")
+        await api.request("PUT", f"{V1}/c?fieldManager=three", {**read, "spec": {"hostPort": "web:81"}})
+        left = (await api.request("GET", f"{V2}/c"))["metadata"]["managedFields"]
         assert [entry["manager"] for entry in left] == ["three"]
 
 
@@ -83,15 +83,15 @@ async def test_a_list_of_several_versions_is_converted_in_one_call(api: Api) -> 
     async with webhook(converted) as hook:
         await define(api, converting(hook.client(), storage="v1"))
         for name in ("a", "b"):
-            await api.made("POST", V1, old(name))
-        await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", converting(hook.client()))
-        await api.made("POST", V2, new("c"))
+            await api.request("POST", V1, old(name))
+        await api.request("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", converting(hook.client()))
+        await api.request("POST", V2, new("c"))
         assert hook.asked == []
-        listed = await api.made("GET", V2)
+        listed = await api.request("GET", V2)
         assert [each["spec"] for each in listed["items"]] == [{"host": "web", "port": "80"}] * 3
         (question,) = hook.asked
         assert [each["metadata"]["name"] for each in question["objects"]] == ["a", "b"]
-        first = await api.made("GET", f"{V2}?limit=1")
+        first = await api.request("GET", f"{V2}?limit=1")
         assert len(hook.asked[-1]["objects"]) == 1 and first["metadata"]["remainingItemCount"] == 2
 
 
@@ -99,17 +99,17 @@ async def test_a_list_of_several_versions_is_converted_in_one_call(api: Api) -> 
 async def test_field_selectors_use_the_requested_version(api: Api) -> None:
     async with webhook(converted) as hook:
         await define_converted(api, hook)
-        await api.made("POST", V1, old("a"))
+        await api.request("POST", V1, old("a"))
         by_v1, by_v2 = f"{V1}?fieldSelector=spec.hostPort=web:80", f"{V2}?fieldSelector=spec.host=web"
         async with watching(api, by_v1) as one, watching(api, by_v2) as two:
-            await api.made("POST", V2, new("b"))
-            await api.made("POST", V2, new("c", "db"))
-            await api.made("PATCH", f"{V2}/a", {"spec": {"port": "81"}}, content_type=MERGE)
-            await api.made("DELETE", f"{by_v2},metadata.name=b")
+            await api.request("POST", V2, new("b"))
+            await api.request("POST", V2, new("c", "db"))
+            await api.request("PATCH", f"{V2}/a", {"spec": {"port": "81"}}, content_type=MERGE)
+            await api.request("DELETE", f"{by_v2},metadata.name=b")
             assert await one.until(4) == [("ADDED", "a"), ("ADDED", "b"), ("DELETED", "a"), ("DELETED", "b")]
             assert await two.until(4) == [("ADDED", "a"), ("ADDED", "b"), ("MODIFIED", "a"), ("DELETED", "b")]
-        assert [each["metadata"]["name"] for each in (await api.made("GET", by_v2))["items"]] == ["a"]
-        assert (await api.made("GET", by_v1))["items"] == []
+        assert [each["metadata"]["name"] for each in (await api.request("GET", by_v2))["items"]] == ["a"]
+        assert (await api.request("GET", by_v1))["items"] == []
         assert (await api.call("GET", f"{V1}?fieldSelector=spec.host=web")).status == 400
 
 
@@ -117,9 +117,9 @@ async def test_watches_share_one_conversion_per_event(api: Api) -> None:
     async with webhook(converted) as hook:
         await define_converted(api, hook)
         async with watching(api, V1) as one, watching(api, V1) as two, watching(api, V2) as three:
-            await api.made("POST", V2, new())
+            await api.request("POST", V2, new())
             assert await one.until(1) == await two.until(1) == await three.until(1) == [("ADDED", "c")]
-            await api.made("DELETE", f"{V2}/c")
+            await api.request("DELETE", f"{V2}/c")
             await one.until(1)
             await two.until(1)
     assert len(hook.asked) == 1
@@ -129,32 +129,32 @@ async def test_slow_conversion_neither_blocks_nor_overwrites_other_writes(api: A
     """Another client writes the object during the conversion. The converted copy must not overwrite that write."""
     async with webhook(converted) as hook:
         await define_converted(api, hook)
-        await api.made("POST", V2, new(replicas=1))
+        await api.request("POST", V2, new(replicas=1))
         hook.open = trio.Event()
         async with trio.open_nursery() as nursery:
 
             async def late() -> None:
-                await api.made("PATCH", f"{V1}/c", {"spec": {"hostPort": "web:81"}}, content_type=MERGE)
+                await api.request("PATCH", f"{V1}/c", {"spec": {"hostPort": "web:81"}}, content_type=MERGE)
 
             nursery.start_soon(late)
             with trio.fail_after(60):
                 await hook.busy.wait()
-            await api.made("POST", CONFIG_MAPS, config_map())
-            await api.made("PATCH", f"{V2}/c", {"spec": {"replicas": 2}}, content_type=MERGE)
+            await api.request("POST", CONFIG_MAPS, config_map())
+            await api.request("PATCH", f"{V2}/c", {"spec": {"replicas": 2}}, content_type=MERGE)
             hook.open.set()
-        assert (await api.made("GET", f"{V2}/c"))["spec"] == {"host": "web", "port": "81", "replicas": 2}
+        assert (await api.request("GET", f"{V2}/c"))["spec"] == {"host": "web", "port": "81", "replicas": 2}
 
 
 async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api: Api) -> None:
     await define(api, converting(NOWHERE))
-    await api.made("POST", V2, new())
+    await api.request("POST", V2, new())
     for method, path, body in (("GET", f"{V1}/c", None), ("GET", V1, None), ("DELETE", f"{V1}/c", None)):
         answer = await api.call(method, path, body)
         assert (answer.status, answer.value["reason"]) == (500, "InternalError")
         assert answer.value["message"].startswith(FAILED)
     refused = await api.call("POST", V1, old("d"))
     assert refused.status == 500 and refused.value["message"].startswith(FAILED.replace("/v2", "/v1"))
-    assert [each["metadata"]["name"] for each in (await api.made("GET", V2))["items"]] == ["c"]
+    assert [each["metadata"]["name"] for each in (await api.request("GET", V2))["items"]] == ["c"]
     seen = await api.call("GET", f"{V1}?watch=1")
     assert (seen.value["type"], seen.value["object"]["code"]) == ("ERROR", 500)
 
@@ -169,25 +169,25 @@ async def test_object_too_large_after_conversion_is_not_stored(api: Api) -> None
         await define_converted(api, hook)
         refused = await api.call("POST", V1, old())
     assert refused.status == 500 and f"the limit is {limits.OBJECT_BYTES}" in refused.value["message"]
-    assert (await api.made("GET", V2))["items"] == []
+    assert (await api.request("GET", V2))["items"] == []
 
 
 async def test_watch_ends_with_an_error_when_conversion_fails(api: Api) -> None:
     await define(api, converting(NOWHERE))
     async with watching(api, V1) as seen:
         await seen.settle()
-        await api.made("POST", V2, new())
+        await api.request("POST", V2, new())
         assert await seen.until(1) == [("ERROR", "")]
 
 
 async def test_namespace_and_crd_deletion_do_not_need_the_webhook(api: Api) -> None:
     await define(api, converting(NOWHERE))
     for namespace in ("default", "other"):
-        await api.made("POST", V2.replace("default", namespace), new())
-    await api.made("DELETE", "/api/v1/namespaces/other")
+        await api.request("POST", V2.replace("default", namespace), new())
+    await api.request("DELETE", "/api/v1/namespaces/other")
     control(api)
     assert (await api.call("GET", "/api/v1/namespaces/other")).status == 404
-    await api.made("DELETE", f"{DEFINITIONS}/crontabs.{GROUP}")
+    await api.request("DELETE", f"{DEFINITIONS}/crontabs.{GROUP}")
     control(api)
     assert (await api.call("GET", f"{DEFINITIONS}/crontabs.{GROUP}")).status == 404
 
@@ -202,8 +202,8 @@ async def test_admission_webhook_gets_the_version_in_its_rule(api: Api, kind: st
     async with webhook(converted) as hook, webhook(to_db) as asked:
         await define_converted(api, hook)
         body = configuration(asked.client(), kind, rules=[rule], matchConditions=[condition])
-        await api.made("POST", f"{CONFIGURATIONS}/{kind.lower()}webhookconfigurations", body)
-        made = await api.made("POST", V1, old())
+        await api.request("POST", f"{CONFIGURATIONS}/{kind.lower()}webhookconfigurations", body)
+        made = await api.request("POST", V1, old())
     (question,) = asked.asked
     assert question["object"]["spec"] == {"host": "web", "port": "80"}
     assert (question["kind"]["version"], question["requestKind"]["version"]) == ("v2", "v1")
@@ -224,9 +224,11 @@ async def test_admission_policies_get_the_version_in_their_rule(api: Api) -> Non
         for kind, spec in specs.items():
             policies = f"{CONFIGURATIONS}/{kind}admissionpolicies"
             binding = {"policyName": "p", **({"validationActions": ["Deny"]} if kind == "validating" else {})}
-            await api.made("POST", policies, {"metadata": {"name": "p"}, "spec": spec})
-            await api.made("POST", policies.replace("ies", "ybindings"), {"metadata": {"name": "p"}, "spec": binding})
-        assert (await api.made("POST", V1, old()))["spec"] == {"hostPort": "web:800"}
+            await api.request("POST", policies, {"metadata": {"name": "p"}, "spec": spec})
+            await api.request(
+                "POST", policies.replace("ies", "ybindings"), {"metadata": {"name": "p"}, "spec": binding}
+            )
+        assert (await api.request("POST", V1, old()))["spec"] == {"hostPort": "web:800"}
         refused = await api.call("POST", V1, old("d", "db"))
     assert refused.status == 422 and "no db" in refused.value["message"]
 
@@ -244,8 +246,8 @@ async def test_v1beta1_webhooks_get_v1beta1_reviews(api: Api) -> None:
         body["webhooks"][0]["rules"] = [
             {"apiGroups": [GROUP], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["crontabs"]}
         ]
-        await api.made("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
-        made = await api.made("POST", V1, old())
+        await api.request("POST", f"{CONFIGURATIONS}/mutatingwebhookconfigurations", body)
+        made = await api.request("POST", V1, old())
     assert made["spec"] == {"hostPort": "web:80"} and made["metadata"]["labels"]["seen"] == "yes"
     assert (hook.forms, asked.forms) == ({"apiextensions.k8s.io/v1beta1"}, {"admission.k8s.io/v1beta1"})
 

@@ -24,7 +24,7 @@ async def migrating(api: Api, group: str, resource: str) -> AsyncIterator[None]:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(storage_migration.run_migrations, api.store, api.deps)
         spec = {"resource": {"group": group, "resource": resource}}
-        await api.made("POST", MIGRATIONS, {"metadata": {"name": "m"}, "spec": spec})
+        await api.request("POST", MIGRATIONS, {"metadata": {"name": "m"}, "spec": spec})
         yield
         nursery.cancel_scope.cancel()
 
@@ -33,7 +33,7 @@ async def until_state(api: Api, state: str, words: str = "") -> None:
     with trio.fail_after(30):
         async with api.store.watch(api.store.revision) as changes:
             while True:
-                conditions: Any = (await api.made("GET", f"{MIGRATIONS}/m"))["status"].get("conditions", ())
+                conditions: Any = (await api.request("GET", f"{MIGRATIONS}/m"))["status"].get("conditions", ())
                 if [each["type"] for each in conditions if each["status"] == "True" and words in each["message"]] == [
                     state
                 ]:
@@ -53,8 +53,8 @@ async def test_migration_retries_until_the_conversion_webhook_succeeds(monkeypat
     async with webhook(lambda question: {"result": {"status": "Failed", "message": "not today"}}) as hook:
         await define(api, converting(hook.client(), storage="v1"))
         for name in "abc":
-            await api.made("POST", CRONTABS, old(name))
-        changed = await api.made("PATCH", crontabs, converting(hook.client()), content_type=MERGE)
+            await api.request("POST", CRONTABS, old(name))
+        changed = await api.request("PATCH", crontabs, converting(hook.client()), content_type=MERGE)
         assert changed["status"]["storedVersions"] == ["v1", "v2"]
         async with migrating(api, GROUP, "crontabs"):
             await until_state(api, "Running", "not today")
@@ -62,7 +62,7 @@ async def test_migration_retries_until_the_conversion_webhook_succeeds(monkeypat
             hook.decide = converted
             await until_state(api, "Succeeded")
     assert stored(api) == [(f"{GROUP}/v2", {"host": "web", "port": "80"})] * 3
-    assert (await api.made("GET", crontabs))["status"]["storedVersions"] == ["v2"]
+    assert (await api.request("GET", crontabs))["status"]["storedVersions"] == ["v2"]
 
 
 async def test_migration_of_a_built_in_resource_succeeds() -> None:
@@ -84,6 +84,6 @@ async def test_unknown_resource_fails_after_a_minute_and_freezes_the_status(auto
     api = Api()
     async with migrating(api, "", "secretz"):
         await trio.sleep(45)
-        await api.made("PATCH", f"{MIGRATIONS}/m/status", {"status": TIMED}, content_type=MERGE)
+        await api.request("PATCH", f"{MIGRATIONS}/m/status", {"status": TIMED}, content_type=MERGE)
         await until_state(api, "Failed", "does not store this resource")
         assert (await api.call("PATCH", f"{MIGRATIONS}/m/status", {"status": TIMED}, content_type=MERGE)).status == 422

@@ -34,10 +34,10 @@ def _stored(api: Api) -> Any:
 async def test_every_served_version_shows_the_stored_object(api: Api) -> None:
     old = version(storage=False, deprecated=True)
     await define(api, definition(old, version("v2")))
-    made = await api.made("POST", CRONTABS, crontab(replicas=2))
+    made = await api.request("POST", CRONTABS, crontab(replicas=2))
     assert made["apiVersion"] == f"{GROUP}/v1" and _stored(api).api_version == f"{GROUP}/v2"
-    assert (await api.made("GET", f"{CRONTABS_V2}/c"))["apiVersion"] == f"{GROUP}/v2"
-    listed = (await api.made("GET", CRONTABS))["items"]
+    assert (await api.request("GET", f"{CRONTABS_V2}/c"))["apiVersion"] == f"{GROUP}/v2"
+    listed = (await api.request("GET", CRONTABS))["items"]
     assert [item["apiVersion"] for item in listed] == [f"{GROUP}/v1"]
     answer = await api.call("GET", f"{CRONTABS}/c")
     assert answer.warnings == [f'299 - "{GROUP}/v1 CronTab is deprecated"']
@@ -47,11 +47,11 @@ async def test_every_served_version_shows_the_stored_object(api: Api) -> None:
 async def test_watch_events_match_the_write_responses(api: Api) -> None:
     await define(api)
     async with watching(api, f"{CRONTABS}?fieldSelector=metadata.name=c") as seen:
-        await api.made("POST", CRONTABS, crontab("other"))
-        made = await api.made("POST", CRONTABS, crontab())
+        await api.request("POST", CRONTABS, crontab("other"))
+        made = await api.request("POST", CRONTABS, crontab())
         image = [{"op": "add", "path": "/spec/image", "value": "a"}]
-        patched = await api.made("PATCH", f"{CRONTABS}/c", image, content_type="application/json-patch+json")
-        await api.made("DELETE", CRONTABS)
+        patched = await api.request("PATCH", f"{CRONTABS}/c", image, content_type="application/json-patch+json")
+        await api.request("DELETE", CRONTABS)
         events = seen.events  # keep the list, because until() replaces it
         assert await seen.until(3) == [("ADDED", "c"), ("MODIFIED", "c"), ("DELETED", "c")]
     assert [event["object"] for event in events[:2]] == [made, patched]
@@ -60,8 +60,8 @@ async def test_watch_events_match_the_write_responses(api: Api) -> None:
 async def test_watch_uses_its_own_version_including_for_deletions(api: Api) -> None:
     await define(api, definition(version(storage=False), version("v2")))
     async with watching(api, CRONTABS) as one, watching(api, CRONTABS_V2) as two:
-        await api.made("POST", CRONTABS, crontab())
-        await api.made("DELETE", f"{CRONTABS}/c")
+        await api.request("POST", CRONTABS, crontab())
+        await api.request("DELETE", f"{CRONTABS}/c")
         await trio.testing.wait_all_tasks_blocked()
         assert [event["object"]["apiVersion"] for event in one.events] == [f"{GROUP}/v1"] * 2
         assert [event["object"]["apiVersion"] for event in two.events] == [f"{GROUP}/v2"] * 2
@@ -70,20 +70,20 @@ async def test_watch_uses_its_own_version_including_for_deletions(api: Api) -> N
 @pytest.mark.conformance("Custom Resource Definition, defaulting")
 async def test_later_defaults_and_pruning_apply_to_existing_objects(api: Api) -> None:
     crd = await define(api)
-    await api.made("POST", CRONTABS, crontab(image="a"))
+    await api.request("POST", CRONTABS, crontab(image="a"))
     changed = {**SPEC["properties"], "color": {"type": "string", "default": "red"}}
     del changed["image"]
     body = definition(version(spec={**SPEC, "properties": changed}))
     body["metadata"]["resourceVersion"] = crd["metadata"]["resourceVersion"]
-    await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", body)
-    assert (await api.made("GET", f"{CRONTABS}/c"))["spec"] == {"replicas": 1, "color": "red"}
+    await api.request("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", body)
+    assert (await api.request("GET", f"{CRONTABS}/c"))["spec"] == {"replicas": 1, "color": "red"}
 
 
 async def test_watch_closes_when_its_crd_changes(api: Api) -> None:
     await define(api)
     async with watching(api, CRONTABS) as seen:
         await seen.settle()
-        await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", definition(version()))
+        await api.request("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", definition(version()))
         await seen.settle()
         assert seen.ended
 
@@ -91,8 +91,8 @@ async def test_watch_closes_when_its_crd_changes(api: Api) -> None:
 async def test_watch_can_resume_from_before_a_crd_change(api: Api) -> None:
     await define(api)
     before = api.store.revision
-    await api.made("POST", CRONTABS, crontab())
-    await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", definition(version()))
+    await api.request("POST", CRONTABS, crontab())
+    await api.request("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", definition(version()))
     async with watching(api, f"{CRONTABS}?resourceVersion={before}") as seen:
         assert await seen.settle() == [("ADDED", "c")]
         assert not seen.ended
@@ -100,11 +100,11 @@ async def test_watch_can_resume_from_before_a_crd_change(api: Api) -> None:
 
 async def test_rewritten_object_moves_to_the_storage_version(api: Api) -> None:
     await define(api, definition(version(), version("v2", storage=False)))
-    made = await api.made("POST", CRONTABS, crontab())
+    made = await api.request("POST", CRONTABS, crontab())
     body = definition(version(storage=False), version("v2"))
-    crd = await api.made("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", body)
+    crd = await api.request("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", body)
     assert crd["status"]["storedVersions"] == ["v1", "v2"]
-    await api.made("PUT", f"{CRONTABS}/c", made)
+    await api.request("PUT", f"{CRONTABS}/c", made)
     assert _stored(api).api_version == f"{GROUP}/v2"
     without = await api.call("PUT", f"{DEFINITIONS}/crontabs.{GROUP}", definition(version("v2")))
     assert without.status == 422 and "status.storedVersions[0]" in without.value["message"]
@@ -113,18 +113,18 @@ async def test_rewritten_object_moves_to_the_storage_version(api: Api) -> None:
 @pytest.mark.conformance("Aggregated Discovery Endpoint Accept Headers CRDs", "Aggregated Discovery Interface CRDs")
 async def test_discovery_and_openapi_list_custom_kinds_while_served(api: Api) -> None:
     await define(api, definition(version("v1beta1", storage=False), version()))
-    group = await api.made("GET", f"/apis/{GROUP}")
+    group = await api.request("GET", f"/apis/{GROUP}")
     assert [each["version"] for each in group["versions"]] == ["v1", "v1beta1"]
-    (resource,) = (await api.made("GET", f"/apis/{GROUP}/v1"))["resources"]
+    (resource,) = (await api.request("GET", f"/apis/{GROUP}/v1"))["resources"]
     assert (resource["name"], resource["shortNames"], resource["categories"]) == ("crontabs", ["cr"], ["all"])
     groups = (await api.call("GET", "/apis", accept=AGGREGATED)).value["items"]
     assert GROUP in [each["metadata"]["name"] for each in groups]
     place = f"apis/{GROUP}/v1"
-    index = (await api.made("GET", "/openapi/v3"))["paths"]
+    index = (await api.request("GET", "/openapi/v3"))["paths"]
     path = index[place]["serverRelativeURL"]
-    schema = (await api.made("GET", path))["components"]["schemas"]["com.example.stable.v1.CronTab"]
+    schema = (await api.request("GET", path))["components"]["schemas"]["com.example.stable.v1.CronTab"]
     assert schema["properties"]["spec"]["properties"]["replicas"]["default"] == 1
-    await api.made("DELETE", f"{DEFINITIONS}/crontabs.{GROUP}")
+    await api.request("DELETE", f"{DEFINITIONS}/crontabs.{GROUP}")
     control(api)
     assert (await api.call("GET", f"/apis/{GROUP}")).status == 404
-    assert place not in (await api.made("GET", "/openapi/v3"))["paths"]
+    assert place not in (await api.request("GET", "/openapi/v3"))["paths"]

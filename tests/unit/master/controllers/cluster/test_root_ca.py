@@ -24,5 +24,5 @@ def test_root_ca_config_map_is_created_and_repaired() -> None:
     world.put(made.obj)
     assert not RootCertificate.decide(world.view, KEY, world.now, Trust(Authorities(AUTHORITY))).writes
     world.put(ConfigMap(metadata=ObjectMeta(name="kube-root-ca.crt", namespace="default"), data={"x": "y"}))
-    (mended,) = RootCertificate.decide(world.view, KEY, world.now, Trust(Authorities(AUTHORITY))).writes
-    assert isinstance(mended, Update) and isinstance(mended.obj, ConfigMap) and mended.obj.data == CERTIFICATE
+    (repaired,) = RootCertificate.decide(world.view, KEY, world.now, Trust(Authorities(AUTHORITY))).writes
+    assert isinstance(repaired, Update) and isinstance(repaired.obj, ConfigMap) and repaired.obj.data == CERTIFICATE

@@ -62,8 +62,8 @@ def test_no_execute_evicts_each_pod_when_its_toleration_expires() -> None:
 
 
 @pytest.mark.parametrize(
-    ("effect", "told"), [("NoSchedule", []), ("None", [("False", "NoExecute would evict 2 pod(s).")])]
+    ("effect", "reported"), [("NoSchedule", []), ("None", [("False", "NoExecute would evict 2 pod(s).")])]
 )
-def test_other_effects_evict_nothing(effect: str, told: list[tuple[str, str]]) -> None:
+def test_other_effects_evict_nothing(effect: str, reported: list[tuple[str, str]]) -> None:
     world = tainted(effect)
-    assert (evicted(world), progress(world)) == ([], told)
+    assert (evicted(world), progress(world)) == ([], reported)

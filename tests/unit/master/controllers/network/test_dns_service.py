@@ -18,7 +18,7 @@ from tests.support.apiserver.samples import SERVICES, service
 @pytest.fixture
 async def api() -> Api:
     api = Api()
-    await api.made("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
+    await api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
     return api
 
 
@@ -35,7 +35,7 @@ async def test_service_is_created_once_with_the_standard_address_and_label(api: 
 
 
 async def test_allocated_or_out_of_range_address_is_not_requested(api: Api) -> None:
-    await api.made("POST", SERVICES, service(clusterIP="10.96.0.10"))
+    await api.request("POST", SERVICES, service(clusterIP="10.96.0.10"))
     assert [each.spec.cluster_ip for each in (*missing(api), *missing(api, "10.97.0.0/29"))] == [None, None]
 
 

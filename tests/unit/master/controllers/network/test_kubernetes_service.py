@@ -60,5 +60,5 @@ async def test_service_is_listed_across_all_namespaces() -> None:
     api = Api()
     for write in decide(api.store.view(), ("10.0.0.1:7443",), 6443, CIDR).writes:
         api.store.put(write.obj)
-    services = (await api.made("GET", "/api/v1/services"))["items"]
+    services = (await api.request("GET", "/api/v1/services"))["items"]
     assert ("default", "kubernetes") in {(each["metadata"]["namespace"], each["metadata"]["name"]) for each in services}

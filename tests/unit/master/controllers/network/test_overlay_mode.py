@@ -17,8 +17,8 @@ KEY = Key("ClusterSettings", "", "cluster")
 
 
 def node(name: str, wireguard: bool | None) -> Node:
-    said = None if wireguard is None else NodeOverlay(wireguard=wireguard, problem=None if wireguard else "no module")
-    return Node(metadata=ObjectMeta(name=name), status=NodeStatus(overlay=said))
+    output = None if wireguard is None else NodeOverlay(wireguard=wireguard, problem=None if wireguard else "no module")
+    return Node(metadata=ObjectMeta(name=name), status=NodeStatus(overlay=output))
 
 
 def settings(**spec: str) -> ClusterSettings:

@@ -89,9 +89,9 @@ def test_service_gets_an_address_for_each_requested_ip_family():
 
 def test_without_ipv6_prefer_dual_stack_falls_back_and_require_fails():
     assert ip_spec(RANGES, ip_family_policy="PreferDualStack").ip_families == ("IPv4",)
-    for wish in ({"ip_family_policy": "RequireDualStack"}, {"ip_families": ("IPv6",)}):
+    for desired in ({"ip_family_policy": "RequireDualStack"}, {"ip_families": ("IPv6",)}):
         with pytest.raises(Invalid, match="serviceCIDRv6"):
-            ip_spec(RANGES, **wish)
+            ip_spec(RANGES, **desired)
 
 
 def test_switching_to_single_stack_keeps_the_primary_address():

@@ -10,7 +10,7 @@ from orchestr8.api.storage.attachment import VolumeAttributesClass
 from orchestr8.api.storage.csi import CSINode
 from orchestr8.master.controllers.storage import csi_nodes, volume_attributes
 from orchestr8.master.scheduler import volume_matching
-from tests.kubernetes.scheduler import of_case
+from tests.kubernetes.scheduler import for_case
 from tests.support.controllers.cluster import World
 from tests.support.controllers.published_objects import follow
 from tests.support.kubernetes.storage_scheduling import DRIVER, SPACE, bound, objects, pod, room, storage
@@ -28,7 +28,7 @@ async def test_pod_waits_for_its_csi_driver_and_for_a_free_attachment_slot(
     driver = storage("CSIDriver", DRIVER, spec={"preventPodSchedulingIfMissing": True})
     on_node = storage("CSINode", "a", spec={"drivers": [{"name": DRIVER, "nodeID": "a", "allocatable": {"count": 1}}]})
     written = [on_node, pod("p", "a"), pod("q", "b"), driver, *bound("a"), *bound("b")]
-    csi_node, first, *others = map(stored, of_case("x", written))
+    csi_node, first, *others = map(stored, for_case("x", written))
     async with scheduler(node("a"), first, *others) as store:
         await trio.sleep(1)
         (condition,) = store.view().get(type(first), SPACE, "x-p").status.conditions
@@ -42,7 +42,7 @@ async def test_pod_waits_for_its_csi_driver_and_for_a_free_attachment_slot(
 
 
 async def test_pod_is_scheduled_when_storage_capacity_becomes_available(autojump_clock: trio.abc.Clock) -> None:
-    waiting, _, more, _ = map(stored, of_case("too-little", [pod("p", "a"), *room(capacity="5Gi")]))
+    waiting, _, more, _ = map(stored, for_case("too-little", [pod("p", "a"), *room(capacity="5Gi")]))
     async with scheduler(
         labelled_node("a", labels={"rack": "one"}), waiting, *map(stored, objects("too-little"))
     ) as store:

@@ -84,9 +84,9 @@ def test_local_volume_is_deleted_after_its_node_removes_the_directory() -> None:
     name, uid = left.metadata.name, left.metadata.uid
     assert node_volumes.volume_report_step(made.view, "w2", VolumeDirectoryReport(name, uid, "removed")) is None
     assert node_volumes.volume_report_step(made.view, "w1", VolumeDirectoryReport(name, "another", "removed")) is None
-    said = node_volumes.volume_report_step(made.view, "w1", VolumeDirectoryReport(name, uid, "removed"))
-    assert said is not None
-    made.apply(Txn("", said.compares, said.writes))
+    output = node_volumes.volume_report_step(made.view, "w1", VolumeDirectoryReport(name, uid, "removed"))
+    assert output is not None
+    made.apply(Txn("", output.compares, output.writes))
     assert volumes(made) == {}
 
 

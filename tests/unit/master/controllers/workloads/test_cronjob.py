@@ -27,7 +27,7 @@ class Clockwork(World):
 
     def __init__(self, **spec: Any) -> None:
         super().__init__()
-        self.told: list[str] = []
+        self.reported: list[str] = []
         template = {"metadata": {"labels": {"app": "tick"}}, "spec": {"template": TEMPLATE}}
         metadata = {"name": "tick", "namespace": "default"}
         spec = {"schedule": "*/5 * * * *", "jobTemplate": template, **spec}
@@ -51,7 +51,7 @@ class Clockwork(World):
         for _ in range(20):
             before = self.state.revision
             plan = self.step(decide, TICK)
-            self.told += [note.reason for note in plan.events]
+            self.reported += [note.reason for note in plan.events]
             if self.state.revision == before:
                 return plan
         raise AssertionError("the CronJob does not come to rest")
@@ -86,7 +86,7 @@ def test_job_is_created_at_each_scheduled_time() -> None:
     clockwork.finish(20)
     assert clockwork.cron_job.status.active == ()
     assert clockwork.cron_job.status.last_successful_time == clockwork.now.wall
-    assert clockwork.told == ["SuccessfulCreate", "SawCompletedJob"]
+    assert clockwork.reported == ["SuccessfulCreate", "SawCompletedJob"]
 
 
 def test_run_is_not_repeated_after_job_deletion_or_a_clock_step_back() -> None:
@@ -95,7 +95,7 @@ def test_run_is_not_repeated_after_job_deletion_or_a_clock_step_back() -> None:
     clockwork.remove(*clockwork.list(Job))
     for minute in (20.6, 19, 20, 24):
         clockwork.at(minute)
-    assert clockwork.jobs() == [] and clockwork.told == ["SuccessfulCreate", "MissingJob"]
+    assert clockwork.jobs() == [] and clockwork.reported == ["SuccessfulCreate", "MissingJob"]
     clockwork.at(25)
     assert clockwork.jobs() == ["25"]
 
@@ -104,7 +104,7 @@ def test_existing_job_with_the_same_name_is_left_alone() -> None:
     clockwork = Clockwork()
     clockwork.put(Job(metadata=ObjectMeta(name=f"tick-{MINUTE + 20}", namespace="default")))
     clockwork.at(20)
-    assert len(clockwork.list(Job)) == 1 and clockwork.told == ["FailedCreate"]
+    assert len(clockwork.list(Job)) == 1 and clockwork.reported == ["FailedCreate"]
     assert clockwork.cron_job.status.active == ()
 
 
@@ -124,7 +124,7 @@ def test_only_the_newest_missed_run_is_started(
 ) -> None:
     clockwork = Clockwork(startingDeadlineSeconds=deadline)
     clockwork.at(minute)
-    assert (clockwork.jobs(), clockwork.told) == (made, reasons)
+    assert (clockwork.jobs(), clockwork.reported) == (made, reasons)
 
 
 @pytest.mark.conformance("CronJob AllowConcurrent", "CronJob ForbidConcurrent", "CronJob ReplaceConcurrent")
@@ -142,7 +142,7 @@ def test_concurrency_policy_handles_overlapping_runs(policy: str, jobs: list[str
     if policy != "Replace":
         clockwork.finish(20)
     assert clockwork.jobs() == after_the_end
-    assert "MissingJob" not in clockwork.told
+    assert "MissingJob" not in clockwork.reported
 
 
 def test_manual_job_is_not_active_but_counts_towards_the_history_limit() -> None:
@@ -193,7 +193,7 @@ def test_unknown_time_zone_is_reported() -> None:
     clockwork = Clockwork()
     clockwork.change(clockwork.cron_job, spec={"time_zone": "Mars/Olympus"})
     assert clockwork.at(20).wake_at is None
-    assert clockwork.told == ["InvalidSchedule"] and clockwork.jobs() == []
+    assert clockwork.reported == ["InvalidSchedule"] and clockwork.jobs() == []
 
 
 def test_huge_deadlines_never_expire() -> None:

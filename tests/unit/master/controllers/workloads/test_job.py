@@ -34,7 +34,7 @@ def test_job_runs_one_pod_to_completion() -> None:
     assert cluster.conditions == [("SuccessCriteriaMet", "CompletionsReached"), ("Complete", "CompletionsReached")]
     assert cluster.job.status.completion_time - cluster.job.status.start_time == timedelta(seconds=5)
     assert cluster.get(Pod, made.metadata.name).metadata.finalizers == ()
-    assert cluster.told == ["SuccessfulCreate", "Completed"]
+    assert cluster.reported == ["SuccessfulCreate", "Completed"]
 
 
 @pytest.mark.conformance("Jobs, active pods, graceful termination")
@@ -108,7 +108,7 @@ def test_failed_pods_are_retried_with_backoff_until_the_limit() -> None:
     assert pauses == [10, 20]
     assert cluster.numbers == (0, 0, 3)
     assert cluster.conditions == [("FailureTarget", "BackoffLimitExceeded"), ("Failed", "BackoffLimitExceeded")]
-    assert cluster.told[-1] == "BackoffLimitExceeded"
+    assert cluster.reported[-1] == "BackoffLimitExceeded"
     assert cluster.job.status.completion_time is None
 
 
@@ -169,7 +169,7 @@ def test_suspend_deletes_pods_and_resume_resets_the_start_time() -> None:
     cluster.seconds += 100
     cluster.change_spec(suspend=False)
     assert cluster.job.status.start_time == cluster.now.wall and cluster.numbers == (2, 0, 0)
-    assert cluster.told == [
+    assert cluster.reported == [
         "Suspended",
         "Resumed",
         *["SuccessfulCreate"] * 2,

@@ -146,8 +146,8 @@ def test_node_without_haproxy_keeps_caddy_and_is_reported() -> None:
     assert "10.96.0.1:80" in for_caddy.data["caddy.json"].decode() and json.loads(for_caddy.data["caddy.json"])
     assert (removed(made), created(made, Pod)) == ([], [])
     problems = state_problems(view_of(settings(), NODES[0], lacking[1]), NOW)
-    told = [(each.hurts, each.remedy) for each in problems if each.reason == "HAProxyMissing"]
-    assert told == [("node w2", "apt install haproxy")]
+    reported = [(each.hurts, each.remedy) for each in problems if each.reason == "HAProxyMissing"]
+    assert reported == [("node w2", "apt install haproxy")]
 
     assert removed(plan(settings(), *old, lacking[0], NODES[1])) == ["ingress-w2"]
     made = plan(settings(), old[1], *NODES)

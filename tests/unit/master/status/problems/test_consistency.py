@@ -80,7 +80,7 @@ def troubled_status(now, first_seen):
     old_authority = ca.create(NOW - (authority.certificate.not_valid_after_utc - NOW) + dt.timedelta(days=9))
     measured = [
         refused_configuration(made("Pod", "proxy", spec={"nodeName": "w1"}), Verdict(refusal="a bad route")),
-        *backup_problems(BackupStatus(master="m1", enabled=True, folder="", since=NOW - dt.timedelta(days=2)), now),
+        *backup_problems(BackupStatus(master="m1", enabled=True, directory="", since=NOW - dt.timedelta(days=2)), now),
         *certificate_problems(view, (), Authorities(old_authority), now),
         clock_skew({"m1": 0, "m2": 0, "m3": 60}),
     ]

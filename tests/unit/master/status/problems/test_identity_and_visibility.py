@@ -85,7 +85,7 @@ async def test_users_see_only_problems_of_objects_that_they_may_read():
     await grant(api, "bob", "default", deployments)
 
     async def seen(query="", **how):
-        answer = await api.made("GET", f"/orchestr8/v1/problems{query}", **how)
+        answer = await api.request("GET", f"/orchestr8/v1/problems{query}", **how)
         return [each["hurts"] for each in answer["problems"]], answer["status"]
 
     assert await seen() == ([each.hurts for each in listed], {"leader": "m1"})

@@ -142,9 +142,9 @@ def test_oversized_proxy_configuration_is_reported(monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize(
-    ("age_days", "told"), [(70, []), (80, ["expires on 2026-12-04"]), (91, ["expired on 2026-11-23"])]
+    ("age_days", "reported"), [(70, []), (80, ["expires on 2026-12-04"]), (91, ["expired on 2026-11-23"])]
 )
-def test_ingress_certificate_is_reported_before_it_expires(age_days: int, told: list[str]) -> None:
+def test_ingress_certificate_is_reported_before_it_expires(age_days: int, reported: list[str]) -> None:
     key, issued = ca.new_key(), NOW - dt.timedelta(days=age_days)
     chain = certificates.issue(ca.create(issued), key.public_key(), certificates.master("web", ["a.lab"]), issued)
     data = {"tls.crt": base64.b64encode(chain).decode(), "tls.key": base64.b64encode(ca.key_to_pem(key)).decode()}
@@ -153,10 +153,10 @@ def test_ingress_certificate_is_reported_before_it_expires(age_days: int, told: 
         made("Secret", "tls", data=data),
         made("Ingress", spec={"tls": [{"hosts": ["a.lab"], "secretName": "tls"}]}),
     )
-    assert len(found) == len(told)
+    assert len(found) == len(reported)
     assert all(
         line.startswith(f"secret shop/tls: the Ingress certificate {words}")
-        for line, words in zip(found, told, strict=True)
+        for line, words in zip(found, reported, strict=True)
     )
 
 

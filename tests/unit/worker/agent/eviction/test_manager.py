@@ -128,12 +128,12 @@ async def test_soft_eviction_honours_the_pods_grace_period(autojump_clock: MockC
         stubborn = container(script="trap '' TERM; serve")
         w.cluster.put(pod("web", containers=(stubborn,), termination_grace_period_seconds=10))
         await running(w, "web")
-        began = trio.current_time()
+        started = trio.current_time()
         w.host.memory_used_bytes = 5 * GIB
         await w.cluster.until(lambda: w.cluster.condition("MemoryPressure") == "True")
-        assert trio.current_time() - began < 15
+        assert trio.current_time() - started < 15
         await w.cluster.until(lambda: w.cluster.phase("uid-web") == "Failed")
-        assert 30 <= trio.current_time() - began < 40, "20 s of the threshold, then 10 s of the pod"
+        assert 30 <= trio.current_time() - started < 40, "20 s of the threshold, then 10 s of the pod"
 
 
 async def test_memory_pressure_rejects_only_best_effort_pods(autojump_clock: MockClock) -> None:

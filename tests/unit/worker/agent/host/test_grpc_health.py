@@ -81,19 +81,19 @@ def test_non_grpc_response_is_rejected(answer: bytes) -> None:
 @pytest.mark.parametrize(("status", "problem"), [(1, ""), (2, "NOT_SERVING")])
 async def test_check_queries_the_server_and_acknowledges_its_settings(status: int, problem: str) -> None:
     client, server = trio.testing.memory_stream_pair()
-    heard = bytearray()
+    received = bytearray()
 
     async def serve() -> None:
-        heard.extend(await server.receive_some())
+        received.extend(await server.receive_some())
         await server.send_all(SETTINGS)
-        heard.extend(await server.receive_some())
+        received.extend(await server.receive_some())
         await server.send_all(HEADERS + data(status) + TRAILERS)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(serve)
         failure = await grpc_health.check(client, "10.0.0.1:50051", "")
     assert problem in failure and bool(problem) == bool(failure)
-    assert heard.startswith(b"PRI") and heard.endswith(SETTINGS_ACK)
+    assert received.startswith(b"PRI") and received.endswith(SETTINGS_ACK)
 
 
 def test_oversized_response_is_rejected() -> None:

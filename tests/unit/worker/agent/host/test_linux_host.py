@@ -36,9 +36,9 @@ def host(tmp_path: Path) -> Iterator[LinuxHost]:
     subprocess.run(["rm", "-rf", str(tmp_path)], check=True)
 
 
-def dig(folder: str) -> None:
+def dig(directory: str) -> None:
     """Create deeply nested directories, as any process in a pod can."""
-    here = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    here = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     for _ in range(DEEPER_THAN_PYTHON_CALLS):
         os.mkdir("d", dir_fd=here)
         below = os.open("d", os.O_RDONLY | os.O_DIRECTORY, dir_fd=here)
@@ -82,11 +82,11 @@ async def test_hosts_file_is_replaced_without_being_read(host: LinuxHost) -> Non
 
 async def ask(host: LinuxHost, answer: bytes, **fields: object) -> tuple[tuple[int, str], bytes]:
     """Probe a server that sends ``answer``. Return the probe's result and the request that the server received."""
-    heard = b""
+    received = b""
 
     async def converse(stream: trio.SocketStream) -> None:
-        nonlocal heard
-        heard = bytes(await stream.receive_some())
+        nonlocal received
+        received = bytes(await stream.receive_some())
         await stream.send_all(answer)
 
     async with trio.open_nursery() as nursery:
@@ -96,7 +96,7 @@ async def ask(host: LinuxHost, answer: bytes, **fields: object) -> tuple[tuple[i
         request = HttpRequest(**{"scheme": "http", "host": "127.0.0.1", "port": port, "path": "/", **fields})  # type: ignore[arg-type]
         response = await host.http_get(request)
         nursery.cancel_scope.cancel()
-    return response, heard
+    return response, received
 
 
 async def test_probe_finishes_on_101_switching_protocols(host: LinuxHost) -> None:
@@ -106,9 +106,9 @@ async def test_probe_finishes_on_101_switching_protocols(host: LinuxHost) -> Non
 
 
 async def test_probe_supports_non_ascii_paths_and_headers(host: LinuxHost) -> None:
-    response, heard = await ask(host, SERVED, path="/größe x?a=%20b", headers=(("X-Wort", "schön"),))
+    response, received = await ask(host, SERVED, path="/größe x?a=%20b", headers=(("X-Wort", "schön"),))
     assert response == (200, "ok")
-    assert heard.startswith(b"GET /gr%C3%B6%C3%9Fe%20x?a=%20b HTTP/1.1\r\n") and "schön".encode() in heard
+    assert received.startswith(b"GET /gr%C3%B6%C3%9Fe%20x?a=%20b HTTP/1.1\r\n") and "schön".encode() in received
 
 
 @pytest.mark.parametrize("name", ["a..b", "n" * 70, "a\0b", "\u2028"])

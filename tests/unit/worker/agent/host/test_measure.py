@@ -13,8 +13,8 @@ MIB = 1024**2
 
 
 def version_1(root: Path) -> None:
-    for folder in ("memory", "cpuacct", "pids"):
-        (root / folder).mkdir()
+    for directory in ("memory", "cpuacct", "pids"):
+        (root / directory).mkdir()
     (root / "memory/memory.limit_in_bytes").write_text(f"{64 * MIB}\n")
     (root / "memory/memory.usage_in_bytes").write_text(f"{40 * MIB}\n")
     (root / "memory/memory.stat").write_text(f"total_inactive_file {10 * MIB}\n")

@@ -43,7 +43,7 @@ class Nodes:
     def __init__(self, w: World) -> None:
         self._w = w
         self.sent: list[tuple[str, int]] = []
-        self.told: list[LoadedOn] = []
+        self.reported: list[LoadedOn] = []
         self.cut_after = 0
         self.gone: list[str] = []
 
@@ -61,7 +61,7 @@ class Nodes:
 
     async def _loaded(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         on = msgspec.convert(params["on"], LoadedOn)
-        self.told.append(on)
+        self.reported.append(on)
         image = self._w.cluster.objects[("LoadedImage", "", params["image"])]
         self._w.cluster.put(msgspec.structs.replace(image, status=LoadedImageStatus(nodes=(on,))))
         return {}
@@ -82,9 +82,9 @@ async def test_each_blob_is_fetched_once_and_the_image_is_loaded(autojump_clock:
         nodes = with_nodes(w)
         w.cluster.put(loaded())
         await w.start_agent()
-        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
+        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
         assert sorted(nodes.sent) == sorted((key, 0) for key in PARTS)
-        assert nodes.told[-1].bytes_received == sum(map(len, PARTS.values()))
+        assert nodes.reported[-1].bytes_received == sum(map(len, PARTS.values()))
         (archive,) = w.runtime.images.loaded
         with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
             index = json.load(tar.extractfile("index.json"))  # type: ignore[arg-type]
@@ -99,8 +99,8 @@ async def test_image_without_a_manifest_is_reported_as_failed(autojump_clock: Mo
         image, blob = loaded(), ImageBlob(digest=digest(LAYER), size_bytes=len(LAYER))
         w.cluster.put(msgspec.structs.replace(image, spec=msgspec.structs.replace(image.spec, blobs=(blob,))))
         await w.start_agent()
-        await w.cluster.until(lambda: any(on.state == "Failed" for on in nodes.told))
-        assert "not a manifest" in nodes.told[-1].message
+        await w.cluster.until(lambda: any(on.state == "Failed" for on in nodes.reported))
+        assert "not a manifest" in nodes.reported[-1].message
 
 
 async def test_status_is_resent_when_masters_show_a_stale_one(autojump_clock: MockClock) -> None:
@@ -108,11 +108,11 @@ async def test_status_is_resent_when_masters_show_a_stale_one(autojump_clock: Mo
         nodes = with_nodes(w)
         w.cluster.put(loaded())
         await w.start_agent()
-        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
-        report_count = len(nodes.told)
+        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
+        report_count = len(nodes.reported)
         w.cluster.put(loaded())  # the status after another node's report that was written before ours
-        await w.cluster.until(lambda: len(nodes.told) > report_count)
-        assert nodes.told[-1].bytes_received == sum(map(len, PARTS.values()))
+        await w.cluster.until(lambda: len(nodes.reported) > report_count)
+        assert nodes.reported[-1].bytes_received == sum(map(len, PARTS.values()))
 
 
 async def test_interrupted_blob_transfer_resumes(autojump_clock: MockClock) -> None:
@@ -121,9 +121,9 @@ async def test_interrupted_blob_transfer_resumes(autojump_clock: MockClock) -> N
         nodes.cut_after = 2
         w.cluster.put(loaded())
         await w.start_agent()
-        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
+        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
         assert [offset for key, offset in nodes.sent if key == digest(LAYER)] == [0, 1000, 2000]
-        assert nodes.told[-1].bytes_received == sum(map(len, PARTS.values()))
+        assert nodes.reported[-1].bytes_received == sum(map(len, PARTS.values()))
 
 
 async def test_pod_waits_for_a_loading_image_without_pulling(autojump_clock: MockClock) -> None:
@@ -143,7 +143,7 @@ async def test_after_a_restart_nothing_is_sent_or_loaded_again(autojump_clock: M
         nodes = with_nodes(w)
         w.cluster.put(loaded())
         await w.start_agent()
-        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
+        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
         w.runtime.images.add(NAME)
         await w.kill_agent()
         beats = len(w.cluster.heartbeats)
@@ -157,7 +157,7 @@ async def test_image_is_removed_only_after_a_master_confirms(autojump_clock: Moc
         nodes = with_nodes(w)
         w.cluster.put(loaded())
         await w.start_agent()
-        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
+        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
         w.runtime.images.add(NAME)
         w.cluster.remove(loaded())  # an older master that does not send the object looks the same
         beats = len(w.cluster.heartbeats)
@@ -174,7 +174,7 @@ async def test_blobs_being_uploaded_again_survive_removal_of_their_image(
         nodes = with_nodes(w)
         w.cluster.put(loaded())
         await w.start_agent()
-        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
+        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
         w.cluster.remove(loaded())
         beats = len(w.cluster.heartbeats)
         await w.cluster.until(lambda: len(w.cluster.heartbeats) > beats + 2)  # no master has confirmed the removal yet
@@ -207,8 +207,8 @@ async def test_names_with_and_without_library_are_the_same_image(autojump_clock:
         w.cluster.put(loaded(names=("docker.io/web:1",)))
         w.cluster.put(pod(containers=(Container(name="main", image="web:1", command=("sh", "-c", "serve")),)))
         await w.start_agent()
-        await w.cluster.until(lambda: w.cluster.ready("uid-web") and any(on.state == "Loaded" for on in nodes.told))
-        nodes.told.clear()
+        await w.cluster.until(lambda: w.cluster.ready("uid-web") and any(on.state == "Loaded" for on in nodes.reported))
+        nodes.reported.clear()
         w.cluster.put(loaded(names=("docker.io/library/web:1",)))
-        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.told))
+        await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
         assert len(w.runtime.images.loaded) == 1 and "docker.io/library/web:1" in w.runtime.images.here

@@ -28,7 +28,7 @@ class Master:
     """A master that runs in its own thread, because the test plays the blocked event loop."""
 
     def __init__(self) -> None:
-        self.heard: queue.Queue[Any] = queue.Queue()
+        self.received: queue.Queue[Any] = queue.Queue()
         self.address: queue.Queue[str] = queue.Queue()
         self.left: queue.Queue[str] = queue.Queue()
         self._stop: Any = None
@@ -39,7 +39,7 @@ class Master:
         network = TlsNetwork(client=tls_contexts.rpc_client(mine.ca_pem, mine), server=tls_contexts.rpc_server(mine))
 
         async def heartbeat(peer: RpcPeer, params: Any) -> dict[str, Any]:
-            self.heard.put((peer.short_name, params))
+            self.received.put((peer.short_name, params))
             return {"masters": []}
 
         async def beside(connection: RpcConnection) -> None:
@@ -74,7 +74,7 @@ def test_thread_sends_heartbeats_while_the_loop_is_blocked(master: Master) -> No
     with HeartbeatThread(TlsNetwork(client=tls_contexts.rpc_client(node.ca_pem, node)), PERIOD_SECONDS) as thread:
         thread.sent(beat)
         for _ in range(3):
-            assert master.heard.get(timeout=10) == ("w1", {"boot_id": "boot", "sequence": 7})
+            assert master.received.get(timeout=10) == ("w1", {"boot_id": "boot", "sequence": 7})
         thread.sent(None)
         assert master.left.get(timeout=10) == "w1"
 
@@ -84,7 +84,7 @@ def test_thread_stops_heartbeats_when_the_loop_stays_stuck(master: Master) -> No
     beat = Heartbeat(master.address.get(timeout=10), "boot", 7)
     with HeartbeatThread(TlsNetwork(client=tls_contexts.rpc_client(node.ca_pem, node)), PERIOD_SECONDS) as thread:
         thread.sent(beat)
-        assert master.heard.get(timeout=10)
+        assert master.received.get(timeout=10)
         assert master.left.get(timeout=10) == "w1"
 
 

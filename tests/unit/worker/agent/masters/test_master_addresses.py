@@ -47,10 +47,10 @@ def test_current_master_stays_first_until_moved_last() -> None:
     assert known.current == here
 
 
-@pytest.mark.parametrize("said", [None, [], {}, 7, [None, 3], [""], ["a" * 300]])
-def test_invalid_address_list_is_ignored(said: object) -> None:
+@pytest.mark.parametrize("output", [None, [], {}, 7, [None, 3], [""], ["a" * 300]])
+def test_invalid_address_list_is_ignored(output: object) -> None:
     known = book("a:1")
-    assert not known.update(said) and tried(known) == {"a:1"}
+    assert not known.update(output) and tried(known) == {"a:1"}
 
 
 def test_same_addresses_are_not_a_change() -> None:

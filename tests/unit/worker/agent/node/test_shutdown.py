@@ -114,9 +114,9 @@ async def test_shutdown_is_bounded_by_the_grace_periods(autojump_clock: MockCloc
         for name, priority in (("a", 0), ("b", 7), ("c", CRITICAL)):
             w.cluster.put(pod(name, containers=(container(script=STUBBORN),), priority=priority))
         await running(w, "a", "b", "c")
-        began = trio.current_time()
+        started = trio.current_time()
         await w.shutdown()
-        assert 8 <= trio.current_time() - began <= 8 + 2 * 3 + 4
+        assert 8 <= trio.current_time() - started <= 8 + 2 * 3 + 4
         for name in ("a", "b", "c"):
             assert await w.running(f"uid-{name}") == []
 

@@ -147,16 +147,16 @@ async def test_active_deadline_is_enforced_across_an_agent_restart(
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         await w.kill_agent()
         await trio.sleep(20)
-        began = trio.current_time()
+        started = trio.current_time()
         await w.start_agent()
         await w.cluster.until(lambda: w.cluster.phase("uid-web") == "Failed")
-        assert 38 < trio.current_time() - began < 45
+        assert 38 < trio.current_time() - started < 45
         status = w.cluster.statuses["uid-web"]
         assert status.reason == "DeadlineExceeded" and await w.running("uid-web") == []
 
 
 @pytest.mark.parametrize(
-    ("policy", "code", "file", "said"),
+    ("policy", "code", "file", "output"),
     [
         ("File", 3, b"disk full", "disk full"),
         ("File", 3, b"", None),
@@ -167,7 +167,7 @@ async def test_active_deadline_is_enforced_across_an_agent_restart(
     ],
 )
 async def test_termination_message_comes_from_file_or_log(
-    policy: str, code: int, file: bytes, said: str | None, autojump_clock: MockClock
+    policy: str, code: int, file: bytes, output: str | None, autojump_clock: MockClock
 ) -> None:
     async with world() as w:
         script = f"sleep 5; echo last words; exit {code}"
@@ -179,4 +179,4 @@ async def test_termination_message_comes_from_file_or_log(
         await w.cluster.until(lambda: w.cluster.phase("uid-web") in ("Failed", "Succeeded"))
         (status,) = w.cluster.statuses["uid-web"].container_statuses
         assert status.state is not None and status.state.terminated is not None
-        assert status.state.terminated.message == said
+        assert status.state.terminated.message == output

@@ -118,17 +118,19 @@ async def test_https_probe_loads_no_ca_certificates(host: LinuxHost, monkeypatch
 async def test_undeclared_probe_port_is_reported_once_and_kills_nothing(autojump_clock: MockClock) -> None:
     wanted = container(liveness_probe=Probe(failure_threshold=1))
     states: list[ProbeState] = []
-    told: list[str] = []
+    reported: list[str] = []
 
     async def attempt(probe: Probe) -> None:
         port_number(wanted, "http")
 
     with trio.move_on_after(100):
         await run_probes(
-            wanted, ProbeState(container_id="1"), attempt, states.append, lambda _, text: told.append(text)
+            wanted, ProbeState(container_id="1"), attempt, states.append, lambda _, text: reported.append(text)
         )
     assert states == [ProbeState(container_id="1", started=True, ready=True)]
-    assert told == ["Liveness probe errored and resulted in unknown state: container 'main' has no port named 'http'"]
+    assert reported == [
+        "Liveness probe errored and resulted in unknown state: container 'main' has no port named 'http'"
+    ]
 
 
 async def test_a_closed_port_is_a_failed_probe(host: LinuxHost) -> None:

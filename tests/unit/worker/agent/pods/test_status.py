@@ -90,8 +90,8 @@ def test_crash_loop_shows_backoff_and_last_state() -> None:
 def test_new_backoff_is_reported_once() -> None:
     crashed = msgspec.structs.replace(observed(state(phase="exited", code=2)), backoff_seconds={"main": 20.0})
     running, held = status(pod(), observed(state())), status(pod(), crashed, seconds=105.0)
-    told = "Back-off restarting failed container main in pod web_default(uid-web)"
-    assert new_backoffs(pod(), running, held, {}) == [("main", "Warning", told)]
+    reported = "Back-off restarting failed container main in pod web_default(uid-web)"
+    assert new_backoffs(pod(), running, held, {}) == [("main", "Warning", reported)]
     assert new_backoffs(pod(), held, held, {}) == new_backoffs(pod(), held, running, {}) == []
 
 

@@ -60,10 +60,10 @@ async def test_stale_endpoint_delays_termination_only_briefly(autojump_clock: Mo
         w.cluster.put(web)
         w.cluster.put(slice_of(READY))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.delete(web, w.clock)
         await w.cluster.until(lambda: w.cluster.finished == ["uid-web"])
-        assert termination.SECONDS_MAX <= trio.current_time() - began < termination.SECONDS_MAX + 1
+        assert termination.SECONDS_MAX <= trio.current_time() - started < termination.SECONDS_MAX + 1
 
 
 async def test_second_delete_with_zero_grace_does_not_wait(autojump_clock: MockClock) -> None:
@@ -73,7 +73,7 @@ async def test_second_delete_with_zero_grace_does_not_wait(autojump_clock: MockC
         w.cluster.put(slice_of(READY))
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         w.cluster.delete(web, w.clock)
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.delete(web, w.clock, grace_seconds=0)
         await w.cluster.until(lambda: w.cluster.finished == ["uid-web"])
-        assert trio.current_time() - began < 1
+        assert trio.current_time() - started < 1

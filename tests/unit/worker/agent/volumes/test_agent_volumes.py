@@ -84,11 +84,11 @@ async def test_pod_starts_without_warnings_once_its_claim_is_bound(autojump_cloc
         await trio.sleep(60)
         assert w.cluster.phase("uid-web") == "Pending"
         assert not [reason for reason, _ in w.cluster.events if reason == "FailedMount"]
-        began = trio.current_time()
+        started = trio.current_time()
         w.cluster.put(volume())
         w.cluster.put(BOUND)
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
-        assert trio.current_time() - began < 1
+        assert trio.current_time() - started < 1
         assert on(w).data == {"pv": b""}
 
 
@@ -103,9 +103,9 @@ async def test_created_directory_is_reported_until_acknowledged(
         assert w.cluster.volume_words.count(("pv", "made")) > 1
         w.cluster.put(volume("w1", storage.DIRECTORY_CREATED))
         await trio.sleep(1)
-        said = len(w.cluster.volume_words)
+        output = len(w.cluster.volume_words)
         await trio.sleep(100)
-        assert len(w.cluster.volume_words) == said
+        assert len(w.cluster.volume_words) == output
 
 
 async def test_lost_directory_blocks_the_pod_with_an_event(autojump_clock: MockClock) -> None:

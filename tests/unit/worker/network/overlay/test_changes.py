@@ -16,8 +16,8 @@ THERE = (peer(2, [THEIRS], v6=True),)
 
 
 def test_second_reconcile_plans_nothing() -> None:
-    for wish in (VXLAN, WIREGUARD, OverlaySpec()):
-        desired = desired_overlay(wish, HERE, THERE, seen(), LONG_AGO)
+    for requested in (VXLAN, WIREGUARD, OverlaySpec()):
+        desired = desired_overlay(requested, HERE, THERE, seen(), LONG_AGO)
         assert plan(desired, seen(), HERE.keys) != OverlayPlan()
         assert plan(desired, after(desired, seen()), HERE.keys) == OverlayPlan()
 

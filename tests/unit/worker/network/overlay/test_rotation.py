@@ -12,16 +12,16 @@ from tests.support.network.overlay.simulated_nodes import Node, shake_hands
 NODES = 3
 
 
-def wish(generation: int) -> OverlaySpec:
+def desired(generation: int) -> OverlaySpec:
     return OverlaySpec(mode="wireguard", generation=generation)
 
 
 def settled(nodes: list[Node], generation: int) -> list[NodeRoute]:
-    reports = [node.told() for node in nodes]
+    reports = [node.reported() for node in nodes]
     for _ in range(8):
         for node in nodes:
-            node.look(wish(generation), tuple(each for each in reports if each.node != node.name))
-            reports[node.number - 1] = node.told()
+            node.look(desired(generation), tuple(each for each in reports if each.node != node.name))
+            reports[node.number - 1] = node.reported()
         shake_hands(nodes)
     return reports
 
@@ -40,9 +40,9 @@ def test_rotation_completes_without_losing_connectivity(steps: list[tuple[str, i
     for what, index in steps:
         node = nodes[index]
         if what == "look":
-            node.look(wish(generation), tuple(each for each in received if each.node != node.name))
+            node.look(desired(generation), tuple(each for each in received if each.node != node.name))
         elif what == "hear":
-            received[index] = node.told()
+            received[index] = node.reported()
         elif what == "shake":
             shake_hands(nodes)
         else:
@@ -61,8 +61,8 @@ def test_offline_node_keeps_its_tunnels_until_it_returns() -> None:
     present = nodes[:2]
     for _ in range(8):
         for node in present:
-            others = tuple(each.told() for each in present if each is not node)
-            node.look(wish(2), (*others, away))
+            others = tuple(each.reported() for each in present if each is not node)
+            node.look(desired(2), (*others, away))
         shake_hands(nodes)
     assert all(one.reaches(nodes[2]) and nodes[2].reaches(one) for one in present)
     assert {node.settled for node in present} == {1}

@@ -124,7 +124,7 @@ def test_peer_deleted_while_its_namespace_is_relabelled_is_removed() -> None:
 def test_policy_and_peers_are_sent_before_their_pod() -> None:
     cluster = TwoNodes(FROM_APP, pod("y", "a", "w2", app="1"))
     cluster.world.put(pod("x", "a", "w1", running=False))
-    change = next(each for each in cluster.world.state.since(cluster._told))
+    change = next(each for each in cluster.world.state.since(cluster._reported))
     (message,) = cluster.assigned["w1"].changes(cluster.world.view, [change.key])
     assert [each["kind"] for each in message["put"]] == ["Namespace", "PeerSet", "NetworkPolicy", "Pod"]
 

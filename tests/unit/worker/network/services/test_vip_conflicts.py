@@ -22,9 +22,9 @@ def run(
     A step is a pair: whether the masters are reachable, and whether another node announces the address.
     """
     claim, sent = None, []
-    for number, (in_touch, heard) in enumerate(moments):
+    for number, (in_touch, received) in enumerate(moments):
         claim, send = advance(
-            claim, masters_reachable=in_touch, announced_by_other=heard, now=100 + number * step_seconds
+            claim, masters_reachable=in_touch, announced_by_other=received, now=100 + number * step_seconds
         )
         sent.append(send)
     assert claim is not None

@@ -311,7 +311,7 @@ async def test_rbac_uses_the_http_method_and_the_name_in_the_path(api: Api) -> N
     }
     del binding["rules"]
     for kind, one in (("roles", role), ("rolebindings", binding)):
-        await api.made("POST", f"/apis/rbac.authorization.k8s.io/v1/namespaces/default/{kind}", one)
+        await api.request("POST", f"/apis/rbac.authorization.k8s.io/v1/namespaces/default/{kind}", one)
     async with serving(api) as front:
         client = front.client(vera)
         may = {method: (await client.ask(method, f"{NAMESPACE}/pods/https:web:443/proxy/"))[0] for method in METHODS}

@@ -41,7 +41,7 @@ async def _front(api: Api) -> AsyncIterator[Front]:
     async with serving(api) as front, leading(api):
         front.pods.serve = _serve
         front.pods.tls.load_verify_locations(cadata=front_proxy.identity(AUTHORITY).ca_pem.decode())
-        await api.made("POST", SERVICES, api_service("a.example", "v1", insecureSkipTLSVerify=True))
+        await api.request("POST", SERVICES, api_service("a.example", "v1", insecureSkipTLSVerify=True))
         await until_reason(api, "Passed")
         yield front
 

@@ -51,7 +51,7 @@ async def execute(worker: FakeWorker, socket: FakeSocket, query: str = "command=
     answer = await execute_(deps(state_with(pod()), worker), target("exec"), exec_request(query))
     await answer.run(socket)
     assert worker.closed
-    final = [message[1:] for message in socket.heard if message[:1] == b"\x03"]
+    final = [message[1:] for message in socket.received if message[:1] == b"\x03"]
     return json.loads(final[0]) if final else None
 
 
@@ -71,7 +71,7 @@ async def test_logs_can_be_read_over_a_websocket() -> None:
     answer = await logs(deps(state_with(pod()), worker), target("log"), request)
     assert isinstance(answer, SocketResponse) and answer.subprotocol == "binary.k8s.io"
     await answer.run(socket)
-    assert socket.heard == [b"one\n", b"two\n"] and worker.closed
+    assert socket.received == [b"one\n", b"two\n"] and worker.closed
 
 
 async def test_every_parameter_of_a_log_reaches_the_worker() -> None:
@@ -203,9 +203,9 @@ async def test_output_uses_its_channels_and_the_status_uses_channel_3() -> None:
     out, err = {"channel": "stdout", "data": b"out"}, {"channel": "stderr", "data": b"err"}
     socket = FakeSocket()
     status = await execute(FakeWorker(out, err, {"exit_code": 0}), socket)
-    assert socket.heard[:2] == [b"\x01out", b"\x02err"]
-    assert socket.heard[2][:1] == b"\x03"
-    assert len(socket.heard) == 3
+    assert socket.received[:2] == [b"\x01out", b"\x02err"]
+    assert socket.received[2][:1] == b"\x03"
+    assert len(socket.received) == 3
     assert (status["kind"], status["status"]) == ("Status", "Success")
 
 
@@ -213,7 +213,7 @@ FAILED = b"command terminated with non-zero exit code: exit status 3"
 
 
 @pytest.mark.parametrize(
-    ("protocol", "code", "typed", "heard"),
+    ("protocol", "code", "typed", "received"),
     [
         ("channel.k8s.io", 0, b"\x00in", [b"\x01out"]),
         ("channel.k8s.io", 3, b"\x00in", [b"\x01out", b"\x03" + FAILED]),
@@ -224,20 +224,24 @@ FAILED = b"command terminated with non-zero exit code: exit status 3"
     ],
 )
 async def test_older_and_base64_subprotocols_are_supported(
-    protocol: str, code: int, typed: bytes, heard: list[bytes]
+    protocol: str, code: int, typed: bytes, received: list[bytes]
 ) -> None:
     worker, socket = FakeWorker({"channel": "stdout", "data": b"out"}, quiet=True), FakeSocket(typed)
     worker.replies["channel"] = {"exit_code": code}
     answer = await execute_(deps(state_with(pod()), worker), target("exec"), exec_request(offered=protocol))
     await answer.run(socket)
-    assert (answer.subprotocol, socket.heard, worker.heard) == (protocol, heard, [{"channel": "stdin", "data": b"in"}])
+    assert (answer.subprotocol, socket.received, worker.received) == (
+        protocol,
+        received,
+        [{"channel": "stdin", "data": b"in"}],
+    )
 
 
 async def test_invalid_base64_input_terminates_the_exec_with_an_error() -> None:
     socket, request = FakeSocket(b"0a"), exec_request(offered="base64.channel.k8s.io")
     answer = await execute_(deps(state_with(pod()), FakeWorker(quiet=True)), target("exec"), request)
     await answer.run(socket)
-    assert socket.heard[0][:1] == b"3" and b"not base64" in b64decode(socket.heard[0][1:])
+    assert socket.received[0][:1] == b"3" and b"not base64" in b64decode(socket.received[0][1:])
 
 
 async def test_logs_support_the_base64_subprotocol() -> None:
@@ -246,7 +250,7 @@ async def test_logs_support_the_base64_subprotocol() -> None:
     answer = await logs(deps(state_with(pod()), FakeWorker(b"one\n")), target("log"), request)
     assert isinstance(answer, SocketResponse)
     await answer.run(socket)
-    assert socket.heard == [b"b25lCg=="]
+    assert socket.received == [b"b25lCg=="]
 
 
 async def test_failed_command_reports_its_exit_code_as_a_cause() -> None:
@@ -279,7 +283,7 @@ async def test_stdin_resize_and_eof_reach_the_worker() -> None:
     worker.replies["stdin_closed"] = {"exit_code": 0}
     socket = FakeSocket(b"\x00hello", b"\x00", b'\x04{"\xff":1}', b'\x04{"Width":80,"Height":24}', b"\xff\x00")
     status = await execute(worker, socket)
-    assert worker.heard == [{"channel": "stdin", "data": b"hello"}, {"resize": [80, 24]}, {"stdin_closed": True}]
+    assert worker.received == [{"channel": "stdin", "data": b"hello"}, {"resize": [80, 24]}, {"stdin_closed": True}]
     assert status["status"] == "Success"
 
 
@@ -288,13 +292,13 @@ async def test_invalid_client_messages_are_ignored() -> None:
     worker.replies["stdin_closed"] = {"exit_code": 0}
     socket = FakeSocket(b"", b"\x04junk", b'\x04{"Width":"wide"}', b"\x01not yours", b"\xff\x01", b"\x09?", b"\xff\x00")
     await execute(worker, socket)
-    assert worker.heard == [{"stdin_closed": True}]
+    assert worker.received == [{"stdin_closed": True}]
 
 
 async def test_client_disconnect_terminates_the_exec_silently() -> None:
     socket = FakeSocket(b"\x00hello", stays=False)
     assert await execute(FakeWorker(quiet=True), socket) is None
-    assert socket.heard == []
+    assert socket.received == []
 
 
 async def test_failed_send_to_the_client_terminates_the_exec() -> None:

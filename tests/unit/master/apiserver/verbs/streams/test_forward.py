@@ -159,19 +159,21 @@ async def test_pings_are_answered(autojump_clock: MockClock) -> None:
     client = Kubectl()
     async with forwarding(client, Echo(), request()):
         client.record(client.writer.ping(9))
-        await client.until(lambda: client.heard == [spdy.SpdyWriter().ping(9)])
+        await client.until(lambda: client.received == [spdy.SpdyWriter().ping(9)])
 
 
 @pytest.mark.parametrize("offered", ["v4.channel.k8s.io", "v5.channel.k8s.io", ""])
 async def test_channel_protocol_gives_each_port_two_channels(offered: str, autojump_clock: MockClock) -> None:
     client, workers = Client(), Echo()
     async with forwarding(client, workers, request(offered, "ports=80,99&ports=81")):
-        await client.until(lambda: len(client.heard) >= 7)
-        assert client.heard[:6] == [bytes((channel, port, 0)) for channel, port in enumerate((80, 80, 99, 99, 81, 81))]
-        assert client.heard[6].startswith(b"\x03error forwarding port 99: ")
+        await client.until(lambda: len(client.received) >= 7)
+        assert client.received[:6] == [
+            bytes((channel, port, 0)) for channel, port in enumerate((80, 80, 99, 99, 81, 81))
+        ]
+        assert client.received[6].startswith(b"\x03error forwarding port 99: ")
         client.record(b"\x00one")
         client.record(b"\x04two")
-        await client.until(lambda: {b"\x00one", b"\x04two"} <= set(client.heard))
+        await client.until(lambda: {b"\x00one", b"\x04two"} <= set(client.received))
     assert workers.open_now == 0
 
 
@@ -182,7 +184,7 @@ async def test_closing_the_last_channel_closes_the_socket(autojump_clock: MockCl
         client.record(b"\xff\x00")
         with trio.fail_after(60):
             await closed.wait()
-    assert b"\x00data" in client.heard
+    assert b"\x00data" in client.received
 
 
 @pytest.mark.parametrize(

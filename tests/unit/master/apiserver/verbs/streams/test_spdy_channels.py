@@ -54,7 +54,7 @@ async def test_exec_uses_separate_streams_for_stdio_and_status(autojump_clock: M
         client.record(client.writer.data(3, b"", last=True))
 
     await ran(worker, client, tell)
-    assert worker.heard == [{"channel": "stdin", "data": b"typed"}, {"stdin_closed": True}]
+    assert worker.received == [{"channel": "stdin", "data": b"typed"}, {"stdin_closed": True}]
     assert (client.got[5], client.got[7]) == (b"out", b"err") and {1, 5, 7} <= client.ended
     assert json.loads(client.got[1])["details"]["causes"] == [{"reason": "ExitCode", "message": "3"}]
 
@@ -118,12 +118,12 @@ async def test_the_connection_becomes_plain_bytes_after_101() -> None:
             b"POST / HTTP/1.1\r\nHost: m\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\nContent-Length: 0\r\n"
             b"X-Stream-Protocol-Version: a\r\nX-Stream-Protocol-Version: b\r\n\r\nearly"
         )
-        heard = b""
+        received = b""
         with trio.fail_after(5):
-            while not heard.endswith(b"EARLY"):
-                heard += await stream.receive_some()
+            while not received.endswith(b"EARLY"):
+                received += await stream.receive_some()
             await stream.send_all(b"more")
             assert await stream.receive_some() == b"MORE"
             await stream.send_eof()
-    head = heard.lower()
+    head = received.lower()
     assert head.startswith(b"http/1.1 101 ") and b"x-stream-protocol-version: b" in head
