@@ -71,24 +71,27 @@ class PodmanContainers:
         Giving up early on a slow host would report a successful container as failed with an unknown exit code.
         """
         container_id = report["Id"]
+        state, is_outdated = self._interpret(report)
         with trio.move_on_after(limits.PODMAN_CALL_SECONDS):
             for pause_seconds in poll_pauses():
-                state, is_final = self._interpret(report)
-                if is_final:
+                if not is_outdated:
                     break
+                # The monitor records the exit code before it exits, so only a report from after that is conclusive.
+                is_monitored = self.watcher.monitor_alive(container_id) or is_conmon(_monitor_pid(report))
                 await trio.sleep(pause_seconds)
                 report = await self.report(container_id)
-        state, _ = self._interpret(report)
+                state, is_outdated = self._interpret(report)
+                if not is_monitored:
+                    break
         if container_id in self.pods:
             self.states[container_id] = state
         return state
 
     def _interpret(self, report: dict[str, Any]) -> tuple[RuntimeContainer, bool]:
-        """Return the state and whether it is final. It is not while the monitor has yet to report an exit code."""
+        """Return the state, and whether the report says that the container is running although its process is gone."""
         container_id, reported = report["Id"], report["State"]
-        pid, monitor_pid = int(reported.get("Pid") or 0), int(reported.get("ConmonPid") or 0)
         running = reported["Status"] in ("running", "paused", "stopping")
-        alive = running and self.watcher.add(container_id, pid, monitor_pid)
+        alive = running and self.watcher.add(container_id, int(reported.get("Pid") or 0), _monitor_pid(report))
         monitor_alive = self.watcher.monitor_alive(container_id)
         state = translate.container_state(
             report,
@@ -97,7 +100,7 @@ class PodmanContainers:
             oom_kills=self.watcher.oom_kills(container_id),
             killed=container_id in self._killed,
         )
-        return state, alive or not running or not (monitor_alive or is_conmon(monitor_pid))
+        return state, running and not alive
 
     def unchanged(self, item: dict[str, Any]) -> RuntimeContainer | None:
         """Return the cached state for an entry in Podman's list, or None if it may be stale."""
@@ -139,3 +142,7 @@ class PodmanContainers:
         self.states.pop(container_id, None)
         self.logs.pop(container_id, None)
         self._killed.discard(container_id)
+
+
+def _monitor_pid(report: dict[str, Any]) -> int:
+    return int(report["State"].get("ConmonPid") or 0)

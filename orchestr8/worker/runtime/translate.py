@@ -222,6 +222,8 @@ def container_state(
     state = inspected["State"]
     labels = inspected["Config"].get("Labels") or {}
     started, finished = parse_time(state.get("StartedAt")), parse_time(state.get("FinishedAt"))
+    if started and finished:
+        finished = max(started, finished)  # Podman records the start late, possibly after a short process has exited
     limited = bool((inspected.get("HostConfig") or {}).get("Memory"))
     out_of_memory = oom_kills > 0 if oom_kills is not None else limited and not killed
     phase, exit_code = _phase(state["Status"], started, alive), None

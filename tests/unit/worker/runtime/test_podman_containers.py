@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
+from orchestr8.worker.runtime.base import EXIT_CODE_UNKNOWN, ContainerNotFound, RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient
 from orchestr8.worker.runtime.podman_containers import PodmanContainers
 
@@ -39,3 +39,34 @@ async def test_inspect_waits_for_a_late_exit_code(monkeypatch: pytest.MonkeyPatc
     async with trio.open_nursery() as nursery:
         containers = PodmanContainers(PodmanClient("/nonexistent"), nursery, lambda container_id, what: None)
         assert (await containers.inspect("c1")).exit_code == 0
+
+
+RUNNING = {"Status": "running", "StartedAt": "2026-01-01T00:00:01Z"}  # without PIDs, so both processes count as gone
+EXITED = {**RUNNING, "Status": "exited", "FinishedAt": "2026-01-01T00:00:00Z", "ExitCode": 0}
+
+
+async def inspect_with(monkeypatch, *states):
+    """Inspect a container while Podman reports these states in turn."""
+    remaining = list(states)
+
+    async def report(self, container_id):
+        return {"Id": container_id, "State": remaining.pop(0), "Config": {}}
+
+    monkeypatch.setattr(PodmanContainers, "report", report)
+    async with trio.open_nursery() as nursery:
+        return await PodmanContainers(PodmanClient("/nonexistent"), nursery, lambda *_: None).inspect("c1")
+
+
+async def test_container_and_monitor_that_exit_just_after_a_report_keep_the_exit_code(monkeypatch, autojump_clock):
+    state = await inspect_with(monkeypatch, RUNNING, EXITED)
+    assert (state.exit_code, state.monitor_lost) == (0, False)
+
+
+async def test_exit_code_is_unknown_if_a_second_report_has_none(monkeypatch, autojump_clock):
+    state = await inspect_with(monkeypatch, RUNNING, RUNNING)
+    assert (state.exit_code, state.monitor_lost) == (EXIT_CODE_UNKNOWN, True)
+
+
+async def test_container_never_finishes_before_it_started(monkeypatch):
+    state = await inspect_with(monkeypatch, EXITED)
+    assert state.finished_at == state.started_at
