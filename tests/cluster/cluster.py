@@ -137,11 +137,11 @@ class Cluster:
         )
 
     def wait_nodes(self) -> None:
-        """Wait until the ready nodes are exactly the workers."""
+        """Wait until the ready nodes are exactly the workers, and have lost their taints, which happens later."""
         names = {host.name for host in self.workers}
         until(
             "all workers are ready nodes",
-            lambda: {node["metadata"]["name"] for node in self.api.items(NODES) if is_ready(node)},
+            lambda: {node["metadata"]["name"] for node in self.api.items(NODES) if _is_available(node)},
             holds=lambda ready: ready == names,
             seconds=60,
         )
@@ -223,3 +223,8 @@ class Cluster:
 
     def _program(self, host: str) -> list[str]:
         return self.programs.get(host, [ORCHESTR8])
+
+
+def _is_available(node: dict[str, Any]) -> bool:
+    taints = {taint["key"] for taint in node.get("spec", {}).get("taints", ())}
+    return is_ready(node) and taints.isdisjoint({"node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"})

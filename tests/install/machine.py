@@ -32,7 +32,7 @@ _RIGHTS = (
 )
 _BOOT_ID = "cat /proc/sys/kernel/random/uuid >/run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id\n"
 # With cgroup v1, Podman mounts every hierarchy read-only except systemd's, for which it exposes the host's view.
-_INIT_V1 = """for directory in /sys/fs/cgroup/*; do ! mountpoint -q $directory || mount -o remount,rw,bind $directory; done
+_INIT_V1 = """for each in /sys/fs/cgroup/*; do ! mountpoint -q $each || mount -o remount,rw,bind $each; done
 umount /sys/fs/cgroup/systemd
 mount -t cgroup -o none,name=systemd cgroup /sys/fs/cgroup/systemd
 exec /sbin/init systemd.unified_cgroup_hierarchy=0 systemd.legacy_systemd_cgroup_controller=1 \

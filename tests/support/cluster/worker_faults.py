@@ -15,4 +15,4 @@ def broken_podman(host: Host) -> Iterator[None]:
     try:
         yield
     finally:
-        host.run(["umount", "/usr/bin/podman"])
+        host.run(["umount", "--lazy", "/usr/bin/podman"])
