@@ -18,7 +18,7 @@ _CONFIG = """\
 version: 0.1
 log: {{level: warn}}
 storage:
-  filesystem: {{rootdirectory: {folder}}}
+  filesystem: {{rootdirectory: {directory}}}
   delete: {{enabled: true}}
 http: {{addr: "0.0.0.0:5000"}}
 """

@@ -16,9 +16,9 @@ UNPACKED = Path(__file__).resolve().parents[3] / ".tmp" / "rsyslog" / "usr"
 PERMISSIONS = {"apiGroups": [""], "resources": ["pods", "namespaces"], "verbs": ["get"]}
 # rsyslog's built-in rules parse the pod, namespace and container from the file name.
 CONFIGURATION = """\
-global(workDirectory="{folder}")
+global(workDirectory="{directory}")
 module(load="imfile")
-module(load="mmkubernetes" kubernetesurl="{url}" tls.cacert="{folder}/ca.crt" tokenfile="{folder}/token")
+module(load="mmkubernetes" kubernetesurl="{url}" tls.cacert="{directory}/ca.crt" tokenfile="{directory}/token")
 template(name="record" type="list") {{
     constant(value="{{\\"line\\": \\"") property(name="msg" format="json")
     constant(value="\\", \\"about\\": ") property(name="$!kubernetes") constant(value="}}\\n")
@@ -26,7 +26,7 @@ template(name="record" type="list") {{
 input(type="imfile" file="/var/log/containers/*_{namespace}_*.log" tag="kubernetes" addmetadata="on" ruleset="pods")
 ruleset(name="pods") {{
     action(type="mmkubernetes")
-    action(type="omfile" file="{folder}/records" template="record")
+    action(type="omfile" file="{directory}/records" template="record")
 }}
 """
 
