@@ -20,6 +20,7 @@ from orchestr8.worker.runtime.processes import ProcessWatcher, is_conmon
 
 _SETTLE_POLL_SECONDS = 0.01
 _INSPECT_TRIES = 10
+_EXIT_INSPECTION_SECONDS = 5  # how long an inspection may delay the cancellation of ``wait_exited``
 _NOT_FOUND_MESSAGES = ("no such container", "container not known", "layer not known")
 
 
@@ -127,12 +128,14 @@ class PodmanContainers:
         """Wait until the container has exited and Podman has registered it."""
         await self.watcher.wait_for_exit(container_id)
         while True:
-            try:
-                state = await self.inspect(container_id)
-            except ContainerNotFound:
-                return
-            if state.phase is ContainerPhase.EXITED:
-                return
+            # A log follower cancels this wait many times a second, which is faster than a busy Podman responds.
+            with trio.CancelScope(shield=True), trio.move_on_after(_EXIT_INSPECTION_SECONDS):
+                try:
+                    state = await self.inspect(container_id)
+                except ContainerNotFound:
+                    return
+                if state.phase is ContainerPhase.EXITED:
+                    return
             await self.watcher.wait_for_exit(container_id)
             await trio.sleep(_SETTLE_POLL_SECONDS)
 

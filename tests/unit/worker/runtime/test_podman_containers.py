@@ -70,3 +70,28 @@ async def test_exit_code_is_unknown_if_a_second_report_has_none(monkeypatch, aut
 async def test_container_never_finishes_before_it_started(monkeypatch):
     state = await inspect_with(monkeypatch, EXITED)
     assert state.finished_at == state.started_at
+
+
+async def test_follower_that_polls_faster_than_podman_responds_sees_the_exit(monkeypatch, autojump_clock):
+    async def report(self, container_id):
+        await trio.sleep(1)
+        return {"Id": container_id, "State": EXITED, "Config": {}}
+
+    monkeypatch.setattr(PodmanContainers, "report", report)
+    async with trio.open_nursery() as nursery:
+        containers = PodmanContainers(PodmanClient("/nonexistent"), nursery, lambda *_: None)
+        with trio.move_on_after(0.03) as poll:
+            await containers.wait_exited("c1")
+    assert not poll.cancelled_caught
+
+
+async def test_follower_can_be_cancelled_while_podman_hangs(monkeypatch, autojump_clock):
+    async def report(self, container_id):
+        await trio.sleep(1000)
+
+    monkeypatch.setattr(PodmanContainers, "report", report)
+    async with trio.open_nursery() as nursery:
+        containers = PodmanContainers(PodmanClient("/nonexistent"), nursery, lambda *_: None)
+        with trio.move_on_after(0.03) as poll:
+            await containers.wait_exited("c1")
+    assert poll.cancelled_caught and trio.current_time() < 10
