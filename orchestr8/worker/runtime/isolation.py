@@ -100,6 +100,13 @@ def cpu_weight(shares: int) -> int:
 
 def are_limits_applied(pid: int, limits: ResourceLimits) -> bool:
     """Return whether the kernel enforces exactly these limits on the process."""
+    try:
+        return _has_limits(pid, limits)
+    except OSError:
+        return False  # the process has just exited
+
+
+def _has_limits(pid: int, limits: ResourceLimits) -> bool:
     group = ControlGroup.of(pid)
     if group is None or (group.memory_limit() or 0) != limits.memory_bytes:
         return False
