@@ -15,6 +15,7 @@ from __future__ import annotations
 import contextlib
 import datetime as dt
 import os
+import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
 from pathlib import Path
 
@@ -22,6 +23,9 @@ import trio
 
 from orchestr8.worker.runtime.base import LogOptions
 from orchestr8.worker.runtime.translate import parse_time
+
+# A rotation changes which file each name refers to, so it must not run while a reader lists and opens the files.
+_FILE_NAMES_LOCK = threading.Lock()
 
 
 async def rotate_logs(logs: Iterable[str], files: int) -> int:
@@ -43,17 +47,18 @@ def rotate_log(log: Path, files: int) -> bool:
     current_inode, held_inode = inode(log), inode(held)
     if current_inode is None or current_inode == held_inode:
         return False
-    if held_inode is not None:
-        for number in range(files - 1, 0, -1):
-            with contextlib.suppress(FileNotFoundError):
-                if number == files - 1:
-                    _rotated_path(log, number).unlink()
-                else:
-                    _rotated_path(log, number).rename(_rotated_path(log, number + 1))
-        held.rename(_rotated_path(log, 1))
-    # If conmon is replacing the file right now, the next call links it.
-    with contextlib.suppress(FileNotFoundError, FileExistsError):
-        os.link(log, held)
+    with _FILE_NAMES_LOCK:
+        if held_inode is not None:
+            for number in range(files - 1, 0, -1):
+                with contextlib.suppress(FileNotFoundError):
+                    if number == files - 1:
+                        _rotated_path(log, number).unlink()
+                    else:
+                        _rotated_path(log, number).rename(_rotated_path(log, number + 1))
+            held.rename(_rotated_path(log, 1))
+        # If conmon is replacing the file right now, the next call links it.
+        with contextlib.suppress(FileNotFoundError, FileExistsError):
+            os.link(log, held)
     return held_inode is not None
 
 
@@ -218,7 +223,8 @@ class _Tail:
         self._end = -1  # the size of the last file when it was opened, unless following
 
     def open(self, tail_lines: int | None, tail_bytes: int | None = None) -> None:
-        self._open_files(log_file_chain(self._path))
+        with _FILE_NAMES_LOCK:
+            self._open_files(log_file_chain(self._path))
         while len(self._open) > 1 and os.fstat(self._open[0]).st_mtime < self._since_seconds:
             os.close(self._open.pop(0))
         if not self._follow and self._open:
@@ -240,7 +246,8 @@ class _Tail:
                     return b""
                 if data := self._read_one():  # written between the last read and the file switch
                     return data
-                self._open_files(self._successors())
+                with _FILE_NAMES_LOCK:
+                    self._open_files(self._successors())
             os.close(self._open.pop(0))
         return b""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import itertools
 import os
+import threading
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
+from orchestr8.worker.runtime import logs
 from orchestr8.worker.runtime.base import LogOptions
 from orchestr8.worker.runtime.logs import Formatter, read_log, rotate_log, rotate_logs
 
@@ -225,12 +227,53 @@ async def test_read_without_follow_ignores_later_output(tmp_path: Path) -> None:
 
 async def test_only_logs_that_conmon_replaced_are_rotated(tmp_path: Path) -> None:
     full, quiet, missing = (tmp_path / name for name in ("full", "quiet", "missing"))
-    logs = [str(full), str(quiet), str(missing)]
+    paths = [str(full), str(quiet), str(missing)]
     full.write_text("old")
     quiet.write_text("stays")
-    assert await rotate_logs(logs, 3) == 0
+    assert await rotate_logs(paths, 3) == 0
     full.unlink()
     full.write_text("new")
-    assert [await rotate_logs(logs, 3), await rotate_logs(logs, 3)] == [1, 0]
+    assert [await rotate_logs(paths, 3), await rotate_logs(paths, 3)] == [1, 0]
     files = {file.name: file.read_text() for file in tmp_path.iterdir()}
     assert files == {"full": "new", "full.held": "new", "full.1": "old", "quiet": "stays", "quiet.held": "stays"}
+
+
+def rotate_after_next_listing(monkeypatch: pytest.MonkeyPatch, log: Path) -> threading.Thread:
+    """Rotate the log in another thread once a reader has listed its files, and stall that reader."""
+    rotation, list_files = threading.Thread(target=rotate_log, args=(log, 10)), logs.log_file_chain
+
+    def stalling(path: Path) -> list[Path]:
+        files = list_files(path)
+        if rotation.ident is None:
+            rotation.start()
+            rotation.join(0.1)
+        return files
+
+    monkeypatch.setattr(logs, "log_file_chain", stalling)
+    return rotation
+
+
+async def test_rotation_while_a_log_is_opened_loses_and_repeats_nothing(tmp_path: Path, monkeypatch) -> None:
+    log = tmp_path / "ctr.log"
+    for number in range(2):
+        put(tmp_path, number)
+        rotate_log(log, 10)
+    put(tmp_path, 2)
+    rotation = rotate_after_next_listing(monkeypatch, log)
+    assert await collect(log, LogOptions()) == numbers(0, 1, 2)
+    rotation.join()
+
+
+async def test_rotation_while_a_follower_switches_files_repeats_nothing(tmp_path: Path, monkeypatch) -> None:
+    log, received = tmp_path / "ctr.log", b""
+    put(tmp_path, 0)
+    rotate_log(log, 10)
+    async for piece in read_log(str(log), LogOptions(follow=True, poll_seconds=60), trio.lowlevel.checkpoint):
+        received += piece
+        if received == numbers(0):
+            put(tmp_path, 1)
+            rotate_log(log, 10)
+            put(tmp_path, 2)
+            rotation = rotate_after_next_listing(monkeypatch, log)
+    rotation.join()
+    assert received == numbers(0, 1, 2)
