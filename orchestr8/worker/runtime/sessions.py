@@ -239,8 +239,9 @@ def open_stdin(pid: int, monitor_pid: int) -> int:
         if not pipe.startswith("pipe:"):
             return -1
         for file in Path(f"/proc/{monitor_pid}/fd").iterdir():
-            if str(file.readlink()) == pipe and _is_writable(monitor_pid, file.name):
-                return os.open(file, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+            with contextlib.suppress(FileNotFoundError):  # conmon has just closed this descriptor
+                if str(file.readlink()) == pipe and _is_writable(monitor_pid, file.name):
+                    return os.open(file, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:
         return -1  # one of the two processes has just exited
     return -1
