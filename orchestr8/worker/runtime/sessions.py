@@ -34,7 +34,7 @@ from orchestr8.worker.runtime.base import (
 )
 from orchestr8.worker.runtime.client import error_message, open_request, poll_pauses, request
 from orchestr8.worker.runtime.logs import follow_output
-from orchestr8.worker.runtime.processes import process_age_seconds
+from orchestr8.worker.runtime.processes import is_in_container, process_age_seconds
 
 _RESIZE_SECONDS = 3
 _CLOSE_SECONDS = 5
@@ -220,7 +220,7 @@ async def open_attachment(
         if spec.stdin:
             descriptor = await trio.to_thread.run_sync(open_stdin, int(state["Pid"]), int(state.get("ConmonPid") or 0))
             pipe = trio.lowlevel.FdStream(descriptor) if descriptor >= 0 else None
-        session = _PipeAttachment(socket_path, container_id, spec, pipe, output)
+        session = _PipeAttachment(socket_path, inspected, spec, pipe, output)
         try:
             yield session
         finally:
@@ -259,13 +259,14 @@ class _PipeAttachment:
     def __init__(
         self,
         socket_path: str,
-        container_id: str,
+        inspected: dict[str, Any],
         spec: AttachSpec,
         pipe: trio.lowlevel.FdStream | None,
         output: AsyncGenerator[tuple[str, bytes], None],
     ) -> None:
         self._socket_path = socket_path
-        self._container_id = container_id
+        self._container_id = str(inspected["Id"])
+        self._pid = int(inspected["State"]["Pid"])
         self._spec = spec
         self._pipe = pipe
         self._output = output
@@ -282,7 +283,8 @@ class _PipeAttachment:
         pipe, self._pipe = self._pipe, None
         if pipe is None:
             return
-        if self._spec.stdin_once:
+        # Attaching to an exited container makes Podman initialize it again, which resets its exit code.
+        if self._spec.stdin_once and is_in_container(self._pid, self._container_id):
             with contextlib.suppress(ContainerNotFound, RuntimeFailed, RuntimeUnavailable):
                 async with open_attach(self._socket_path, self._container_id, stdin=True, tty=False) as streams:
                     await streams.send_eof()

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from orchestr8.worker.runtime import sessions
+from orchestr8.worker.runtime.base import AttachSpec
 
 
 @pytest.mark.parametrize(("ready_at", "expected"), [(0, [("120", "40")]), (2, [("120", "40")]), (math.inf, [])])
@@ -39,3 +42,36 @@ def test_stdin_is_found_although_the_monitor_closes_another_descriptor(monkeypat
     assert os.path.sameopenfile(opened, reader)
     for descriptor in (reader, writer, opened):
         os.close(descriptor)
+
+
+@pytest.fixture
+def podman(monkeypatch):
+    """Fake a Podman that takes a second to attach to a container. ``eofs`` counts how often stdin was closed."""
+    fake = SimpleNamespace(is_running=True, eofs=0)
+
+    async def send_eof():
+        fake.eofs += 1
+
+    @contextlib.asynccontextmanager
+    async def open_attach(*arguments, **options):
+        await trio.sleep(1)
+        yield SimpleNamespace(send_eof=send_eof)
+
+    monkeypatch.setattr(sessions, "open_attach", open_attach)
+    monkeypatch.setattr(sessions, "open_stdin", lambda pid, monitor_pid: os.open(os.devnull, os.O_WRONLY))
+    monkeypatch.setattr(sessions, "follow_output", lambda path, wait_for_exit: contextlib.nullcontext())
+    monkeypatch.setattr(sessions, "is_in_container", lambda pid, container_id: fake.is_running)
+    return fake
+
+
+def attach_once():
+    inspected = {"Id": "c1", "State": {"Pid": 7}, "HostConfig": {"LogConfig": {"Path": "/nonexistent"}}}
+    spec = AttachSpec(stdin=True, stdin_once=True)
+    return sessions.open_attachment("/nonexistent", inspected, spec, trio.sleep_forever)
+
+
+@pytest.mark.parametrize(("is_running", "eofs"), [(True, 1), (False, 0)])
+async def test_detaching_closes_stdin_only_if_the_container_still_runs(podman, autojump_clock, is_running, eofs):
+    async with attach_once():
+        podman.is_running = is_running
+    assert podman.eofs == eofs
