@@ -280,14 +280,14 @@ class _PipeAttachment:
             return  # the process has closed its stdin
 
     async def send_eof(self) -> None:
-        pipe, self._pipe = self._pipe, None
-        if pipe is None:
+        if (pipe := self._pipe) is None:
             return
         # Attaching to an exited container makes Podman initialize it again, which resets its exit code.
         if self._spec.stdin_once and is_in_container(self._pid, self._container_id):
             with contextlib.suppress(ContainerNotFound, RuntimeFailed, RuntimeUnavailable):
                 async with open_attach(self._socket_path, self._container_id, stdin=True, tty=False) as streams:
                     await streams.send_eof()
+        self._pipe = None  # only now, so that detaching repeats a call that was cancelled
         await pipe.aclose()
 
     async def resize(self, columns: int, rows: int) -> None:

@@ -75,3 +75,10 @@ async def test_detaching_closes_stdin_only_if_the_container_still_runs(podman, a
     async with attach_once():
         podman.is_running = is_running
     assert podman.eofs == eofs
+
+
+async def test_stdin_is_closed_although_the_client_leaves_right_after_its_input(podman, autojump_clock):
+    async with attach_once() as session:
+        with trio.move_on_after(0.5):
+            await session.send_eof()
+    assert podman.eofs == 1
