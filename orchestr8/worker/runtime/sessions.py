@@ -34,7 +34,7 @@ from orchestr8.worker.runtime.base import (
 )
 from orchestr8.worker.runtime.client import error_message, open_request, poll_pauses, request
 from orchestr8.worker.runtime.logs import follow_output
-from orchestr8.worker.runtime.processes import process_age_seconds
+from orchestr8.worker.runtime.processes import is_in_container, process_age_seconds
 
 _RESIZE_SECONDS = 3
 _CLOSE_SECONDS = 5
@@ -220,7 +220,7 @@ async def open_attachment(
         if spec.stdin:
             descriptor = await trio.to_thread.run_sync(open_stdin, int(state["Pid"]), int(state.get("ConmonPid") or 0))
             pipe = trio.lowlevel.FdStream(descriptor) if descriptor >= 0 else None
-        session = _PipeAttachment(socket_path, container_id, spec, pipe, output)
+        session = _PipeAttachment(socket_path, inspected, spec, pipe, output)
         try:
             yield session
         finally:
@@ -239,8 +239,9 @@ def open_stdin(pid: int, monitor_pid: int) -> int:
         if not pipe.startswith("pipe:"):
             return -1
         for file in Path(f"/proc/{monitor_pid}/fd").iterdir():
-            if str(file.readlink()) == pipe and _is_writable(monitor_pid, file.name):
-                return os.open(file, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+            with contextlib.suppress(FileNotFoundError):  # conmon has just closed this descriptor
+                if str(file.readlink()) == pipe and _is_writable(monitor_pid, file.name):
+                    return os.open(file, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:
         return -1  # one of the two processes has just exited
     return -1
@@ -258,13 +259,14 @@ class _PipeAttachment:
     def __init__(
         self,
         socket_path: str,
-        container_id: str,
+        inspected: dict[str, Any],
         spec: AttachSpec,
         pipe: trio.lowlevel.FdStream | None,
         output: AsyncGenerator[tuple[str, bytes], None],
     ) -> None:
         self._socket_path = socket_path
-        self._container_id = container_id
+        self._container_id = str(inspected["Id"])
+        self._pid = int(inspected["State"]["Pid"])
         self._spec = spec
         self._pipe = pipe
         self._output = output
@@ -278,13 +280,14 @@ class _PipeAttachment:
             return  # the process has closed its stdin
 
     async def send_eof(self) -> None:
-        pipe, self._pipe = self._pipe, None
-        if pipe is None:
+        if (pipe := self._pipe) is None:
             return
-        if self._spec.stdin_once:
+        # Attaching to an exited container makes Podman initialize it again, which resets its exit code.
+        if self._spec.stdin_once and is_in_container(self._pid, self._container_id):
             with contextlib.suppress(ContainerNotFound, RuntimeFailed, RuntimeUnavailable):
                 async with open_attach(self._socket_path, self._container_id, stdin=True, tty=False) as streams:
                     await streams.send_eof()
+        self._pipe = None  # only now, so that detaching repeats a call that was cancelled
         await pipe.aclose()
 
     async def resize(self, columns: int, rows: int) -> None:
