@@ -119,8 +119,10 @@ class ImageGarbageCollector:
                     self._applied_registries = settings
                 except (RuntimeFailed, RuntimeUnavailable, OSError) as error:
                     get_logger().error("failed to apply the registry settings", why=str(error))
+                    self._images.release_pulls(settings)  # most pulls do not depend on the settings
                     await trio.sleep(_PAUSE_SECONDS)
                     continue
+            self._images.release_pulls(settings)
             await self._settings_changed.wait()
 
     async def _save_records(self) -> None:

@@ -15,6 +15,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.cluster.image_settings import RegistrySettings
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.names import Reference, complete, parse
 from orchestr8.errors import Orchestr8Error
@@ -71,6 +72,8 @@ class ImageManager:
         self._locks: dict[str, trio.Lock] = {}
         self._building = trio.Lock()
         self._limiter = trio.CapacityLimiter(1)
+        self._released_for: Sequence[RegistrySettings] | None = None
+        self._released = trio.Event()
 
     async def ensure(
         self, image: str, policy: str, secrets: Sequence[Secret], *, had_it: bool
@@ -119,7 +122,18 @@ class ImageManager:
         """Clear the cache after images were removed or replaced."""
         self._cached = {}
 
+    def release_pulls(self, settings: Sequence[RegistrySettings]) -> None:
+        """Let pulls start, because garbage_collection.py has applied these registry settings or has tried to."""
+        self._released_for = settings
+        self._released.set()
+        self._released = trio.Event()
+
     # -- helpers --------------------------------------------------------------------------------------
+
+    async def _wait_for_registry_settings(self) -> None:
+        """Wait until the runtime has the current settings. A pull that started earlier could fail and back off."""
+        while self._released_for != self._assignments().settings().spec.registries:
+            await self._released.wait()
 
     async def _load_own_image(self, image: str) -> bool:
         """Build and load the image if nodes build it locally. Return whether it is now present."""
@@ -169,6 +183,7 @@ class ImageManager:
         self._limiter.total_tokens = self._assignments().settings().spec.images.parallel_pulls
         try:
             async with lock, self._limiter:
+                await self._wait_for_registry_settings()
                 image = await self._store.find(reference.exact)
                 started_at = self._clock.monotonic_seconds()
                 if image is None or policy == "Always" or not self._is_usable(image, reference, secrets):

@@ -18,6 +18,7 @@ from orchestr8.api.meta import LocalObjectReference
 from orchestr8.api.pods.container import Container
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.images.manager import ImageManager
+from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.image_store import DiskUse, Image, OnPullProgress, PullCredentials, PullProgress
 from tests.support.agent.image_pulls import ANN, message, pull_secret
 from tests.support.agent.world import pod, world
@@ -265,3 +266,20 @@ async def test_a_pods_status_names_the_digest_of_its_image(autojump_clock: MockC
         w.cluster.put(web("p"))
         await w.cluster.until(lambda: w.cluster.ready("uid-p"))
         assert w.cluster.statuses["uid-p"].container_statuses[0].image_id == f"r.lab/web@sha256:{'a' * 64}"
+
+
+async def test_pull_waits_for_the_registry_settings_that_arrived_before_its_pod(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        w.runtime.delay_seconds = lambda verb: 3.0 if verb == "trust" else 0.0
+        w.cluster.put(settings(registries=(RegistrySettings(prefix="r.lab", insecure=True),)))
+        w.cluster.put(web("p"))
+        await w.cluster.until(lambda: w.cluster.ready("uid-p"))
+        assert w.runtime.images.trusted.insecure == ("r.lab",)
+
+
+async def test_pull_proceeds_if_the_registry_settings_cannot_be_applied(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        w.runtime.fail = lambda verb: RuntimeFailed("read-only file system") if verb == "trust" else None
+        w.cluster.put(settings(registries=(RegistrySettings(prefix="other.lab", insecure=True),)))
+        w.cluster.put(web("p"))
+        await w.cluster.until(lambda: w.cluster.ready("uid-p"))
