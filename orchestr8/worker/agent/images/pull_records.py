@@ -100,8 +100,11 @@ class PullRecords(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, images=entries, private=private)
 
     def wanted_since(self, names: Sequence[str], since: float) -> bool:
-        """Return whether a pod has requested an image with one of these names since the given time."""
-        return any(entry.last_used >= since for entry in self.images.values() if set(names) & set(entry.names))
+        """Return whether a pod has requested an image with one of these names after the given time.
+
+        The time itself does not count, because ``after_listing`` assigns it to an image that has gone out of use.
+        """
+        return any(entry.last_used > since for entry in self.images.values() if set(names) & set(entry.names))
 
     def _with_record(self, identifier: str, entry: PullRecord) -> PullRecords:
         return msgspec.structs.replace(self, images={**self.images, identifier: entry})

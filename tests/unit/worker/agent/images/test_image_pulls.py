@@ -17,11 +17,12 @@ from orchestr8.api.cluster.settings import DEFAULTS, ClusterSettings, ClusterSet
 from orchestr8.api.meta import LocalObjectReference
 from orchestr8.api.pods.container import Container
 from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.images.garbage_collection import CHECK_SECONDS
 from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.image_store import DiskUse, Image, OnPullProgress, PullCredentials, PullProgress
 from tests.support.agent.image_pulls import ANN, message, pull_secret
-from tests.support.agent.world import pod, world
+from tests.support.agent.world import World, pod, world
 
 WEB = "r.lab/web:1"
 
@@ -283,3 +284,22 @@ async def test_pull_proceeds_if_the_registry_settings_cannot_be_applied(autojump
         w.cluster.put(settings(registries=(RegistrySettings(prefix="other.lab", insecure=True),)))
         w.cluster.put(web("p"))
         await w.cluster.until(lambda: w.cluster.ready("uid-p"))
+
+
+async def use_image_then_lower_thresholds(w: World) -> None:
+    """Run a pod until a collection has seen its image in use, delete the pod, and ask for all images to be removed."""
+    w.runtime.images.use = DiskUse(used_bytes=500, capacity_bytes=1000)
+    w.cluster.put(gone := web("gone"))
+    await trio.sleep(CHECK_SECONDS + 10)
+    assert w.cluster.ready("uid-gone")
+    w.cluster.delete(gone, w.clock, 0)
+    await w.cluster.until(lambda: "uid-gone" in w.cluster.finished)
+    eager = ImageSettings(high_threshold_percent=0, low_threshold_percent=0, minimum_age_seconds=0)
+    w.cluster.put(settings(images=eager))
+
+
+async def test_collection_that_first_sees_an_image_unused_removes_it(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        await use_image_then_lower_thresholds(w)
+        await trio.sleep(1)
+        assert WEB not in w.runtime.images.here
