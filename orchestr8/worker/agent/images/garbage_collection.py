@@ -99,13 +99,17 @@ class ImageGarbageCollector:
         return missing_bytes
 
     async def _collect_periodically(self) -> None:
-        images = self._images
+        images, has_failed = self._images, False
         while True:
             try:
                 if self._context.assignments().revision:  # the settings and loaded images must be known first
                     await self.collect()
+                has_failed = False
             except (RuntimeUnavailable, RuntimeFailed) as error:
                 get_logger().warning("image garbage collection failed", why=error.message)
+                if not has_failed:  # retry once without the long wait: Podman fails to list images during a removal
+                    images.collect_now.set()
+                has_failed = True
             await trio.sleep(_PAUSE_SECONDS)
             with trio.move_on_after(CHECK_SECONDS - _PAUSE_SECONDS):
                 await images.collect_now.wait()

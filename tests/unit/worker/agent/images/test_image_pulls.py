@@ -303,3 +303,12 @@ async def test_collection_that_first_sees_an_image_unused_removes_it(autojump_cl
         await use_image_then_lower_thresholds(w)
         await trio.sleep(1)
         assert WEB not in w.runtime.images.here
+
+
+async def test_failed_collection_is_retried_within_seconds(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        errors = [RuntimeFailed("layer not known")]
+        w.runtime.fail = lambda verb: errors.pop() if verb == "remove_image" and errors else None
+        await use_image_then_lower_thresholds(w)
+        await trio.sleep(10)
+        assert not errors and WEB not in w.runtime.images.here
