@@ -42,6 +42,7 @@ class CommandRunner:
     def __init__(self) -> None:
         self._limiter = trio.CapacityLimiter(MAX_CONCURRENT_COMMANDS)
         self.rule_changes = 0  # the number of successful nft transactions
+        self._transactions_running = 0
         self.routing_changes = RoutingChanges()
         self._listings: dict[tuple[str, ...], tuple[tuple[int, float], str]] = {}
 
@@ -78,7 +79,11 @@ class CommandRunner:
 
     async def nft(self, text: str) -> None:
         """Run nft commands in one transaction."""
-        await self.run("nft", "-f", "-", stdin=text)
+        self._transactions_running += 1
+        try:
+            await self.run("nft", "-f", "-", stdin=text)
+        finally:
+            self._transactions_running -= 1
 
     async def list_nft_table(self, family: str, name: str, *options: str) -> str | None:
         """Return the table as nft prints it, or None if it does not exist."""
@@ -94,11 +99,12 @@ class CommandRunner:
         return ruleset_generation()
 
     def foreign_rule_changes(self) -> int | None:
-        """Return a counter of the rule changes made by other processes, or None if the kernel does not report them.
+        """Return a counter of the rule changes made by other processes, or None if it is unknown.
 
-        Changes made with iptables-legacy are not counted.
+        It is unknown if the kernel does not report changes, and while a transaction of ours is running, because the
+        kernel counts the transaction before we do. Changes made with iptables-legacy are not counted.
         """
-        generation = self.read_generation()
+        generation = None if self._transactions_running else self.read_generation()
         return None if generation is None else generation - self.rule_changes
 
     async def ip(self, *lines: str, force: bool = False) -> None:
