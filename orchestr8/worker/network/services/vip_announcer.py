@@ -88,6 +88,7 @@ async def open_packet_socket(device: str, mac: bytes, version: int) -> PacketSoc
 
 
 _TICK_SECONDS = 0.25
+_NO_LINK_SECONDS = 2.0  # retry interval while no address has a link, which may last forever
 _RESCAN_SECONDS = 10.0  # interval between checks for added, removed or changed links
 
 Link = tuple[str, bytes]  # device and its MAC
@@ -115,7 +116,8 @@ class VipAnnouncer:
                     external_traffic.addresses_changed = trio.Event()
                     await self._tick(external_traffic, node_ips(), nursery)
                     if self._announced_by_others.isdisjoint(self._announcements):
-                        with trio.move_on_after(_TICK_SECONDS) if self._announcements else trio.CancelScope():
+                        seconds = _TICK_SECONDS if self._announcements else _NO_LINK_SECONDS
+                        with trio.move_on_after(seconds) if external_traffic.addresses else trio.CancelScope():
                             await external_traffic.addresses_changed.wait()
             finally:
                 for sock in self._sockets.values():
