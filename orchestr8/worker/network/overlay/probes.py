@@ -50,6 +50,9 @@ async def largest_passing(packet_bytes: int, passes: Passes) -> int:
             low = middle
         else:
             high = middle
+    # If only the first packet was lost, the node may just have been unreachable at that moment.
+    if high == packet_bytes and await passes(packet_bytes):
+        return packet_bytes
     return low
 
 

@@ -35,6 +35,15 @@ def test_unreachable_node_ends_the_search_early() -> None:
     assert search(1420, 0) == (0, 2)
 
 
+def test_node_that_becomes_reachable_during_the_search_has_the_full_size() -> None:
+    lost = [1420]
+
+    async def passes(size: int) -> bool:
+        return not (lost and lost.pop())
+
+    assert trio.run(largest_passing, 1420, passes) == 1420
+
+
 @given(st.integers(64, 1500))
 def test_echo_request_has_the_right_size_and_checksum(size: int) -> None:
     packet = echo_request(b"01234567", size)
