@@ -139,7 +139,10 @@ class HostFiles:
         return disk_bytes(str(self._pods / pod_uid))
 
     def volume_bytes(self, pod_uid: str) -> dict[str, int]:
-        directories = (self._pods / pod_uid).glob("volume-*")
+        try:
+            directories = list((self._pods / pod_uid).glob("volume-*"))
+        except FileNotFoundError:  # the pod was removed after glob had checked its directory
+            return {}
         return {
             directory.name.removeprefix("volume-"): disk_bytes(str(directory))
             for directory in directories

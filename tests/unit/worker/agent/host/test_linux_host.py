@@ -141,3 +141,11 @@ def test_ssh_ports_include_drop_in_files(tmp_path: Path) -> None:
     (tmp_path / "sshd_config").write_text("Port 22\n")
     (tmp_path / "sshd_config.d" / "own.conf").write_text("Port 2222\n")
     assert linux.configured_ssh_ports(tmp_path) == {22, 2222}
+
+
+async def test_pod_that_is_removed_during_a_measurement_has_no_volumes(
+    host: LinuxHost, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "is_dir", lambda path: True)  # the directory existed a moment before it was listed
+        assert await host.volume_bytes("uid") == {}
