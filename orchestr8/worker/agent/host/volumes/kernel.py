@@ -24,6 +24,7 @@ _OPEN_TREE_CLONE, _MOVE_FROM_DESCRIPTOR = 1, 4
 _MS_BIND, _MS_REC, _MS_SLAVE = 0x1000, 0x4000, 1 << 19
 _MNT_DETACH = 2
 _ATTR_RDONLY = 1
+_OPEN_TRIES = 32
 
 _ESCAPED = re.compile(rb"\\([0-7]{3})")  # proc_pid_mountinfo(5) escapes spaces and similar bytes in octal
 
@@ -55,9 +56,12 @@ def open_directory_in_root(root: int, path: str) -> int:
 
 
 def _open(directory: int, path: str, how: _OpenHow) -> int:
-    return _checked(
-        _libc.syscall(_OPENAT2, directory, path.encode(), ctypes.byref(how), ctypes.c_size_t(ctypes.sizeof(how))), path
-    )
+    """Call openat2, which fails with EAGAIN if it follows ``..`` while anything on the host is mounted or renamed."""
+    arguments = (_OPENAT2, directory, path.encode(), ctypes.byref(how), ctypes.c_size_t(ctypes.sizeof(how)))
+    for _ in range(_OPEN_TRIES - 1):
+        with contextlib.suppress(BlockingIOError):
+            return _checked(_libc.syscall(*arguments), path)
+    return _checked(_libc.syscall(*arguments), path)
 
 
 def bind(source: str, target: str) -> None:

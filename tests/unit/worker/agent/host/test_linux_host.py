@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import ctypes
+import errno
 import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -16,6 +19,7 @@ from orchestr8.worker.agent.host import linux
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed, VolumeFile
 from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.linux import LinuxHost
+from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, VolumeFailed
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 
@@ -149,3 +153,14 @@ async def test_pod_that_is_removed_during_a_measurement_has_no_volumes(
     with monkeypatch.context() as patch:
         patch.setattr(Path, "is_dir", lambda path: True)  # the directory existed a moment before it was listed
         assert await host.volume_bytes("uid") == {}
+
+
+def test_path_is_resolved_again_after_a_concurrent_mount(monkeypatch: pytest.MonkeyPatch) -> None:
+    results = iter([-1, -1, 7])
+
+    def openat2(*arguments: object) -> int:
+        ctypes.set_errno(errno.EAGAIN)
+        return next(results)
+
+    monkeypatch.setattr(kernel, "_libc", SimpleNamespace(syscall=openat2))
+    assert kernel.open_beneath(3, "link-to-a-sibling") == 7
