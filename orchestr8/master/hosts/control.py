@@ -15,7 +15,7 @@ from typing import Any
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.errors import Conflict, Forbidden, NotFound, OutcomeUnknown
+from orchestr8.errors import Conflict, Forbidden, NotFound, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -23,6 +23,7 @@ from orchestr8.master.apiserver.messages import Request, Response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 
 _ACTIONS = ("reboot", "start-master", "stop-master", "stop-worker")
+_STOPS_THE_WORKER = ("reboot", "stop-worker")
 
 
 async def control(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> Response:
@@ -43,7 +44,13 @@ async def control(deps: ApiDeps, request: Request, rest: list[str], identity: Id
         params["members"] = [each["name"] for each in (await deps.masters.describe())["masters"]]
     try:
         async with deps.sessions.open_stream(name, "host.control", params) as stream:
-            await stream.receive()
+            try:
+                await stream.receive()
+            except Unavailable as error:
+                if action not in _STOPS_THE_WORKER:
+                    raise
+                # A successful action can close the worker's connection before the response is sent.
+                raise OutcomeUnknown(f"node {name} did not confirm {action}: {error.message}") from error
     except NotFound as error:
         raise Conflict(f"node {name} runs a version that does not support this action: upgrade it first") from error
     except trio.EndOfChannel as error:

@@ -12,7 +12,7 @@ import pytest
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.cli.node_control import master_on, missing_for_quorum
-from orchestr8.errors import Conflict, NotFound
+from orchestr8.errors import Conflict, NotFound, Unavailable
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers.node import reboot
 from orchestr8.master.whatif.route import WhatIf
@@ -42,6 +42,7 @@ class Hosts(FakeMasters):
     def __init__(self, api, masters):
         super().__init__()
         self.api, self.masters, self.refusal = api, masters, None
+        self.disconnects_on = ""  # the action that the worker performs without responding
 
     async def describe(self):
         return {"leader": self.masters[0]["name"], "masters": self.masters, "answeredBy": self.masters[0]["name"]}
@@ -67,7 +68,8 @@ class Hosts(FakeMasters):
             await self.set_status(node, ready="False")
         elif params["action"] == "start-master":
             self.masters.append(master(node))
-        yield FakeWorker({})
+        is_lost = params["action"] == self.disconnects_on
+        yield FakeWorker(failure=Unavailable(f"{node} has closed the connection")) if is_lost else FakeWorker({})
 
     async def set_status(self, node, **how):
         await self.api.request("PATCH", f"{NODES}/{node}/status", status(**how), content_type=MERGE)
@@ -161,6 +163,14 @@ async def test_host_with_both_roles_is_drained_and_removed(tmp_path):
         assert [each.metadata.name for each in hosts.nodes()] == ["w2"]
         assert "the only master" in (await hosts.cli("node remove m1")).stderr
         assert (await hosts.cli("node remove w1")).exit_code == 3
+
+
+@pytest.mark.parametrize(("line", "action"), [("drain w1 --reboot", "reboot"), ("node remove w1", "stop-worker")])
+async def test_a_worker_may_stop_before_it_responds(tmp_path, line, action):
+    async with cluster(tmp_path) as hosts:
+        hosts.disconnects_on = action
+        result = await hosts.cli(line)
+        assert (result.exit_code, hosts.cordoned()) == (0, []), result.output
 
 
 async def bare_pod(hosts):
