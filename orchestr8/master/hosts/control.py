@@ -41,6 +41,7 @@ async def control(deps: ApiDeps, request: Request, rest: list[str], identity: Id
         raise NotFound(f'nodes "{name}" not found')
     params: dict[str, Any] = {**request.json(dict[str, str]), "action": action}
     if action == "stop-master":
+        await deps.store.read_barrier()  # another master may have only just acknowledged the removal
         params["members"] = [each["name"] for each in (await deps.masters.describe())["masters"]]
     try:
         async with deps.sessions.open_stream(name, "host.control", params) as stream:

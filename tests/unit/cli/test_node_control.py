@@ -173,6 +173,19 @@ async def test_a_worker_may_stop_before_it_responds(tmp_path, line, action):
         assert (result.exit_code, hosts.cordoned()) == (0, []), result.output
 
 
+async def test_a_lagging_master_catches_up_before_it_stops_a_removed_master(tmp_path, monkeypatch):
+    async with cluster(tmp_path, master("m1", "leader"), master("w1")) as hosts:
+        worker = FakeWorker({})
+        object.__setattr__(hosts.api.deps, "sessions", worker)
+
+        async def apply_removal():
+            hosts.masters = [master("m1", "leader")]
+
+        monkeypatch.setattr(hosts.api.store, "read_barrier", apply_removal)
+        await hosts.api.request("POST", "/orchestr8/v1/nodes/w1/stop-master", {})
+        assert worker.opened == [("w1", "host.control", {"action": "stop-master", "members": ["m1"]})]
+
+
 async def bare_pod(hosts):
     await hosts.api.request("POST", PODS, pod("alone", nodeName="w1"))
 
