@@ -41,6 +41,7 @@ class Heartbeats:
         self._connected: set[str] = set()
         self._expected_until: dict[str, float] = {}  # end of the grace period of each node that announced a restart
         self._seen_by: dict[str, dict[str, float]] = {}
+        self._restarts_by: dict[str, set[str]] = {}  # the announced restarts in each master's last report
         self._reported_at: dict[str, float] = {}
         self._listening_since = now
         self._last_tick = now
@@ -67,12 +68,16 @@ class Heartbeats:
         return node in self._last_seen
 
     def master_of(self, node: str, now: float) -> str | None:
-        """Return the other master that most recently reported the node as connected, or None."""
-        best: tuple[float, str] | None = None
-        for master, nodes in self._seen_by.items():
-            if node in nodes and now - self._reported_at[master] <= REPORT_SECONDS:
-                best = max(best or (0.0, ""), (nodes[node], master))
-        return best[1] if best is not None else None
+        """Return the other master that most recently reported the node as connected, or None.
+
+        Every master repeats an announced restart, even without a connection to the node, so such reports rank last.
+        """
+        candidates = [
+            (node not in self._restarts_by[master], nodes[node], master)
+            for master, nodes in self._seen_by.items()
+            if node in nodes and now - self._reported_at[master] <= REPORT_SECONDS
+        ]
+        return max(candidates)[2] if candidates else None
 
     def is_linked(self, master: str, now: float) -> bool:
         """Return whether this master has exchanged reports with ``master`` in the last two periods."""
@@ -121,6 +126,7 @@ class Heartbeats:
             return
         last_seen = {node: now - max(0.0, age) for node, age in ages.items()}
         self._seen_by[master] = last_seen
+        self._restarts_by[master] = {node for node, age in ages.items() if age < 0}
         self._reported_at[master] = now
         for node, at in last_seen.items():
             self._last_seen[node] = max(at, self._last_seen.get(node, at))

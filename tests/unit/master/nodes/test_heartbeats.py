@@ -149,3 +149,12 @@ def test_announced_restart_extends_the_lease_until_the_worker_reconnects() -> No
     other.merge_report("m3", {"w1": 0.1}, 210.0)
     here.connected("w1", 110.0)
     assert max(here.expected_until("w1"), other.expected_until("w1")) < 0
+
+
+def test_restarted_node_is_found_while_another_master_still_expects_it() -> None:
+    beats = listening()
+    beats.merge_report("m2", {"w1": -20.0}, 109.0)
+    assert beats.master_of("w1", 109.0) == "m2"  # the worker is still connected when it announces its restart
+    beats.merge_report("m2", {"w1": 0.0}, 110.0)
+    beats.merge_report("m3", {"w1": -19.0}, 110.5)  # m3 has not read m2's report yet
+    assert beats.master_of("w1", 110.5) == "m2"
