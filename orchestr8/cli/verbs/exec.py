@@ -21,6 +21,7 @@ from orchestr8.cli.transport.websocket import RESIZE, STATUS, STDERR, STDIN, STD
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.failures import from_status
 from orchestr8.client.resources import with_query
+from orchestr8.errors import Unavailable
 from orchestr8.util.terminal_text import program_output
 
 _READ_BYTES = 32 * 1024
@@ -96,11 +97,13 @@ def relay(channels: Channels, with_stdin: bool, tty: bool) -> int:
                 _send_size(channels)
             if sys.stdin in ready:
                 data = os.read(sys.stdin.fileno(), _READ_BYTES)
-                if data:
-                    channels.send(STDIN, data)
-                else:
-                    channels.close_channel(STDIN)
-                    readers.remove(sys.stdin)
+                # The command may have exited with its output and status still unread. Reading reports any real loss.
+                with contextlib.suppress(Unavailable):
+                    if data:
+                        channels.send(STDIN, data)
+                    else:
+                        readers.remove(sys.stdin)
+                        channels.close_channel(STDIN)
             if channels in ready or channels.waiting:
                 for channel, data in channels.received():
                     if channel == STATUS:
@@ -122,7 +125,8 @@ def exit_code(status: dict[str, Any]) -> int:
 
 def _send_size(channels: Channels) -> None:
     size = shutil.get_terminal_size()
-    channels.send(RESIZE, json.dumps({"Width": size.columns, "Height": size.lines}).encode())
+    with contextlib.suppress(Unavailable):  # the command may have exited with its output still unread
+        channels.send(RESIZE, json.dumps({"Width": size.columns, "Height": size.lines}).encode())
 
 
 @contextlib.contextmanager

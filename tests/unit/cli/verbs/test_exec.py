@@ -1,6 +1,7 @@
 """Tests of `exec` over a real WebSocket, against a stub server that speaks Kubernetes' channel protocol."""
 
 import os
+import select
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -62,6 +63,24 @@ def test_stdin_is_forwarded_and_closed(cli, api, monkeypatch):
             assert relay(channels, True, False) == 0
     reached.close()
     assert api.received == [b"\x00hello\n", b"\xff\x00"]
+
+
+def test_output_and_exit_code_survive_input_that_is_sent_too_late(cli, api, monkeypatch, capfd):
+    def exit_and_disconnect(received):
+        yield from (b"\x01out\n", ended(7))
+        raise ConnectionResetError
+
+    read, write = os.pipe()
+    os.write(write, b"hello\n")
+    os.close(write)
+    api.shell = exit_and_disconnect
+    with os.fdopen(read) as stdin, Channels(ApiClient(load([cli.kubeconfig])), f"{EXEC}?command=true") as channels:
+        monkeypatch.setattr("sys.stdin", stdin)
+        poller = select.poll()
+        poller.register(channels, select.POLLRDHUP)
+        assert poller.poll(60_000)  # the client is stalled until the server has closed the connection
+        assert relay(channels, True, False) == 7
+    assert capfd.readouterr().out == "out\n"
 
 
 def test_rejected_exec_shows_the_server_error(cli, api):
