@@ -100,7 +100,7 @@ def _stream_response(
 
     async def run(socket: ClientSocket) -> None:
         nonlocal channels
-        channels = SpdyChannels(socket) if request.spdy else decoded(socket, protocol)
+        channels = SpdyChannels(socket, params) if request.spdy else decoded(socket, protocol)
         try:
             async with deps.sessions.open_stream(node, method, params) as stream:
                 status = await _relay(channels, stream)

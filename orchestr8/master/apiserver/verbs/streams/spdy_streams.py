@@ -6,6 +6,8 @@ spdy.py parses and encodes the frames.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Mapping
+from typing import Any
 
 import trio
 
@@ -19,6 +21,7 @@ from orchestr8.master.apiserver.verbs.streams.pods import is_port
 
 _STDIN, _ERROR, _RESIZE, _CLOSE = 0, 3, 4, 255
 _STREAM_TYPES = ("stdin", "stdout", "stderr", "error", "resize")  # the index is the channel number
+_OPEN_STREAMS_SECONDS = 30.0  # the kubelet's timeout for a client to open its streams
 
 
 class SpdyChannels:
@@ -31,8 +34,12 @@ class SpdyChannels:
     Source: Kubernetes, ``remotecommand`` version 4.
     """
 
-    def __init__(self, socket: ClientSocket) -> None:
+    def __init__(self, socket: ClientSocket, params: Mapping[str, Any]) -> None:
+        """``params`` holds the request's stdin, stdout, stderr and tty flags."""
         self._socket = socket
+        # With a terminal, the client opens a resize stream and no stderr stream.
+        requested = {**params, "stderr": params["stderr"] and not params["tty"], "resize": params["tty"]}
+        self._expected = [channel for channel, kind in enumerate(_STREAM_TYPES) if requested.get(kind)]
         self._reader, self._writer = spdy.SpdyReader(), spdy.SpdyWriter()
         self._streams: dict[int, int] = {}  # SPDY stream id by channel
         self._messages: deque[bytes] = deque()
@@ -50,18 +57,28 @@ class SpdyChannels:
     async def send(self, message: bytes) -> None:
         """Send a message, first waiting for the client to open the channel, which it does on connecting."""
         channel = message[0]
-        while channel not in self._streams:
-            async with self._reading:
-                if channel not in self._streams:
-                    if self._closed:
-                        raise ClientGone
-                    await self._read()
+        if not await self._wait_until_open(channel):
+            raise ClientGone
         frames = b""
         if channel == _ERROR:  # this is the last message, so close the output channels first
+            # The client opens one stream at a time, and fails if the connection closes before it has opened them all.
+            with trio.move_on_after(_OPEN_STREAMS_SECONDS):
+                for expected in self._expected:
+                    await self._wait_until_open(expected)
             outputs = [self._streams[output] for output in (1, 2) if output in self._streams]
             frames = b"".join(self._writer.data(output, b"", last=True) for output in outputs)
         frames += self._writer.data(self._streams[channel], message[1:], last=channel == _ERROR)
         await self._socket.send(frames)
+
+    async def _wait_until_open(self, channel: int) -> bool:
+        """Wait until the client has opened the channel. Return False if it disconnects first."""
+        while channel not in self._streams:
+            async with self._reading:
+                if channel not in self._streams:
+                    if self._closed:
+                        return False
+                    await self._read()
+        return True
 
     async def _read(self) -> None:
         data = await self._socket.receive()

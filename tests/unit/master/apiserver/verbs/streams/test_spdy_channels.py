@@ -59,6 +59,19 @@ async def test_exec_uses_separate_streams_for_stdio_and_status(autojump_clock: M
     assert json.loads(client.got[1])["details"]["causes"] == [{"reason": "ExitCode", "message": "3"}]
 
 
+async def test_a_quick_command_waits_for_a_slow_client_to_open_its_streams(autojump_clock: MockClock) -> None:
+    client, started_at = Kubectl(), trio.current_time()
+
+    async def tell() -> None:
+        for kind, stream in STREAMS.items():
+            await trio.sleep(1)
+            client.record(client.writer.open(stream, {"streamType": kind}))
+
+    await ran(FakeWorker({"exit_code": 0}), client, tell)
+    assert {1, 5, 7} <= client.ended and json.loads(client.got[1])["status"] == "Success"
+    assert trio.current_time() - started_at == pytest.approx(len(STREAMS))
+
+
 async def test_an_early_failure_waits_for_the_error_stream(autojump_clock: MockClock) -> None:
     client = Kubectl()
 
