@@ -73,6 +73,7 @@ def wait(
     with output.ProgressLine() as progress:
         for text, check in checks:
             for item in items:
+                first_uid = None
                 while True:
                     try:
                         document = cluster.get(item)
@@ -80,6 +81,12 @@ def wait(
                         if text not in ("create", "delete"):
                             raise
                         document = None
+                    if text == "delete" and document is not None:
+                        # A controller can create a replacement with the same name between two polls.
+                        uid = document["metadata"].get("uid")
+                        first_uid = first_uid or uid
+                        if uid != first_uid:
+                            document = None
                     if check(document):
                         if document is not None or text != "delete":
                             sender.show(item, document or {}, "condition met")
