@@ -137,7 +137,10 @@ class Answered:
 
 
 class Api:
-    """An API server with the namespaces default and other, and a clock that starts at EPOCH_SECONDS."""
+    """An API server with the namespaces default and other, and a clock that starts at EPOCH_SECONDS.
+
+    The clock follows trio's, so a test that asserts a timestamp or an age needs the ``mock_clock`` fixture.
+    """
 
     def __init__(self) -> None:
         self.store = LocalStore()

@@ -94,6 +94,7 @@ class Mailbox:
             )
 
         controller = Controller(self, "127.0.0.1", self.port, server_hostname="mail", authenticator=check, **options)
+        controller.ready_timeout = 60  # the default of 5 s includes starting a thread and a TLS handshake
         controller.start()
         try:
             yield self
@@ -102,9 +103,9 @@ class Mailbox:
 
 
 @contextmanager
-def endless_server(line: bytes):
+def endless_server(line: bytes, asked: threading.Event | None = None):
     """Yield the port of a server that repeats ``line`` forever, and an event that is set when its client
-    disconnects.
+    disconnects. With an empty ``line``, the server is silent and sets ``asked`` when a request arrives.
     """
     gone = threading.Event()
 
@@ -112,6 +113,8 @@ def endless_server(line: bytes):
         with listener.accept()[0] as client:
             try:
                 while line or client.recv(4096):
+                    if asked is not None:
+                        asked.set()
                     client.sendall(line)
             except OSError:
                 pass

@@ -17,9 +17,10 @@ import pathlib, signal, sys
 from orchestr8.worker import lifecycle
 run_dir = pathlib.Path(sys.argv[1])
 with lifecycle.worker_lock(run_dir):
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(7 if (run_dir / "shutdown").exists() else 5))
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     print("ready", flush=True)
-    signal.pause()
+    signal.sigwait([signal.SIGTERM])
+    sys.exit(7 if (run_dir / "shutdown").exists() else 5)
 """
 
 

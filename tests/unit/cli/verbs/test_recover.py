@@ -28,7 +28,7 @@ from tests.support.pki.identities import today
 from tests.support.ports import free_port
 
 WRITTEN_AT = dt.datetime(2026, 11, 24, 14, 3, 12, tzinfo=dt.UTC)
-MEMBERS = {f"m{number}": f"192.0.2.{number}:7443" for number in (1, 2, 3)}  # RFC 5737 documentation addresses
+MEMBERS = {f"m{number}": f"127.0.0.{number}:1" for number in (1, 2, 3)}  # closed ports, because recover probes them
 
 
 class Host:
@@ -38,7 +38,7 @@ class Host:
         self.data, self.config, self.port = directory / "data", directory / "master.toml", free_port()
         members = "\n".join(f'{name} = "{address}"' for name, address in MEMBERS.items())
         self.config.write_text(
-            f'[master]\nname = "m1"\naddress = "192.0.2.1"\nrpc_port = {self.port}\n'
+            f'[master]\nname = "m1"\naddress = "127.0.0.1"\nrpc_port = {self.port}\n'
             f'data_dir = "{self.data}"\n[members]\n{members}\n'
         )
         files.save_authority(self.data / "pki", ca.create(today()))
@@ -70,8 +70,7 @@ class Host:
 
 
 @pytest.fixture
-def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
-    monkeypatch.setattr(verb, "_PROBE_SECONDS", 0.05)
+def host(tmp_path: Path) -> Host:
     return Host(tmp_path)
 
 
@@ -138,7 +137,7 @@ def test_recover_is_rejected_while_the_master_is_running(host: Host) -> None:
 def test_reachable_lost_master_requires_force(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(verb, "reachable_masters", lambda addresses: [name for name in addresses if name == "m3"])
     result = host("--yes")
-    assert result.exit_code == 4 and "m3 (192.0.2.3:7443) is reachable" in result.stderr
+    assert result.exit_code == 4 and "m3 (127.0.0.3:1) is reachable" in result.stderr
     assert host.members() == BEFORE
     assert host("--yes", "--force").exit_code == 0
 

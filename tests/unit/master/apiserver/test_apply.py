@@ -49,7 +49,7 @@ def managed(obj: Any) -> dict[str, Any]:
 # -- apply ---------------------------------------------------------------------------------------------------
 
 
-async def test_apply_creates_a_missing_object(api: Api) -> None:
+async def test_apply_creates_a_missing_object(api: Api, mock_clock: object) -> None:
     dry = await apply(api, f"{CONFIG_MAPS}/c", config_map(a="1"), "fieldManager=me&dryRun=All")
     assert dry.status == 201 and (await api.call("GET", f"{CONFIG_MAPS}/c")).status == 404
     made = await apply(api, f"{CONFIG_MAPS}/c", config_map(a="1"))

@@ -90,7 +90,7 @@ async def test_events_api_delete_collection(api: Api) -> None:
     assert [each["metadata"]["name"] for each in (await api.request("GET", NEWER))["items"]] == ["c"]
 
 
-async def test_watch_returns_events_in_the_requested_group(api: Api) -> None:
+async def test_watch_returns_events_in_the_requested_group(api: Api, autojump_clock: object) -> None:
     await api.request("POST", CORE, OLDER_FORM)
     seen = await api.call("GET", f"{NEWER}?watch=1&timeoutSeconds=1")
     assert seen.value["type"] == "ADDED" and seen.value["object"]["note"] == "pulled"

@@ -6,6 +6,7 @@ import trio
 import trio.testing
 
 from orchestr8.errors import Unavailable
+from orchestr8.master.history import recorder
 from orchestr8.master.history.recorder import History
 from orchestr8.master.state.protocols import MasterStreams
 from orchestr8.pki.encryption_keys import EncryptionKeys
@@ -16,6 +17,12 @@ from tests.support.history.cluster import HistoryApi
 from tests.support.rpc.memory import MASTER, pair
 
 ALONE = MasterStreams(tuple, None)
+
+
+@pytest.fixture(autouse=True)
+def time_for_the_last_write(monkeypatch):
+    """The recorder abandons its last write after a second, and an fsync on a busy disk can take longer."""
+    monkeypatch.setattr(recorder, "_WRITE_SECONDS", 60)
 
 
 @pytest.fixture

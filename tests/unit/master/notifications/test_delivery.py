@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import threading
 
 import pytest
 import trio
@@ -94,11 +95,17 @@ async def test_server_with_another_protocol_is_disconnected_and_not_quoted(schem
         assert await trio.to_thread.run_sync(gone.wait, 30)
 
 
-async def test_silent_server_is_disconnected_after_the_timeout(monkeypatch):
-    monkeypatch.setattr(limits, "NOTIFICATION_SECONDS", 0.3)
+async def test_silent_server_is_disconnected_after_the_timeout(monkeypatch, mock_clock, nursery):
+    asked = threading.Event()
+
+    async def time_out():
+        await trio.to_thread.run_sync(asked.wait, 30)
+        mock_clock.jump(limits.NOTIFICATION_SECONDS)
+
+    nursery.start_soon(time_out)
     monkeypatch.setattr(
         socket.socket, "settimeout", lambda self, _: self.setblocking(True)
     )  # simulate a server that sends an occasional byte
-    with endless_server(b"") as (port, gone):
+    with endless_server(b"", asked) as (port, gone):
         assert "did not respond within" in await outcome(f"http://127.0.0.1:{port}")
         assert await trio.to_thread.run_sync(gone.wait, 30)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from pathlib import Path
 from random import Random
 
@@ -29,9 +30,18 @@ def in_the_clear(cluster: Cluster) -> list[str]:
     return [name for name, content in cluster.disks["m1"].files.items() if SECRET.encode() in content]
 
 
-async def reaches(clock: MockClock, encryption: StateEncryption, generation: int) -> None:
-    """Wait for ``generation``. A real thread writes the keys, so virtual time must not run ahead of it."""
-    clock.autojump_threshold = 0.01
+@pytest.fixture(autouse=True)
+def keys_written_without_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Virtual time would run ahead while a real thread waits for the disk."""
+
+    async def run_inline(work: Callable[..., object], *arguments: object) -> object:
+        await trio.lowlevel.checkpoint()
+        return work(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_inline)
+
+
+async def reaches(encryption: StateEncryption, generation: int) -> None:
     with trio.fail_after(60):
         while encryption.generation != generation:  # noqa: ASYNC110 - time is virtual
             await trio.sleep(0.1)
@@ -50,7 +60,7 @@ async def test_encryption_starts_once_the_upgrade_has_settled(
         nursery.start_soon(encryption.run, cluster.stores["m1"])
         await trio.sleep(limits.LEVEL_SETTLE_SECONDS - 10)
         assert in_the_clear(cluster), "the older version could not be put back"
-        await reaches(autojump_clock, encryption, 1)
+        await reaches(encryption, 1)
         assert not in_the_clear(cluster)
         await cluster.propose("m1", put("after", SECRET))
         assert not in_the_clear(cluster)
@@ -77,7 +87,7 @@ async def test_key_rotation_under_load_leaves_only_the_new_key(
             load.start_soon(write)
             for generation in (2, 3):
                 await cluster.propose("m1", settings(generation))
-                await reaches(autojump_clock, encryption, generation)
+                await reaches(encryption, generation)
         assert old not in (tmp_path / "encryption.keys").read_text()
         assert not keys.has_older
         digest = cluster.stores["m1"].digest()

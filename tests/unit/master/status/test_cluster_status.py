@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import socket
 
 import pytest
@@ -73,11 +74,13 @@ async def test_blocked_port_is_reported_with_a_fix_and_rechecked(
     assert await ports.problems(masters) == []
 
 
-async def test_open_and_refused_ports_are_reachable_but_a_timeout_is_not() -> None:
+async def test_open_and_refused_ports_are_reachable_but_a_timeout_is_not(mock_clock: MockClock) -> None:
     with socket.create_server(("127.0.0.1", 0), backlog=0) as listening:
         port = listening.getsockname()[1]
         assert await probe_port("127.0.0.1", port)
+        mock_clock.autojump_threshold = 0  # time passes only for the probe that gets no response
         assert not await probe_port("127.0.0.1", port), (
             "nobody has accepted the first: the kernel answers no further one"
         )
+        mock_clock.autojump_threshold = math.inf
     assert await probe_port("127.0.0.1", port)

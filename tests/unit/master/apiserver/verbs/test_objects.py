@@ -31,7 +31,7 @@ STRATEGIC = "application/strategic-merge-patch+json"
 # -- create -------------------------------------------------------------------------------------------------
 
 
-async def test_create_fills_in_what_the_server_owns(api: Api) -> None:
+async def test_create_fills_in_what_the_server_owns(api: Api, mock_clock: object) -> None:
     body = config_map(a="1")
     body["metadata"] |= {"uid": "mine", "creationTimestamp": "2000-01-01T00:00:00Z", "generation": 7}
     answer = await api.call("POST", CONFIG_MAPS, body)
@@ -350,7 +350,7 @@ async def test_delete_returns_the_uid_of_the_deleted_object(api: Api) -> None:
 
 
 @pytest.mark.conformance("Pods, lifecycle")
-async def test_scheduled_pod_is_deleted_gracefully(api: Api) -> None:
+async def test_scheduled_pod_is_deleted_gracefully(api: Api, mock_clock: object) -> None:
     await api.request("POST", PODS, pod(nodeName="w1"))
     marked = await api.request(
         "DELETE", f"{PODS}/p", {"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 7}

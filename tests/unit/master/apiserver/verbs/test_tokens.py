@@ -18,7 +18,7 @@ async def api() -> Api:
 
 
 @pytest.mark.conformance("ServiceAccount, create and review token")
-async def test_token_can_be_requested_and_reviewed(api):
+async def test_token_can_be_requested_and_reviewed(api, mock_clock):
     status = (await api.request("POST", PATH, {"spec": {"audiences": ["vault"], "expirationSeconds": 1200}}))["status"]
     ends = dt.datetime.fromisoformat(status["expirationTimestamp"]).timestamp()
     assert 1190 < ends - EPOCH_SECONDS < 1210

@@ -123,7 +123,7 @@ async def test_scale_uses_the_paths_in_the_crd(api: Api) -> None:
     assert too_many.status == 422
 
 
-async def test_a_table_shows_the_columns_of_the_definition(api: Api) -> None:
+async def test_a_table_shows_the_columns_of_the_definition(api: Api, mock_clock: object) -> None:
     columns = [
         {"name": "Spec", "type": "string", "jsonPath": ".spec.cronSpec"},
         {"name": "Replicas", "type": "integer", "jsonPath": ".spec.replicas", "priority": 1},
