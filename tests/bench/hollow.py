@@ -1,7 +1,7 @@
-"""Hollow nodes: ``python -m tests.bench.hollow PKI_FOLDER COUNT MASTER,MASTER,... [--follow]``.
+"""Hollow nodes: ``python -m tests.bench.hollow PKI_DIRECTORY COUNT MASTER,MASTER,... [--follow]``.
 
 Each node has its own certificate and connection, registers, and sends heartbeats. With ``--follow`` it also streams its
-assignments like a real worker. The nodes run no pods and report no pod status. PKI_FOLDER contains the cluster's CA and
+assignments like a real worker. The nodes run no pods and report no pod status. PKI_DIRECTORY contains the cluster's CA and
 its key. The program prints ``ready`` when all nodes are registered, and exits at EOF on stdin.
 """
 

@@ -4,7 +4,7 @@
         registry.start(lab); cluster.start_masters(); cluster.start_workers()
         cluster.cli("get", "pods"); cluster.kubectl("get", "pods"); cluster.api.items(PODS)
 
-All three clients run on the network segment, outside the hosts. Each role logs to ``lab.folder/HOST-ROLE.log``. If the
+All three clients run on the network segment, outside the hosts. Each role logs to ``lab.directory/HOST-ROLE.log``. If the
 block raises an exception, the tail of every log is printed.
 """
 
