@@ -118,7 +118,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=3.0, help="length of one load run")
     parser.add_argument("--kills", type=int, default=10)
-    parser.add_argument("--folder", help="where the masters keep their logs (a real disk)")
+    parser.add_argument("--directory", help="where the masters keep their logs (a real disk)")
     parser.add_argument("--output")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(dir=options.directory) as directory, masters(Path(directory)) as cluster:

@@ -99,7 +99,7 @@ def main() -> int:
     parser.add_argument("--only", default=",".join(_PARTS), help="parts to measure, separated by commas")
     parser.add_argument("--rounds", type=int)
     parser.add_argument("--seconds", type=float)
-    parser.add_argument("--folder", default="/var/tmp", help="on the disk to measure on")
+    parser.add_argument("--directory", default="/var/tmp", help="on the disk to measure on")
     parser.add_argument(_INSIDE, action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     only = options.only.split(",")
