@@ -1,8 +1,8 @@
 """Hollow nodes: ``python -m tests.bench.hollow PKI_DIRECTORY COUNT MASTER,MASTER,... [--follow]``.
 
 Each node has its own certificate and connection, registers, and sends heartbeats. With ``--follow`` it also streams its
-assignments like a real worker. The nodes run no pods and report no pod status. PKI_DIRECTORY contains the cluster's CA and
-its key. The program prints ``ready`` when all nodes are registered, and exits at EOF on stdin.
+assignments like a real worker. The nodes run no pods and report no pod status. PKI_DIRECTORY holds the cluster's CA
+and its key. The program prints ``ready`` when all nodes are registered, and exits at EOF on stdin.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@
         registry.start(lab); cluster.start_masters(); cluster.start_workers()
         cluster.cli("get", "pods"); cluster.kubectl("get", "pods"); cluster.api.items(PODS)
 
-All three clients run on the network segment, outside the hosts. Each role logs to ``lab.directory/HOST-ROLE.log``. If the
-block raises an exception, the tail of every log is printed.
+All three clients run on the network segment, outside the hosts. Each role logs to ``lab.directory/HOST-ROLE.log``.
+If the block raises an exception, the tail of every log is printed.
 """
 
 from __future__ import annotations
