@@ -175,10 +175,11 @@ class BackupManager:
                 raise Unavailable(f"the backup could not be written: {problem}") from error
             self._update_report(problem="")
             await self.refresh_status()
+            entries = await self.entries()  # under the lock, because the next backup may prune this one
         self._backup_created.set()
         self._backup_created = trio.Event()
         get_logger().info("backup created", name=path.name, reason=reason)
-        return next(entry for entry in await self.entries() if entry.name == path.name)
+        return next(entry for entry in entries if entry.name == path.name)
 
     async def before_restore(self, spare: str) -> BackupEntry:
         """Back up the state that a restore is about to replace."""

@@ -159,6 +159,27 @@ async def test_retention_keeps_the_newest_and_the_spared_backup(tmp_path: Path) 
         nursery.cancel_scope.cancel()
 
 
+async def test_create_returns_its_backup_although_the_next_one_prunes_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = FixedClock(build.NOW)
+    mine = keeper(tmp_path, LocalStore(), clock=clock, keep=1)
+    recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
+    entries = mine.entries
+
+    async def list_after_the_next_backup() -> list[directory.BackupEntry]:
+        if not mine._one_at_a_time.locked() and clock.time == build.NOW:
+            clock.time += DAY
+            await mine.create("daily")
+        return await entries()
+
+    monkeypatch.setattr(mine, "entries", list_after_the_next_backup)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(mine.key_sync.run)
+        assert (await mine.create("by hand")).header.made_at == build.NOW
+        nursery.cancel_scope.cancel()
+
+
 async def test_future_dated_backup_does_not_evict_or_replace_new_ones(tmp_path: Path) -> None:
     """The clock was once ahead, and has since been corrected."""
     clock = FixedClock(build.NOW + 400 * DAY)
