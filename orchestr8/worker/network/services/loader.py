@@ -43,6 +43,7 @@ class ServiceLoader:
         self._lock = trio.Lock()
         self._desired: DesiredServices | None = None
         self._loaded: DesiredServices | None = None
+        self._conntrack_ports: tuple[ProxyPort, ...] = ()  # the ports for which conntrack has no stale entries
         self._tables: dict[nft_table.Family, nft_table.NftTable] = {}  # the tables in effect
         self._rules: dict[ruleset.LocalAddresses, ruleset.RulesByPort] = {}
         self._foreign_changes: int | None = None  # counter value when the tables were last verified
@@ -57,6 +58,7 @@ class ServiceLoader:
             desired = self._desired
             if desired == self._loaded:
                 await self._restore()
+                await self._remove_stale_conntrack_entries(desired)
                 return
             self._earliest = trio.current_time() + LOAD_SECONDS_MIN
             rules: dict[ruleset.LocalAddresses, ruleset.RulesByPort] = {
@@ -64,10 +66,9 @@ class ServiceLoader:
                 for local in desired.local_addresses
             }
             await self._apply_tables([ruleset.service_table(rules[local], local, desired.routes) for local in rules])
-            self._rules = rules
-            await self._remove_stale_conntrack_entries(desired)
-            self._loaded = desired
+            self._rules, self._loaded = rules, desired
             await self.route_loopback()
+            await self._remove_stale_conntrack_entries(desired)
 
     async def route_loopback(self) -> None:
         """Enable route_localnet on the links of pods with host ports. The guard rules must already be loaded."""
@@ -83,7 +84,7 @@ class ServiceLoader:
     async def remove(self) -> None:
         async with self._lock:
             await self._commands.nft(nft_table.removal("ip") + nft_table.removal("ip6"))
-            self._loaded, self._tables = None, {}
+            self._loaded, self._tables, self._conntrack_ports = None, {}, ()
 
     async def _apply_tables(self, tables: list[nft_table.NftTable]) -> None:
         """Load the changes. Fall back to replacing the tables if there is no valid diff or the kernel rejects it."""
@@ -134,12 +135,15 @@ class ServiceLoader:
         self._foreign_changes = foreign_changes if foreign_changes == self._commands.foreign_rule_changes() else None
 
     async def _remove_stale_conntrack_entries(self, desired: DesiredServices) -> None:
-        """Remove conntrack entries whose backend is gone, including on the first load."""
-        before = self._loaded.ports if self._loaded is not None else ()
+        """Remove conntrack entries whose backend is gone, including on the first load and after a failed attempt."""
+        if desired.ports == self._conntrack_ports:
+            return
+        before, self._conntrack_ports = self._conntrack_ports, ()
         for local in desired.local_addresses:
             udp = [port for port in desired.ports if port.protocol == "udp" and local.is_family_of(port)]
             if udp and udp != [port for port in before if port.protocol == "udp" and local.is_family_of(port)]:
                 await conntrack.remove_stale(self._commands, udp, local.node_ip)
+        self._conntrack_ports = desired.ports
 
     async def _read_affinity(self, table: nft_table.NftTable) -> dict[str, tuple[str, ...]]:
         """Return the current session affinity entries, so that the new table can keep them."""

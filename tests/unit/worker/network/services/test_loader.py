@@ -171,3 +171,39 @@ async def test_table_is_deleted_when_the_node_loses_its_ip_family(autojump_clock
     assert recorder.texts[1:] == ["table ip6 o8\ndelete table ip6 o8\n"]
     await loaded.load(both)
     assert "table ip6 o8 {" in recorder.texts[-1]
+
+
+class FailingConntrack(Recorder):
+    def __init__(self) -> None:
+        super().__init__()
+        self.is_failing = False
+        self.cleanups = 0
+
+    async def run(self, *argv: str, stdin: str = "") -> str:
+        if argv[0] != "conntrack":
+            return await super().run(*argv, stdin=stdin)
+        if self.is_failing:
+            raise NetworkFailed("conntrack failed")
+        self.cleanups += 1
+        return ""
+
+
+def dns(last: int) -> DesiredServices:
+    backend = Backend(f"10.70.1.{last}", 53)
+    port = ProxyPort(name="d/dns/53", cluster_ip="10.96.0.2", protocol="udp", port=53, backends=(backend,))
+    return DesiredServices((port,), (), (PLACE,))
+
+
+@pytest.mark.parametrize("last", [1, 2], ids=["reverted", "retried"])
+async def test_load_after_a_conntrack_failure_applies_rules_and_cleans_up(autojump_clock: MockClock, last: int) -> None:
+    recorder = FailingConntrack()
+    loaded = tables(recorder)
+    await loaded.load(dns(1))
+    recorder.is_failing = True
+    with pytest.raises(NetworkFailed):
+        await loaded.load(dns(2))
+    recorder.is_failing = False
+    for _ in range(2):
+        await loaded.load(dns(last))
+    assert f"dnat to 10.70.1.{last}:53" in recorder.texts[-1]
+    assert recorder.cleanups == 2
