@@ -16,7 +16,7 @@ from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.errors import BadRequest, NotFound, Unavailable
 
 Document = dict[str, Any]
 Check = Callable[[Document | None], bool]  # the argument is None if the object does not exist
@@ -69,7 +69,7 @@ def wait(
     items = selection.items(cluster, what)
     if not items and conditions != ("delete",):
         raise NotFound("no matching resources found")
-    overdue = []
+    overdue, has_responded = [], False
     with output.ProgressLine() as progress:
         for text, check in checks:
             for item in items:
@@ -81,6 +81,13 @@ def wait(
                         if text not in ("create", "delete"):
                             raise
                         document = None
+                    except Unavailable:
+                        # Outlast an election or a restart, but report at once a cluster that never responded.
+                        if not has_responded or time.monotonic() >= deadline:
+                            raise
+                        time.sleep(_POLL_SECONDS)
+                        continue
+                    has_responded = True
                     if text == "delete" and document is not None:
                         # A controller can create a replacement with the same name between two polls.
                         uid = document["metadata"].get("uid")
