@@ -15,7 +15,7 @@ from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.transport.websocket import Channels
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
-from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
 
 _DATA, _ERROR = 0, 1
 _MAX_CONNECTIONS = 64
@@ -124,10 +124,7 @@ def _relay(client: socket.socket, channels: Channels) -> None:
                     data = client.recv(_READ_BYTES)
                 except OSError:
                     return
-                if data:
-                    channels.send(_DATA, data)
-                else:
-                    channels.close_channel(_DATA)
+                if not _send(channels, data):
                     reading = [channels]
             if channels in ready or channels.waiting:
                 for channel, data in channels.received():
@@ -140,3 +137,15 @@ def _relay(client: socket.socket, channels: Channels) -> None:
                             client.sendall(data)
                         except OSError:
                             return
+
+
+def _send(channels: Channels, data: bytes) -> bool:
+    """Send the client's data, or its EOF if ``data`` is empty. Return whether more can be sent."""
+    try:
+        if data:
+            channels.send(_DATA, data)
+        else:
+            channels.close_channel(_DATA)
+    except Unavailable:
+        return False  # the pod may have closed the connection with its response still unread
+    return bool(data)
