@@ -92,7 +92,7 @@ class Lab:
         return self.portal.call(partial(function, *arguments, **more))
 
     def get(self, kind, name):
-        return self.run(self.api.made, "GET", path(kind, name))
+        return self.run(self.api.request, "GET", path(kind, name))
 
     def exists(self, kind, name):
         return self.run(self.api.call, "GET", path(kind, name)).status == 200
@@ -106,16 +106,16 @@ class Lab:
             old = self.run(self.api.call, "GET", path(kind, name))
             if old.status == 200:
                 newer = {**each, "metadata": {**meta, "resourceVersion": old.value["metadata"]["resourceVersion"]}}
-                self.run(self.api.made, "PUT", f"{path(kind, name)}?fieldValidation=Strict", newer)
+                self.run(self.api.request, "PUT", f"{path(kind, name)}?fieldValidation=Strict", newer)
             else:
                 collection = path(kind, name).rpartition("/")[0]
-                self.run(self.api.made, "POST", f"{collection}?fieldValidation=Strict", each)
+                self.run(self.api.request, "POST", f"{collection}?fieldValidation=Strict", each)
         self.settle()
 
     def patch(self, kind, name, body, part=""):
         self._clock.jump(1)
         self.run(
-            self.api.made,
+            self.api.request,
             "PATCH",
             f"{path(kind, name)}{part}?fieldValidation=Strict",
             body,
@@ -124,7 +124,7 @@ class Lab:
         self.settle()
 
     def delete(self, kind, name):
-        self.run(self.api.made, "DELETE", path(kind, name))
+        self.run(self.api.request, "DELETE", path(kind, name))
         self.settle()
 
     def configure(self, **spec):
@@ -198,7 +198,9 @@ class Lab:
             kind, name = key.kind.partition(".")[0], f"{key.namespace}/{key.name}"
             if (status := self.view.stored(*key).obj.status) and kind != "ReferenceGrant":
                 sent = {**self.get(kind, name), "status": status}
-                assert self.run(self.api.made, "PUT", f"{path(kind, name)}/status?dryRun=All", sent)["status"] == status
+                assert (
+                    self.run(self.api.request, "PUT", f"{path(kind, name)}/status?dryRun=All", sent)["status"] == status
+                )
 
     # -- conditions, as their reason with the prefix "not " if False --
 

@@ -59,7 +59,7 @@ def test_bundled_crds_have_the_stated_version_and_round_trip_unchanged(lab):
         sent, stored = shipped(name), lab.get(KIND, name)
         assert stored["metadata"]["annotations"][BUNDLE] == installation.VERSION
         sent["metadata"]["resourceVersion"] = stored["metadata"]["resourceVersion"]
-        assert lab.run(lab.api.made, "PUT", f"{path(KIND, name)}?dryRun=All", sent)["spec"] == stored["spec"]
+        assert lab.run(lab.api.request, "PUT", f"{path(KIND, name)}?dryRun=All", sent)["spec"] == stored["spec"]
 
 
 def test_only_crds_that_we_installed_are_upgraded(lab):
@@ -73,7 +73,7 @@ def test_a_newer_release_can_be_applied_over_ours_without_force(lab):
     newer = shipped(GRANTS, "v1.7.0")
     newer["spec"]["versions"][0]["additionalPrinterColumns"] = []
     applying = f"{path(KIND, GRANTS)}?fieldManager=kubectl"
-    lab.run(lab.api.made, "PATCH", applying, newer, content_type="application/apply-patch+yaml")
+    lab.run(lab.api.request, "PATCH", applying, newer, content_type="application/apply-patch+yaml")
     lab.apply(gateway(), route())
     assert (version_of(lab, GRANTS), lab.reaches()) == ("v1.7.0", "v1")
 
@@ -96,7 +96,7 @@ def test_edit_role_writes_routes_and_admin_role_writes_gateways(lab):
     def may(role, obj):
         binding = {"metadata": {"generateName": "b"}, "subjects": [{"kind": "User", "name": role}]}
         binding["roleRef"] = {"kind": "ClusterRole", "name": role}
-        lab.run(lab.api.made, "POST", "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings", binding)
+        lab.run(lab.api.request, "POST", "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings", binding)
         who = ClientCertificate(role, ())
         assert lab.run(lab.api.call, "GET", path(obj["kind"]), who=who).status == 200
         return lab.run(lab.api.call, "POST", f"{path(obj['kind'])}?dryRun=All", obj, who=who).status == 201
