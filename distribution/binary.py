@@ -54,7 +54,7 @@ def version_of(wheel: Path) -> tuple[str, str]:
 def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
     debian = _debian_packages(cache, architecture)
     python = downloads.python_packages(cache, architecture)
-    kubectl = downloads.kubectl_package(cache, architecture)
+    programs = {each: downloads.program_package(cache, each, architecture) for each in downloads.PROGRAMS}
     own_files = bundled.wheel_files(wheel)
     code = {
         f"{tree.PACKAGES}/{name}": Entry(content)
@@ -66,7 +66,8 @@ def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
     code |= for_browsers.files | definitions.files
 
     def pack_bundled(directory: Path) -> None:
-        bundles = [bundled.interpreter(debian), *map(bundled.python_package, python), bundled.kubectl(kubectl)]
+        bundles = [bundled.interpreter(debian), *map(bundled.python_package, python)]
+        bundles += [bundled.program(program, package) for program, package in programs.items()]
         files = {name: entry for bundle in bundles for name, entry in bundle.files.items()}
         _save_part(
             directory, Bundle(_with_bytecode(cache, files), [each for bundle in bundles for each in bundle.components])
@@ -76,7 +77,7 @@ def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
         _save_part(directory, Bundle(_with_bytecode(cache, code), []))
 
     debian_contents = [each.read_bytes() for each in debian]
-    fetched = [*debian_contents, *(each.read_bytes() for each in (*python, kubectl))]
+    fetched = [*debian_contents, *(each.read_bytes() for each in (*python, *programs.values()))]
     others, components = _load_part(cache.result(f"bundled-{architecture}", fetched, pack_bundled))
     own_inputs = [*debian_contents, *(name.encode() + b"\0" + entry.content for name, entry in code.items())]
     own, _ = _load_part(cache.result("code", own_inputs, pack_code))
@@ -115,6 +116,7 @@ def _commands() -> dict[str, Entry]:
         tree.COMMAND: _launcher(_PYTHON, tree.INTERPRETER, "-I -S -B -m orchestr8"),
         _PYTHON: _launcher(_PYTHON, tree.INTERPRETER, "-S -B"),
         tree.KUBECTL: _launcher(tree.KUBECTL, bundled.KUBECTL, ""),
+        tree.RESTIC: _launcher(tree.RESTIC, bundled.RESTIC, ""),
     }
 
 

@@ -17,13 +17,14 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from distribution.build_support import BuildError, run, sha256
-from distribution.downloads import KUBECTL_VERSION
+from distribution.downloads import Program
 from orchestr8.master.ingress.gateway import installation
 from orchestr8.release import tree
 from orchestr8.release.archive import Entry
 
 LICENSES = "share/licenses"
 KUBECTL = "libexec/kubectl"
+RESTIC = "libexec/restic"
 GATEWAY_DEFINITIONS = "orchestr8/master/ingress/gateway/standard_channel/"
 BROWSER_LIBRARIES = "orchestr8/dashboard/vendor/"
 
@@ -156,25 +157,25 @@ def wheel_files(wheel: Path) -> dict[str, bytes]:
         return {name: packed.read(name) for name in packed.namelist() if not name.endswith("/")}
 
 
-def kubectl(package: Path) -> Bundle:
-    """Extract kubectl and its licences from conda-forge's or Debian's package."""
+def program(wanted: Program, package: Path) -> Bundle:
+    """Extract a program and its licences from conda-forge's or Debian's package."""
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
         if package.suffix == ".deb":
             run("dpkg-deb", "--extract", package, root)
-            program, licenses = root / "usr/bin/kubectl", root / "usr/share/doc/kubectl"
-            component = _debian_component(package, "Apache-2.0", "debian-13")
+            binary, licenses = root / "usr/bin" / wanted.name, root / "usr/share/doc" / wanted.name
+            component = _debian_component(package, wanted.license, "debian-13")
         else:
             with zipfile.ZipFile(package) as packed:
                 packed.extractall(root)
             for inner in root.glob("*.tar.zst"):
                 run("tar", "--zstd", "-xf", inner, "-C", root)
-            program, licenses = root / "bin/kubectl", root / "info/licenses"
-            purl = f"pkg:conda/kubernetes-client@{KUBECTL_VERSION}?channel=conda-forge&subdir=linux-64"
-            component = Component("kubectl", KUBECTL_VERSION, purl, "Apache-2.0", sha256(package.read_bytes()))
+            binary, licenses = root / "bin" / wanted.name, root / "info/licenses"
+            purl = f"pkg:conda/{wanted.conda_name}@{wanted.version}?channel=conda-forge&subdir=linux-64"
+            component = Component(wanted.name, wanted.version, purl, wanted.license, sha256(package.read_bytes()))
         texts = {each: path for each, path in _files_in(licenses) if path.suffix != ".gz"}
-        files = {f"{LICENSES}/kubectl/{each}": Entry(path.read_bytes()) for each, path in texts.items()}
-        return Bundle({KUBECTL: _entry(program), **files}, [component])
+        files = {f"{LICENSES}/{wanted.name}/{each}": Entry(path.read_bytes()) for each, path in texts.items()}
+        return Bundle({f"libexec/{wanted.name}": _entry(binary), **files}, [component])
 
 
 def _debian_component(package: Path, license_: str, release: str) -> Component:

@@ -42,7 +42,7 @@ Section: admin
 Priority: optional
 Description: turns Linux hosts into a cluster that runs pods through Podman
  Master, worker and command line of a Kubernetes-compatible orchestrator, with
- kubectl. Installing it starts nothing: see orchestr8(1).
+ kubectl and restic. Installing it starts nothing: see orchestr8(1).
 """
 _COPYRIGHT = f"""\
 orchestr8 is under the Apache License 2.0: /usr/share/common-licenses/Apache-2.0.

@@ -1,4 +1,4 @@
-"""Downloads what a release bundles: Debian packages, the locked Python packages and kubectl. Installs nothing.
+"""Downloads what a release bundles: Debian packages, the locked Python packages, kubectl and restic. Installs nothing.
 
 apt verifies Debian's packages against the archive's signature. Everything else is verified against a hash in the source
 tree.
@@ -13,6 +13,7 @@ import time
 import urllib.request
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from packaging.markers import Marker
 from rattler import Channel
@@ -20,14 +21,42 @@ from rattler import Channel
 from distribution.build_support import SOURCE, BuildError, Cache, run, sha256
 
 DEBIAN_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
-KUBECTL_VERSION = "1.34.3"
 
-_KUBECTL_PACKAGE = f"kubernetes-client-{KUBECTL_VERSION}-h6950dcc_0.conda"
-_KUBECTL_SHA256 = "1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e"
 _KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
 _GLIBC_MINOR = 36  # Debian 12's
 _DOWNLOAD_SECONDS = 180
 _STARTED = str(time.time()).encode()
+
+
+class Program(NamedTuple):
+    """A third-party program in a release. All fields but ``name`` and ``license`` describe conda-forge's package."""
+
+    name: str
+    license: str
+    conda_name: str
+    version: str
+    conda_build: str
+    sha256: str
+
+
+PROGRAMS = (
+    Program(
+        name="kubectl",
+        license="Apache-2.0",
+        conda_name="kubernetes-client",
+        version="1.34.3",
+        conda_build="h6950dcc_0",
+        sha256="1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e",
+    ),
+    Program(
+        name="restic",
+        license="BSD-2-Clause",
+        conda_name="restic",
+        version="0.18.1",
+        conda_build="ha8f183a_0",
+        sha256="1e2d4fe6361205cc1e40282284fe616f504999368f5bed1a5791b670a63f451c",
+    ),
+)
 
 
 def own_release() -> str:
@@ -91,11 +120,12 @@ def python_packages(cache: Cache, architecture: str) -> list[Path]:
     return sorted(cache.download(f"python-{architecture}", [wanted.encode()], fetch).iterdir())
 
 
-def kubectl_package(cache: Cache, architecture: str) -> Path:
-    """Return the kubectl package: conda-forge's for x86-64, and otherwise Debian 13's, which is somewhat older."""
+def program_package(cache: Cache, program: Program, architecture: str) -> Path:
+    """Return a program's package: conda-forge's for x86-64, and otherwise Debian 13's, which is older."""
     if architecture != "x86_64":
-        return debian_packages(cache, "trixie", architecture, ["kubectl"])[0]
-    url = f"{Channel('conda-forge').base_url.rstrip('/')}/linux-64/{_KUBECTL_PACKAGE}"
+        return debian_packages(cache, "trixie", architecture, [program.name])[0]
+    file_name = f"{program.conda_name}-{program.version}-{program.conda_build}.conda"
+    url = f"{Channel('conda-forge').base_url.rstrip('/')}/linux-64/{file_name}"
 
     def fetch(directory: Path) -> None:
         try:
@@ -103,11 +133,11 @@ def kubectl_package(cache: Cache, architecture: str) -> Path:
                 content = response.read()
         except OSError as error:
             raise BuildError(f"{url}: {error}; the first build needs the network") from error
-        if sha256(content) != _KUBECTL_SHA256:
-            raise BuildError(f"{url} does not have the SHA-256 {_KUBECTL_SHA256}")
-        (directory / _KUBECTL_PACKAGE).write_bytes(content)
+        if sha256(content) != program.sha256:
+            raise BuildError(f"{url} does not have the SHA-256 {program.sha256}")
+        (directory / file_name).write_bytes(content)
 
-    return cache.download("kubectl", [_KUBECTL_SHA256.encode()], fetch) / _KUBECTL_PACKAGE
+    return cache.download(program.name, [program.sha256.encode()], fetch) / file_name
 
 
 def _requirements(architecture: str) -> str:

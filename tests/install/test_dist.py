@@ -83,7 +83,7 @@ def test_sbom_is_valid_cyclonedx_and_every_component_has_a_licence(built):
         with tarfile.open(fileobj=release, mode="r:gz") as tar:
             names = [name.split("/") for name in tar.getnames()]
     licensed = {name[2] for name in names if name[:2] == ["share", "licenses"]} - {"orchestr8", "common-licenses"}
-    assert {each["name"] for each in components} == licensed > {"libc6", "libssl3", "kubectl", "trio", "xterm"}
+    assert {each["name"] for each in components} == licensed > {"libc6", "libssl3", "kubectl", "restic", "trio", "xterm"}
     spdx = get_spdx_licensing()
     for each in components:
         assert PackageURL.from_string(each["purl"]).version == each["version"]
@@ -112,10 +112,12 @@ def test_binary_runs_without_python_network_or_host_libraries(system, tmp_path):
     shutil.copy(Path(__file__).with_name("self_check.py"), tmp_path / "given")
     line = """if command -v python3; then exit 1; fi
         PYTHONHOME=/nowhere /mnt/orchestr8 kubectl version --client | head -n 1
+        /var/cache/orchestr8/*/bin/restic version
         /var/cache/orchestr8/*/bin/python3 -I /mnt/self_check.py"""
     unshare = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child"]
-    kubectl, found = output(*unshare, "sh", "-ec", ENTER, root, tmp_path, line).splitlines()
+    kubectl, restic, found = output(*unshare, "sh", "-ec", ENTER, root, tmp_path, line).splitlines()
     assert kubectl.startswith("Client Version: v1.")
+    assert restic.startswith("restic 0.18.")
     assert json.loads(found) == {
         "addresses": ["127.0.0.8", "127.0.0.9"],
         "authorities": True,
