@@ -7,7 +7,10 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, NfsShare, VolumeFailed
+from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
+from orchestr8.api.storage.trash_entry import TrashOrigin
+from orchestr8.worker.agent.host.volumes.base import FrozenFiles, FsGroupOwnership, NfsShare, VolumeFailed
+from tests.fakes.trash import FakeTrash
 
 
 class FakeVolumes:
@@ -24,6 +27,11 @@ class FakeVolumes:
         self.mounted: dict[tuple[str, str], str] = {}
         self.owned: dict[tuple[str, str], int] = {}
         self.filled: dict[str, str] = {}  # path of a volume -> source path in the image
+        self.trash = FakeTrash()
+
+    async def features(self) -> tuple[str, ...]:
+        await trio.lowlevel.checkpoint()
+        return (TRASH_FEATURE,)
 
     async def directories(self) -> frozenset[str]:
         await trio.lowlevel.checkpoint()
@@ -37,9 +45,19 @@ class FakeVolumes:
             self.data[name] = b""
         return f"{self.root}/{name}"
 
-    async def remove(self, name: str) -> None:
+    async def remove(self, origin: TrashOrigin) -> None:
         await trio.lowlevel.checkpoint()
-        self.data.pop(name, None)
+        if origin.volume in self.data:
+            self.trash.add(self.data.pop(origin.volume), origin)
+
+    async def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
+        await trio.lowlevel.checkpoint()
+        self.replace(name, self.trash.take(entry_id), replaced)
+
+    def replace(self, name: str, data: bytes, replaced: TrashOrigin) -> None:
+        if name in self.data:
+            self.trash.add(self.data[name], replaced)
+        self.data[name] = data
 
     async def directory_bytes(self, name: str) -> int:
         await trio.lowlevel.checkpoint()
@@ -89,6 +107,15 @@ class FakeVolumes:
         self.mounted = {key: value for key, value in self.mounted.items() if key[0] != pod_uid}
 
     @asynccontextmanager
+    async def stage(self, name: str, layout: VolumeLayout) -> AsyncIterator[_Staging]:
+        await trio.lowlevel.checkpoint()
+        yield _Staging(self, name)
+
+    @asynccontextmanager
+    async def frozen(self, name: str) -> AsyncIterator[FrozenFiles]:
+        yield FrozenFiles(path=await self.ensure_directory(name, make=False))
+
+    @asynccontextmanager
     async def read(self, name: str) -> AsyncIterator[AsyncIterator[bytes]]:
         await trio.lowlevel.checkpoint()
         if name not in self.data:
@@ -96,9 +123,20 @@ class FakeVolumes:
         yield _pieces(self.data[name])
 
     @asynccontextmanager
-    async def write(self, name: str) -> AsyncIterator[_Writing]:
+    async def write(self, name: str, layout: VolumeLayout) -> AsyncIterator[_Writing]:
         await trio.lowlevel.checkpoint()
         yield _Writing(self, name)
+
+
+class _Staging:
+    def __init__(self, volumes: FakeVolumes, name: str) -> None:
+        self.path = f"{volumes.root}/{name}.incoming"
+        self._volumes = volumes
+        self._name = name
+
+    async def publish(self, replaced: TrashOrigin) -> None:
+        await trio.lowlevel.checkpoint()
+        self._volumes.replace(self._name, b"", replaced)
 
 
 class _Writing:
@@ -111,11 +149,11 @@ class _Writing:
         await trio.lowlevel.checkpoint()
         self._pieces += piece
 
-    async def finish(self) -> int:
+    async def finish(self, replaced: TrashOrigin) -> int:
         await trio.lowlevel.checkpoint()
         if not self._pieces.endswith(b"."):
             raise VolumeFailed("cannot restore the archive: the trailer is missing")
-        self._volumes.data[self._name] = self._pieces[:-1]
+        self._volumes.replace(self._name, self._pieces[:-1], replaced)
         return len(self._pieces) - 1
 
 

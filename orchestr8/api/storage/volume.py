@@ -8,14 +8,15 @@ from __future__ import annotations
 from typing import Annotated, Any, ClassVar
 
 from orchestr8.api.fields import ApiStruct, Quantity, Time, about, always, empty
-from orchestr8.api.meta import Object, ObjectMeta, ObjectReference
+from orchestr8.api.meta import Object, ObjectMeta, ObjectReference, with_metadata
 from orchestr8.api.pods.placement import NodeSelector
 from orchestr8.api.pods.volumes import HostPathVolumeSource, NFSVolumeSource
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.well_known import HOSTNAME_LABEL
 
 PROVISIONER = "orchestr8.io/local"  # a directory on a node's disk, created and removed by that node
-LOCAL_CLASS = "local"
+DISK_PROVISIONER = "orchestr8.io/disk"  # likewise, but a file system of its own with a size limit
+LOCAL_CLASS, DISK_CLASS = "local", "disk"
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"  # annotation
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"  # annotation of a volume provisioned for a claim
 PROTECTION = "kubernetes.io/pv-protection"  # finalizer that keeps a volume while a claim is bound to it
@@ -25,7 +26,10 @@ NODE_FINALIZER = "orchestr8.io/folder"  # keeps a volume until its node has remo
 # annotation of a local volume: its directory exists and must never be re-created
 DIRECTORY_CREATED = "orchestr8.io/made"
 BUSY = "orchestr8.io/busy"  # annotation of a volume that is being moved or restored: the deadline and the reason
-LEFT_ON = "orchestr8.io/left-on"  # annotation of a moved volume: the node that still has its old directory
+# Annotation of a moved or restored volume: the nodes, separated by commas, that still have to trash their old copy.
+STALE_ON = "orchestr8.io/stale-on"
+LEFT_ON = "orchestr8.io/left-on"  # what released masters write instead; released workers respond by erasing the copy
+RESTORE_PENDING = "orchestr8.io/restore-pending"  # annotation: restore the newest backup unless the data still exists
 
 
 class TopologySelectorLabelRequirement(ApiStruct, frozen=True, kw_only=True):
@@ -151,8 +155,19 @@ class PersistentVolume(Object, frozen=True, kw_only=True):
 
 
 def is_locally_provisioned(volume: PersistentVolume) -> bool:
-    """Return whether our local provisioner manages the volume, so that a node creates and removes its directory."""
-    return volume.metadata.annotations.get(PROVISIONED_BY) == PROVISIONER
+    """Return whether one of our provisioners manages the volume, so that a node creates and removes its directory."""
+    return volume.metadata.annotations.get(PROVISIONED_BY) in (PROVISIONER, DISK_PROVISIONER)
+
+
+def stale_nodes(volume: PersistentVolume) -> frozenset[str]:
+    """Return the names of the nodes that may still have an outdated copy of the volume."""
+    annotations = volume.metadata.annotations
+    return frozenset({*annotations.get(STALE_ON, "").split(","), annotations.get(LEFT_ON, "")} - {""})
+
+
+def with_stale_nodes(volume: PersistentVolume, nodes: frozenset[str]) -> PersistentVolume:
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in (STALE_ON, LEFT_ON)}
+    return with_metadata(volume, annotations=annotations | ({STALE_ON: ",".join(sorted(nodes))} if nodes else {}))
 
 
 def node_of(volume: PersistentVolume) -> str:

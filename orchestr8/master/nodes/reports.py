@@ -24,7 +24,7 @@ from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.volume import DIRECTORY_CREATED, LEFT_ON, NODE_FINALIZER, PersistentVolume
+from orchestr8.api.storage.volume import DIRECTORY_CREATED, NODE_FINALIZER, PersistentVolume
 from orchestr8.errors import Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
 from orchestr8.master.scheduler.volume_matching import node_holding
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
@@ -202,7 +202,7 @@ class VolumeDirectoryReportsParams(msgspec.Struct, frozen=True):
 
 
 def must_remove_directory(view: View, volume: PersistentVolume, node: str) -> bool:
-    return volume.metadata.annotations.get(LEFT_ON) == node or _must_delete_data(view, volume, node)
+    return node in storage.stale_nodes(volume) or _must_delete_data(view, volume, node)
 
 
 def volume_report_step(view: View, node: str, report: VolumeDirectoryReport) -> TransactionStep | None:
@@ -211,9 +211,8 @@ def volume_report_step(view: View, node: str, report: VolumeDirectoryReport) -> 
     if volume is None or volume.metadata.uid != report.uid:
         return None
     meta = volume.metadata
-    if report.what == "left" and meta.annotations.get(LEFT_ON) == node:
-        annotations = {key: value for key, value in meta.annotations.items() if key != LEFT_ON}
-        changed = with_metadata(volume, annotations=annotations)
+    if report.what == "left" and node in storage.stale_nodes(volume):
+        changed = storage.with_stale_nodes(volume, storage.stale_nodes(volume) - {node})
     elif report.what == "removed" and _must_delete_data(view, volume, node):
         changed = without_finalizer(volume, NODE_FINALIZER)
     elif report.what == "made" and DIRECTORY_CREATED not in meta.annotations and _is_on_node(view, volume, node):

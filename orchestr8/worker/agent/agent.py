@@ -78,8 +78,9 @@ from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
 from orchestr8.worker.agent.volumes.certificates import PodCredentials
-from orchestr8.worker.agent.volumes.persistent_volumes import VolumeDirectoryCleanup, VolumeTransferService
+from orchestr8.worker.agent.volumes.persistent_volumes import VolumeDirectoryCleanup
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
+from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, VolumeTransferService
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork
 from orchestr8.worker.runtime.base import Runtime
@@ -385,7 +386,8 @@ class _Agent:
         context, tasks = core.context, core.tasks
         host, assignments = context.host, context.assignments
         service = pod_stream_service(context.runtime, pod_network, TasksByApiUid(tasks, assignments), context.clock)
-        service.include(VolumeTransferService(host.volumes, assignments).service)
+        replacer = VolumeReplacer(host.volumes, assignments, context.settings.node_name)
+        service.include(VolumeTransferService(host.volumes, replacer).service)
         service.include(log_search_service(context, tasks, node.deleted_logs))
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, node.loaded_images.received))

@@ -136,6 +136,7 @@ class NodeStatusManager:
         context = self._context
         await self._devices.refresh(context.host)
         has_haproxy = await context.host.has_haproxy()
+        volume_features = await context.host.volumes.features()
         self._status = node_status(
             context.settings,
             self._node_ips(),
@@ -150,6 +151,7 @@ class NodeStatusManager:
             runtime_problem=self._health.problem,
             stopping=self._stopping,
             has_haproxy=has_haproxy,
+            volume_features=volume_features,
             before=self._status,
             now=context.clock.now(),
         )
@@ -188,6 +190,7 @@ def node_status(
     runtime_problem: RuntimeProblem | None,
     stopping: bool = False,
     has_haproxy: bool = False,
+    volume_features: tuple[str, ...] = (),
     before: NodeStatus,
     now: dt.datetime,
 ) -> NodeStatus:
@@ -209,7 +212,7 @@ def node_status(
             _conditions(pressures, runtime_problem, stopping, network.conditions, before, now.replace(microsecond=0))
         ),
         daemon_endpoints=NodeDaemonEndpoints(kubelet_endpoint=DaemonEndpoint(port=settings.kubelet_port)),
-        declared_features=(CLAIMS_FEATURE, HAPROXY_FEATURE) if has_haproxy else (CLAIMS_FEATURE,),
+        declared_features=(CLAIMS_FEATURE, *([HAPROXY_FEATURE] if has_haproxy else []), *volume_features),
         devices=dict(devices),
         newest_images=newest,
         overlay=network.overlay,

@@ -15,12 +15,11 @@ import hashlib
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 import trio
 
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
+from orchestr8.api.storage.trash_entry import TrashOrigin
+from orchestr8.worker.agent.host.volumes.base import Staging, VolumeFailed
 
 END_BYTES = 512
 _MARK = b"orchestr8 volume 1\n"
@@ -104,10 +103,7 @@ async def _read_chunks(process: trio.Process) -> AsyncIterator[bytes]:
 class ArchiveWriter:
     """Extracts an archive into a volume. Implements ``ArchiveReceiver``."""
 
-    def __init__(self, directories: VolumeDirectories, name: str, staging: Path, process: trio.Process) -> None:
-        self.finished = False
-        self._directories = directories
-        self._name = name
+    def __init__(self, staging: Staging, process: trio.Process) -> None:
         self._staging = staging
         self._process = process
         self._check = ArchiveCheck()
@@ -119,15 +115,13 @@ class ArchiveWriter:
         if data:
             await self._write_to_tar(data)
 
-    async def finish(self) -> int:
+    async def finish(self, replaced: TrashOrigin) -> int:
         if problem := self._check.problem():
             raise VolumeFailed(f"cannot restore the archive: {problem}")
         assert self._process.stdin is not None
         await self._process.stdin.aclose()
         await self._wait_for_tar()
-        with trio.CancelScope(shield=True):  # commit point: the new files become the volume
-            await trio.to_thread.run_sync(self._directories.publish, self._name, self._staging)
-            self.finished = True
+        await self._staging.publish(replaced)
         return self._bytes
 
     async def _write_to_tar(self, chunk: bytes) -> None:
@@ -146,16 +140,9 @@ class ArchiveWriter:
 
 
 @asynccontextmanager
-async def write(directories: VolumeDirectories, name: str) -> AsyncIterator[ArchiveWriter]:
+async def write(staging: Staging) -> AsyncIterator[ArchiveWriter]:
     """Extract into a staging directory that replaces the volume's files on ``finish``. Raises VolumeFailed."""
-    staging = await trio.to_thread.run_sync(directories.new_files, name)
-    command = [*_TAR, "--extract", "--file=-", "--preserve-permissions", "--same-owner", f"--directory={staging}"]
-    process = await trio.lowlevel.open_process(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE)
-    writer = ArchiveWriter(directories, name, staging, process)
-    try:
-        async with _kill_on_exit(process):
-            yield writer
-    finally:
-        if not writer.finished:
-            with trio.CancelScope(shield=True):
-                await trio.to_thread.run_sync(directories.discard, staging)
+    options = ["--extract", "--file=-", "--preserve-permissions", "--same-owner", f"--directory={staging.path}"]
+    process = await trio.lowlevel.open_process([*_TAR, *options], stdin=subprocess.PIPE, stderr=subprocess.PIPE)
+    async with _kill_on_exit(process):
+        yield ArchiveWriter(staging, process)

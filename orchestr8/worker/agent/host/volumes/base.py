@@ -14,6 +14,8 @@ from typing import Protocol
 
 import msgspec
 
+from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.errors import Orchestr8Error
 
 
@@ -56,8 +58,38 @@ class ArchiveReceiver(Protocol):
 
     async def send(self, chunk: bytes) -> None: ...
 
-    async def finish(self) -> int:
+    async def finish(self, replaced: TrashOrigin) -> int:
         """Commit the files and return their size. Raises VolumeFailed if the archive is incomplete or corrupt."""
+        ...
+
+
+class Staging(Protocol):
+    """An empty directory that can replace a volume's files. Leaving the block without ``publish`` discards it."""
+
+    @property
+    def path(self) -> str: ...
+
+    async def publish(self, replaced: TrashOrigin) -> None:
+        """Durably make this the volume's data, and move the previous data to the trash. Raises VolumeFailed."""
+        ...
+
+
+class FrozenFiles(msgspec.Struct, frozen=True, kw_only=True):
+    """A volume's files for reading. Unless they are a snapshot, pods may still be changing them."""
+
+    path: str
+    is_snapshot: bool = False
+
+
+class VolumeTrash(Protocol):
+    """The deleted and replaced data on this node."""
+
+    async def entries(self) -> list[TrashEntry]:
+        """Return the entries, oldest first."""
+        ...
+
+    async def purge(self, entry_id: str) -> None:
+        """Delete an entry permanently. Raises VolumeFailed."""
         ...
 
 
@@ -69,6 +101,13 @@ class VolumeHost(Protocol):
         """Return the parent directory of all volume directories, which is reported to the masters."""
         ...
 
+    @property
+    def trash(self) -> VolumeTrash: ...
+
+    async def features(self) -> tuple[str, ...]:
+        """Return the features of api/storage/layout.py that this host has."""
+        ...
+
     async def directories(self) -> frozenset[str]:
         """Return the names of the existing volume directories."""
         ...
@@ -77,8 +116,20 @@ class VolumeHost(Protocol):
         """Return the real path of a volume's files, creating the directory if ``make`` is set. Raises VolumeFailed."""
         ...
 
-    async def remove(self, name: str) -> None:
-        """Remove a volume directory if it exists. Raises VolumeFailed."""
+    async def remove(self, origin: TrashOrigin) -> None:
+        """Move the data of ``origin.volume`` to the trash, if it exists. Raises VolumeFailed."""
+        ...
+
+    async def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
+        """Make a trash entry the volume's data, and move any previous data to the trash. Raises VolumeFailed."""
+        ...
+
+    def stage(self, name: str, layout: VolumeLayout) -> AbstractAsyncContextManager[Staging]:
+        """Create an empty directory for the volume's next data. Raises VolumeFailed."""
+        ...
+
+    def frozen(self, name: str) -> AbstractAsyncContextManager[FrozenFiles]:
+        """Provide the volume's files for a backup. Raises VolumeFailed if the volume has no directory."""
         ...
 
     async def directory_bytes(self, name: str) -> int:
@@ -136,6 +187,6 @@ class VolumeHost(Protocol):
         """Stream the volume's files as an archive. Raises VolumeFailed, possibly during iteration."""
         ...
 
-    def write(self, name: str) -> AbstractAsyncContextManager[ArchiveReceiver]:
+    def write(self, name: str, layout: VolumeLayout) -> AbstractAsyncContextManager[ArchiveReceiver]:
         """Receive an archive that replaces the volume's files. Raises VolumeFailed."""
         ...

@@ -12,28 +12,42 @@ import contextlib
 import functools
 import os
 import stat
-from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
 import trio
 
+from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
+from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.worker.agent.host.volumes import archive, image_files
 from orchestr8.worker.agent.host.volumes.base import (
     ArchiveReceiver,
+    FrozenFiles,
     FsGroupOwnership,
     NfsShare,
+    Staging,
     VolumeFailed,
     volume_failures,
 )
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.pod_mounts import PodMounts
+from orchestr8.worker.agent.host.volumes.trash import LinuxTrash
 from orchestr8.worker.disk import disk_bytes
 
 T = TypeVar("T")
 _THREADS = 8  # an unresponsive NFS server blocks a thread for 30 s
 _READ_WRITE, _READ, _ENTER = 0o660, 0o440, 0o110
+
+
+class _Staging:
+    def __init__(self, path: str, publish: Callable[[TrashOrigin], Awaitable[None]]) -> None:
+        self.path = path
+        self._publish = publish
+
+    async def publish(self, replaced: TrashOrigin) -> None:
+        await self._publish(replaced)
 
 
 class LinuxVolumes:
@@ -43,6 +57,7 @@ class LinuxVolumes:
         self._directories = VolumeDirectories(state / "volumes")
         self._mounts = PodMounts(run / "mounts")
         self._pods = state / "pods"
+        self.trash = LinuxTrash(self._directories.trash)
         self._limiter = trio.CapacityLimiter(_THREADS)
 
     def prepare(self) -> None:
@@ -53,14 +68,35 @@ class LinuxVolumes:
     def root(self) -> str:
         return str(self._directories.root)
 
+    async def features(self) -> tuple[str, ...]:
+        await trio.lowlevel.checkpoint()
+        return (TRASH_FEATURE,)
+
     async def directories(self) -> frozenset[str]:
         return await self._in_thread(self._directories.names)
 
     async def ensure_directory(self, name: str, *, make: bool) -> str:
         return await self._in_thread(self._directories.ensure, name, make)
 
-    async def remove(self, name: str) -> None:
-        await self._in_thread(self._directories.remove, name)
+    async def remove(self, origin: TrashOrigin) -> None:
+        await self._in_thread(self._directories.remove, origin)
+
+    async def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
+        await self._in_thread(self._directories.undelete, name, entry_id, replaced)
+
+    @asynccontextmanager
+    async def stage(self, name: str, layout: VolumeLayout) -> AsyncIterator[Staging]:
+        directory = await self._in_thread(self._directories.new_files, name)
+        try:
+            publish = functools.partial(self._in_thread, self._directories.publish, name, directory)
+            yield _Staging(str(directory), publish)
+        finally:
+            with trio.CancelScope(shield=True):  # a published directory has been renamed, so this does nothing
+                await self._in_thread(self._directories.discard, directory)
+
+    @asynccontextmanager
+    async def frozen(self, name: str) -> AsyncIterator[FrozenFiles]:
+        yield FrozenFiles(path=await self._in_thread(self._directories.files, name))
 
     async def directory_bytes(self, name: str) -> int:
         try:
@@ -103,12 +139,13 @@ class LinuxVolumes:
 
     @asynccontextmanager
     async def read(self, name: str) -> AsyncIterator[AsyncIterator[bytes]]:
-        directory = await self._in_thread(self._directories.files, name)
-        async with archive.read(directory) as chunks:
+        async with self.frozen(name) as files, archive.read(files.path) as chunks:
             yield chunks
 
-    def write(self, name: str) -> AbstractAsyncContextManager[ArchiveReceiver]:
-        return archive.write(self._directories, name)
+    @asynccontextmanager
+    async def write(self, name: str, layout: VolumeLayout) -> AsyncIterator[ArchiveReceiver]:
+        async with self.stage(name, layout) as staging, archive.write(staging) as receiver:
+            yield receiver
 
     def _apply_fs_group_once(self, pod_uid: str, volume: str, path: str, ownership: FsGroupOwnership) -> None:
         """Apply fsGroup once per pod, so that ownership does not change while the pod runs.

@@ -1,0 +1,47 @@
+"""The results of a volume's backups, stored as JSON in an annotation of its PersistentVolume. Pure.
+
+Masters of different versions read the annotation, so add fields but never change existing ones.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import msgspec
+
+from orchestr8.api.storage.volume import PersistentVolume
+
+BACKUP_STATUS = "orchestr8.io/backup-status"
+
+
+class CompletedBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """A successful backup. A live copy was read from files that may have been changing, and not from a snapshot."""
+
+    id: str
+    at: dt.datetime
+    size_bytes: int = 0
+    is_live_copy: bool = False
+
+
+class Attempt(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """A backup or a trial restore. ``error`` is empty if it succeeded."""
+
+    at: dt.datetime
+    error: str = ""
+
+
+class VolumeBackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """``failure`` is the latest attempt if it failed, and ``verified`` is the latest trial restore."""
+
+    target: str = ""
+    last: CompletedBackup | None = None
+    failure: Attempt | None = None
+    verified: Attempt | None = None
+
+
+def read_backup_status(volume: PersistentVolume) -> VolumeBackupStatus:
+    """Return the volume's backup status. A missing or damaged annotation means that there is no backup."""
+    try:
+        return msgspec.json.decode(volume.metadata.annotations.get(BACKUP_STATUS, "{}"), type=VolumeBackupStatus)
+    except msgspec.DecodeError:
+        return VolumeBackupStatus()

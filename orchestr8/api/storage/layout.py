@@ -1,0 +1,44 @@
+"""How a node stores a volume, and the features that a node declares in ``status.declaredFeatures``. Pure."""
+
+from __future__ import annotations
+
+import msgspec
+
+from orchestr8.api.machinery import quantity
+from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY, PersistentVolume
+
+TRASH_FEATURE = "VolumeTrash"  # the worker keeps deleted data and serves the streams that replace a volume
+RESTIC_FEATURE = "VolumeBackups"  # restic is installed
+DISK_FEATURE = "DiskVolumes"  # the node can create file systems with a size limit
+BTRFS_FEATURE = "VolumeSnapshots"  # those file systems can be btrfs
+BTRFS, EXT4 = "btrfs", "ext4"
+_MIB = 1 << 20
+_METADATA_BYTES = 256 * _MIB
+
+
+class VolumeLayout(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A plain directory if ``fs_type`` is empty, and otherwise a file system that holds ``size_bytes`` of data."""
+
+    fs_type: str = ""
+    size_bytes: int = 0
+
+    @property
+    def reserved_bytes(self) -> int:
+        """Return how much of the node's disk the volume needs, including a file system's metadata."""
+        if not self.fs_type:
+            return self.size_bytes
+        return -(-(self.size_bytes + self.size_bytes // 8 + _METADATA_BYTES) // _MIB) * _MIB
+
+    @property
+    def features(self) -> frozenset[str]:
+        """Return the features that a node needs to hold the volume."""
+        if self.fs_type == BTRFS:
+            return frozenset({DISK_FEATURE, BTRFS_FEATURE})
+        return frozenset({DISK_FEATURE} if self.fs_type else ())
+
+
+def layout_of(volume: PersistentVolume) -> VolumeLayout:
+    size_bytes = quantity.memory_bytes(volume.spec.capacity.get("storage", "0"))
+    if volume.metadata.annotations.get(PROVISIONED_BY) != DISK_PROVISIONER or volume.spec.local is None:
+        return VolumeLayout(size_bytes=size_bytes)
+    return VolumeLayout(fs_type=volume.spec.local.fs_type or BTRFS, size_bytes=size_bytes)

@@ -1,0 +1,22 @@
+"""Parameters of the streams that replace a volume's data (worker/agent/volumes/transfer.py). Pure."""
+
+from __future__ import annotations
+
+import msgspec
+
+from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.trash_entry import TrashOrigin
+
+
+class ReplaceRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The volume to replace. ``origin`` labels its present data in the trash; a released master sends only ``name``."""
+
+    name: str
+    layout: VolumeLayout = VolumeLayout()
+    origin: TrashOrigin | None = None
+
+
+class UndeleteRequest(ReplaceRequest, frozen=True, kw_only=True):
+    """Parameters of ``volume.undelete``. ``entry`` is the ID of a trash entry on the same node."""
+
+    entry: str

@@ -1,0 +1,49 @@
+"""The description of deleted or replaced volume data in a node's trash. Pure.
+
+Entries are stored on the node and sent to the masters, so add fields but never change existing ones.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import msgspec
+
+from orchestr8.api.storage.backup_status import read_backup_status
+from orchestr8.api.storage.layout import VolumeLayout, layout_of
+from orchestr8.api.storage.volume import PersistentVolume
+
+DELETED, REPLACED, MOVED = "deleted", "replaced", "moved"
+
+
+class TrashOrigin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The volume that data belonged to, and the ``reason`` why it left: DELETED, REPLACED or MOVED."""
+
+    volume: str
+    reason: str
+    uid: str = ""
+    namespace: str = ""
+    claim: str = ""
+    claim_uid: str = ""
+    layout: VolumeLayout = VolumeLayout()
+    last_backup_at: dt.datetime | None = None
+
+
+class TrashEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    id: str
+    origin: TrashOrigin
+    trashed_at: dt.datetime
+
+
+def origin_of(volume: PersistentVolume, reason: str) -> TrashOrigin:
+    claim, last = volume.spec.claim_ref, read_backup_status(volume).last
+    return TrashOrigin(
+        volume=volume.metadata.name,
+        reason=reason,
+        uid=volume.metadata.uid,
+        namespace=claim.namespace or "" if claim is not None else "",
+        claim=claim.name or "" if claim is not None else "",
+        claim_uid=claim.uid or "" if claim is not None else "",
+        layout=layout_of(volume),
+        last_backup_at=last.at if last is not None else None,
+    )

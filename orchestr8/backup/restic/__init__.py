@@ -1,0 +1,1 @@
+"""Off-site backups with restic, for masters and workers."""

@@ -1,0 +1,79 @@
+"""Parameters and results of a node's backup streams. Pure.
+
+    backup.create   BackupRequest   -> progress..., {result: BackupRecord}
+    backup.list     ListRequest     -> {result: [BackupRecord]}, complete backups only, oldest first
+    backup.prune    PruneRequest    -> progress..., {result: {}}
+    backup.verify   VerifyRequest   -> progress..., {result: {}}
+    backup.restore  RestoreRequest  -> progress..., then the steps of ``VolumeReplacer.replacing``
+
+Progress is ``{bytes, total}``, sent at least every ten seconds. A failure is the stream's error, and closing the stream
+stops the work. Structs are sent with ``msgspec.to_builtins``.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import msgspec
+
+from orchestr8.api.storage.transfer_messages import ReplaceRequest
+
+
+class Repository(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A restic repository at ``path`` below the target ``address``. ``credentials`` is the target's Secret."""
+
+    address: str
+    path: str
+    password: str
+    credentials: dict[str, str] = {}
+
+    def __repr__(self) -> str:
+        return f"Repository({self.address!r}, {self.path!r})"
+
+
+class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A complete backup. ``id`` is restic's short snapshot ID."""
+
+    id: str
+    at: dt.datetime
+    volume_uid: str = ""
+    size_bytes: int = 0
+    is_live_copy: bool = False
+    is_manual: bool = False
+
+
+class Retention(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """How many backups to keep, with the meaning of restic's --keep-* options."""
+
+    last: int = 3
+    hourly: int = 0
+    daily: int = 7
+    weekly: int = 4
+    monthly: int = 6
+    yearly: int = 0
+
+
+class ListRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    repository: Repository
+
+
+class BackupRequest(ListRequest, frozen=True, kw_only=True):
+    name: str
+    volume_uid: str
+    is_manual: bool = False
+
+
+class PruneRequest(ListRequest, frozen=True, kw_only=True):
+    """Applies ``keep`` to the backups of one volume. The backups of earlier volumes of the claim are left alone."""
+
+    volume_uid: str
+    keep: Retention
+
+
+class VerifyRequest(ListRequest, frozen=True, kw_only=True):
+    backup: BackupRecord
+
+
+class RestoreRequest(ReplaceRequest, frozen=True, kw_only=True):
+    repository: Repository
+    backup: BackupRecord

@@ -1,0 +1,1 @@
+"""The subcommands of `orchestr8 volume`."""

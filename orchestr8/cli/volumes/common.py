@@ -1,0 +1,49 @@
+"""Helpers that the subcommands of `orchestr8 volume` share."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+from urllib.parse import quote
+
+from orchestr8.cli.cluster import Cluster, split_lines
+from orchestr8.cli.display import output
+from orchestr8.cli.failures import Failure
+from orchestr8.client.failures import from_status
+from orchestr8.errors import Unavailable
+
+VOLUMES_PATH = "/orchestr8/v1/volumes"
+IDLE_TIMEOUT_SECONDS = 120.0
+
+
+def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PATH) -> str:
+    kind, _, name = claim.rpartition("/")
+    if kind not in ("", "pvc", "persistentvolumeclaim", "persistentvolumeclaims"):
+        raise Failure(f"{kind} is not a PersistentVolumeClaim", "list the claims with `orchestr8 get pvc`", 4)
+    return f"{route}/{quote(cluster.namespace)}/{quote(name)}/{verb}"
+
+
+def run_with_progress(cluster: Cluster, path: str, body: dict[str, Any], done: str) -> Any:
+    """Start a long operation (master/volumes/progress.py), show its progress on a terminal, and return its result.
+
+    ``done`` follows the number of bytes, as in "5 MiB copied".
+    """
+    with output.ProgressLine() as progress:
+        chunks = cluster.api.stream(path, silent_seconds=IDLE_TIMEOUT_SECONDS, method="POST", body=body)
+        for line in split_lines(chunks):
+            message = json.loads(line)
+            if "result" in message:
+                return message["result"]
+            if "error" in message:
+                raise from_status(message["error"])
+            total = f" of {format_size(message['total'])}" if message.get("total") else ""
+            progress.update(message.get("step") or f"{format_size(message['bytes'])}{total} {done}")
+    raise Unavailable(f"{cluster.api.server} closed the connection before it finished: see `orchestr8 volume list`")
+
+
+def format_size(count: float) -> str:
+    for unit in ("B", "KiB", "MiB", "GiB"):
+        if count < 1024:
+            return f"{count:.0f} {unit}" if count >= 10 or unit == "B" else f"{count:.1f} {unit}"
+        count /= 1024
+    return f"{count:.1f} TiB"

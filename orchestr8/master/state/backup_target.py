@@ -1,0 +1,51 @@
+"""The cluster's backup target, stored as JSON in a ConfigMap in kube-system. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import msgspec
+
+from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.backup.recovery_keys import shared_key
+from orchestr8.backup.restic.address import repository_password
+from orchestr8.backup.restic.messages import Repository
+from orchestr8.errors import BadRequest, Unavailable
+from orchestr8.store.command import Key
+from orchestr8.store.view import View
+
+TARGET_KEY = Key("ConfigMap", "kube-system", "orchestr8-backup-target")
+TARGET_FIELD = "target.json"
+
+
+class BackupTarget(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """``secret`` names a Secret in kube-system, and ``since`` is when this address was set."""
+
+    address: str
+    since: dt.datetime
+    secret: str = ""
+
+
+def read_target(view: View) -> BackupTarget | None:
+    record = view.get(ConfigMap, TARGET_KEY.namespace, TARGET_KEY.name)
+    try:
+        return msgspec.json.decode(record.data.get(TARGET_FIELD, ""), type=BackupTarget) if record else None
+    except msgspec.DecodeError:
+        return None
+
+
+def target_repository(view: View, path: str) -> Repository:
+    """Return a repository in the target, with its credentials. Raises BadRequest or Unavailable."""
+    target = read_target(view)
+    if target is None:
+        raise BadRequest("the cluster has no backup target: set one with `orchestr8 backup target set`")
+    key = shared_key(view)
+    if key is None:
+        raise Unavailable("there is no recovery key yet: it is created as soon as a leader is elected")
+    secret = view.get(Secret, TARGET_KEY.namespace, target.secret) if target.secret else None
+    if target.secret and secret is None:
+        raise BadRequest(f'the backup target\'s secret "{target.secret}" is missing from kube-system: create it again')
+    credentials = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}
+    return Repository(
+        address=target.address, path=path, password=repository_password(key.secret, path), credentials=credentials
+    )

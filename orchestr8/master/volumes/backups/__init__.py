@@ -1,0 +1,1 @@
+"""Scheduled and manual backups of volumes to the cluster's backup target."""

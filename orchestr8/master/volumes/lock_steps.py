@@ -1,0 +1,143 @@
+"""The checks and transaction steps that lock volumes and stop their pods. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterable, Sequence
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.machinery import deletion
+from orchestr8.api.meta import DeleteOptions, Object, controller_of, with_metadata
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import uses_claim
+from orchestr8.api.storage.volume import BUSY, PersistentVolume
+from orchestr8.errors import Conflict
+from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
+from orchestr8.store.command import Delete, Put
+from orchestr8.store.view import View
+
+HOLD_SECONDS = 30
+_PODS_PER_STEP = 50
+
+
+def holder_of(volume: PersistentVolume) -> str:
+    """Return the mark of the operation that holds the volume's lock, or ""."""
+    return volume.metadata.annotations.get(BUSY, "").partition(" ")[2]
+
+
+def hold_step(view: View, volumes: Sequence[PersistentVolume], mark: str, now: dt.datetime) -> TransactionStep:
+    """Return the step that locks all the volumes. Raises Conflict if another operation holds one of them.
+
+    ``mark`` is one word that identifies the operation.
+    """
+    until = (now + dt.timedelta(seconds=HOLD_SECONDS)).isoformat(timespec="seconds")
+    locked = []
+    for volume in volumes:
+        current = current_volume(view, volume)
+        if holder_of(current) not in ("", mark):
+            raise Conflict(f"volume {current.metadata.name} is busy: {holder_of(current)}")
+        locked.append(with_metadata(current, annotations={**current.metadata.annotations, BUSY: f"{until} {mark}"}))
+    return put_step(locked)
+
+
+def renew_step(view: View, volumes: Sequence[PersistentVolume], mark: str, now: dt.datetime) -> TransactionStep:
+    """Return the step that extends the locks. An expired lock is not taken again, as pods may have started since."""
+    check_held(view, volumes, mark)
+    return hold_step(view, volumes, mark, now)
+
+
+def check_held(view: View, volumes: Sequence[PersistentVolume], mark: str) -> None:
+    for volume in volumes:
+        if holder_of(current_volume(view, volume)) != mark:
+            raise Conflict(f"the lock on volume {volume.metadata.name} was lost before the operation finished")
+
+
+def release_step(view: View, volumes: Sequence[PersistentVolume], mark: str) -> TransactionStep | None:
+    """Return the step that releases the locks, or None if this operation no longer holds any."""
+    current = (view.get(PersistentVolume, "", volume.metadata.name) for volume in volumes)
+    released = [without_lock(each) for each in current if each is not None and holder_of(each) == mark]
+    return put_step(released) if released else None
+
+
+def current_volume(view: View, volume: PersistentVolume) -> PersistentVolume:
+    """Return the latest version of the volume. Raises Conflict if it has been deleted."""
+    current = view.get(PersistentVolume, "", volume.metadata.name)
+    if (
+        current is None
+        or current.metadata.uid != volume.metadata.uid
+        or current.metadata.deletion_timestamp is not None
+    ):
+        raise Conflict(f"volume {volume.metadata.name} was deleted during the operation")
+    return current
+
+
+def without_lock(volume: PersistentVolume) -> PersistentVolume:
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key != BUSY}
+    return with_metadata(volume, annotations=annotations)
+
+
+def put_step(objects: Sequence[Object]) -> TransactionStep:
+    return TransactionStep(tuple(map(unchanged, objects)), tuple(map(put, objects)))
+
+
+def pods_using(view: View, volumes: Iterable[PersistentVolume]) -> list[Pod]:
+    """Return the pods that use any of the volumes. Unscheduled and finished pods do not count."""
+    pods = {}
+    for claim in (volume.spec.claim_ref for volume in volumes):
+        for pod in view.list(Pod, claim.namespace) if claim is not None and claim.namespace else ():
+            if claim is not None and pod.spec.node_name and not pod.has_finished and uses_claim(pod, claim.name or ""):
+                pods[pod.metadata.uid, pod.metadata.name] = pod
+    return list(pods.values())
+
+
+def check_unused(view: View, volumes: Sequence[PersistentVolume]) -> None:
+    """Raise Conflict, naming the pods that use the volumes, if there are any."""
+    for volume in volumes:
+        if (pods := pods_using(view, (volume,))) and volume.spec.claim_ref is not None:
+            raise Conflict(
+                f'persistentvolumeclaim "{volume.spec.claim_ref.name}" is in use by {_names(pods)}: stop the workload '
+                "first, for example with `kubectl scale --replicas=0`, and start it again afterwards"
+            )
+
+
+def check_replaceable(pods: Sequence[Pod]) -> None:
+    """Raise Conflict if deleting one of the pods would lose it, or would count as a failure of its Job."""
+    lost = [
+        pod
+        for pod in pods
+        if pod.metadata.deletion_timestamp is None and ((owner := controller_of(pod)) is None or owner.kind == "Job")
+    ]
+    if lost:
+        raise Conflict(
+            f"the volume is in use by {_names(lost)}, which no workload would start again: delete the pod or wait "
+            "for it to finish, then try again"
+        )
+
+
+def grace_seconds(pod: Pod) -> int:
+    seconds = pod.spec.termination_grace_period_seconds
+    return deletion.DEFAULT_GRACE_SECONDS if seconds is None else seconds
+
+
+def stop_step(view: View, volumes: Sequence[PersistentVolume], now: dt.datetime) -> TransactionStep | None:
+    """Return the step that deletes the pods that use the volumes, or None if all of them are already stopping.
+
+    A node that is not ready cannot confirm that its pods have stopped, so they are deleted at once. If they still run,
+    they write only to the copy of the data that is being replaced.
+    """
+    stopped: list[Pod] = []
+    writes: list[Put | Delete] = []
+    for pod in pods_using(view, volumes):
+        node = view.get(Node, "", pod.spec.node_name or "")
+        options = DeleteOptions(grace_period_seconds=None if node is not None and node.is_ready else 0)
+        outcome = deletion.delete(pod, options, now)
+        if isinstance(outcome, deletion.RemoveNow) or outcome.obj != pod:
+            stopped.append(pod)
+            writes.append(Delete(key_of(pod)) if isinstance(outcome, deletion.RemoveNow) else put(outcome.obj))
+    if not writes:
+        return None
+    return TransactionStep(tuple(map(unchanged, stopped[:_PODS_PER_STEP])), tuple(writes[:_PODS_PER_STEP]))
+
+
+def _names(pods: Iterable[Pod]) -> str:
+    return ", ".join(pod.metadata.name for pod in pods)

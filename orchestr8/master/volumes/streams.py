@@ -1,0 +1,44 @@
+"""Requests to a node's volume streams, which report progress and then a result."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.errors import Unavailable
+from orchestr8.master.apiserver.deps import Sessions, WorkerStream
+
+ReportProgress = Callable[[int, int], Awaitable[None]]  # bytes done, and the total or 0 if it is unknown
+_SILENT_SECONDS = 600.0
+
+
+async def ignore_progress(done_bytes: int, total_bytes: int) -> None:
+    await trio.lowlevel.checkpoint()
+
+
+async def call_node(
+    sessions: Sessions, node: str, method: str, request: msgspec.Struct, report: ReportProgress = ignore_progress
+) -> Mapping[str, Any]:
+    """Open a stream and return its first message that is not progress. Raises the node's error, or Unavailable."""
+    async with sessions.open_stream(node, method, msgspec.to_builtins(request)) as stream:
+        return await receive_response(stream, node, report)
+
+
+async def receive_response(
+    stream: WorkerStream, node: str, report: ReportProgress = ignore_progress
+) -> Mapping[str, Any]:
+    """Return the next message that is not ``{bytes, total}``. Raises the node's error, or Unavailable."""
+    while True:
+        try:
+            with trio.fail_after(_SILENT_SECONDS):
+                message: Mapping[str, Any] = await stream.receive()
+        except trio.EndOfChannel as error:
+            raise Unavailable(f"node {node} closed the stream without a response") from error
+        except trio.TooSlowError as error:
+            raise Unavailable(f"node {node} has not responded for {_SILENT_SECONDS:.0f} s") from error
+        if message.keys() != {"bytes", "total"}:
+            return message
+        await report(message["bytes"], message["total"])

@@ -1,0 +1,117 @@
+"""Keeps deleted and replaced generations of volumes on this node's disk.
+
+    VOLUMES/.trash/ID/entry.json   a TrashEntry
+    VOLUMES/.trash/ID/files-N      the generation, under the name that it had in its volume (or disk-N)
+
+The description is written first, so a crash never leaves data without one. An entry without a generation is empty.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime as dt
+import os
+import re
+import secrets
+import threading
+from pathlib import Path
+
+import msgspec
+import trio
+
+from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
+from orchestr8.worker.disk import remove_tree
+
+_DESCRIPTION, _PURGING = "entry.json", "purging"
+_ID = re.compile(r"trash-[0-9a-f]{8}")
+
+
+class TrashDirectory:
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self._lock = threading.RLock()
+
+    def prepare(self) -> None:
+        """Finish purges that were interrupted, and remove empty entries."""
+        for directory in self._directories():
+            if _generation_in(directory) is None:
+                with contextlib.suppress(OSError):
+                    remove_tree(directory)
+
+    def add(self, generation: Path, origin: TrashOrigin) -> None:
+        """Move a generation, which must not be mounted, into the trash."""
+        entry = TrashEntry(id=f"trash-{secrets.token_hex(4)}", origin=origin, trashed_at=dt.datetime.now(dt.UTC))
+        directory = self.root / entry.id
+        directory.mkdir(parents=True, mode=0o700)
+        with (directory / _DESCRIPTION).open("wb") as file:
+            file.write(msgspec.json.encode(entry))
+            file.flush()
+            os.fsync(file.fileno())
+        for each in (directory, self.root, self.root.parent):
+            sync_directory(each)
+        generation.rename(directory / generation.name)
+        sync_directory(directory)
+
+    def entries(self) -> list[TrashEntry]:
+        """Return the entries, oldest first."""
+        entries = []
+        for directory in self._directories():
+            with contextlib.suppress(OSError, msgspec.DecodeError):
+                if _generation_in(directory) is not None:
+                    entries.append(msgspec.json.decode((directory / _DESCRIPTION).read_bytes(), type=TrashEntry))
+        return sorted(entries, key=lambda entry: entry.trashed_at)
+
+    def generation(self, entry_id: str) -> Path:
+        """Return an entry's data. Raises VolumeFailed if there is no such entry."""
+        generation = _generation_in(self.root / entry_id) if _ID.fullmatch(entry_id) else None
+        if generation is None:
+            raise VolumeFailed(f"{entry_id!r} is not in this node's trash: see `orchestr8 volume list --deleted`")
+        return generation
+
+    def take(self, entry_id: str, destination: Path) -> None:
+        """Move an entry's data out of the trash."""
+        with self._lock:
+            self.generation(entry_id).rename(destination)
+            sync_directory(destination.parent)
+            remove_tree(self.root / entry_id)
+
+    def purge(self, entry_id: str) -> None:
+        """Delete an entry permanently. Its data is renamed first, so that partly deleted data never looks intact."""
+        with self._lock:
+            generation = self.generation(entry_id)
+            generation.rename(generation.with_name(_PURGING))
+            sync_directory(generation.parent)
+        remove_tree(generation.parent)
+
+    def _directories(self) -> list[Path]:
+        return [each for each in self.root.iterdir() if _ID.fullmatch(each.name)] if self.root.is_dir() else []
+
+
+class LinuxTrash:
+    """The ``VolumeTrash`` for this machine."""
+
+    def __init__(self, directory: TrashDirectory) -> None:
+        self._directory = directory
+
+    async def entries(self) -> list[TrashEntry]:
+        with volume_failures():
+            return await trio.to_thread.run_sync(self._directory.entries)
+
+    async def purge(self, entry_id: str) -> None:
+        with volume_failures():
+            await trio.to_thread.run_sync(self._directory.purge, entry_id)
+
+
+def _generation_in(directory: Path) -> Path | None:
+    with contextlib.suppress(FileNotFoundError):
+        return next((each for each in directory.iterdir() if each.name not in (_DESCRIPTION, _PURGING)), None)
+    return None
+
+
+def sync_directory(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

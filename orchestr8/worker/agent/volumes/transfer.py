@@ -1,0 +1,157 @@
+"""Transfers the data of this node's volumes for the masters.
+
+    volume.usage     {}               the node responds once with {name: bytes} for all of its volumes
+    volume.read      {name}           the node sends the archive in chunks
+    volume.write     ReplaceRequest   the master sends chunks, then {end: true}; the node responds with {bytes}
+    volume.undelete  UndeleteRequest  the node replaces the volume's data with a trash entry and responds with {}
+    volume.remove    {name}           the node discards the copy from an incomplete move and responds with {}
+
+The caller must lock the volume and stop its pods before the data is replaced. If a pod on this node still uses the
+volume, the stream fails and names the pod. Replaced data goes to the trash.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.api.pods.volume_claims import uses_claim
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest
+from orchestr8.api.storage.trash_entry import MOVED, REPLACED, TrashOrigin, origin_of
+from orchestr8.errors import BadRequest, Conflict
+from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost
+
+_NAMES_MAX = 1_000
+_CATCH_UP_SECONDS, _POLL_SECONDS = 10.0, 0.1
+
+
+@contextlib.contextmanager
+def reporting_failures() -> Iterator[None]:
+    """Convert VolumeFailed, which only workers know, to an error that a master can pass on."""
+    try:
+        yield
+    except VolumeFailed as error:
+        raise BadRequest(error.message) from error
+
+
+class VolumeReplacer:
+    """The checks and steps that all streams which replace a volume's data share."""
+
+    def __init__(self, volumes: VolumeHost, assignments: Callable[[], Assignments], node: str) -> None:
+        self._volumes = volumes
+        self._assignments = assignments
+        self._node = node
+
+    @contextlib.asynccontextmanager
+    async def replacing(self, request: ReplaceRequest, stream: MessageStream) -> AsyncIterator[str]:
+        """Yield an empty directory to fill while the volume's pods keep running, then make it the volume's data.
+
+        After the block, the node sends ``{staged: true}``. The master stops the pods and sends ``{commit: true}``, and
+        the node responds with ``{}``. If anything fails before that, the volume is unchanged.
+        """
+        with reporting_failures():
+            async with self._volumes.stage(request.name, request.layout) as staging:
+                yield staging.path
+                await stream.send({"staged": True})
+                try:
+                    await stream.receive()
+                except trio.EndOfChannel:
+                    raise BadRequest("the master did not confirm the restore; the volume was not changed") from None
+                await self.wait_until_replaceable(request.name)
+                await staging.publish(self.origin(request))
+        await stream.send({})
+
+    def origin(self, request: ReplaceRequest, reason: str = REPLACED) -> TrashOrigin:
+        if request.origin is not None:
+            return request.origin
+        volume = self._assignments().volume(request.name)
+        return origin_of(volume, reason) if volume is not None else TrashOrigin(volume=request.name, reason=reason)
+
+    async def wait_until_replaceable(self, name: str) -> None:
+        """Wait for the assignments, which may lag behind the master, to show that the volume is free.
+
+        Raises Conflict if they do not.
+        """
+        with trio.move_on_after(_CATCH_UP_SECONDS):
+            while self._obstacle(name):  # noqa: ASYNC110  (assignments offer no event, and the wait is short)
+                await trio.sleep(_POLL_SECONDS)
+        if obstacle := self._obstacle(name):
+            raise Conflict(obstacle)
+
+    def _obstacle(self, name: str) -> str:
+        assignments = self._assignments()
+        volume = assignments.volume(name)
+        if volume is None:
+            return ""
+        if self._node in storage.stale_nodes(volume) and storage.BUSY not in volume.metadata.annotations:
+            return "this node has not yet put its old copy of the volume in the trash: try again"
+        claim = volume.spec.claim_ref
+        for pod in assignments.pods().values() if claim is not None else ():
+            is_relevant = claim is not None and pod.metadata.namespace == claim.namespace and not pod.has_finished
+            if claim is not None and is_relevant and uses_claim(pod, claim.name or ""):
+                return f"pod {pod.metadata.name} on this node is using the volume: stop it first"
+        return ""
+
+
+class VolumeTransferService:
+    """Serves the volume data streams."""
+
+    def __init__(self, volumes: VolumeHost, replacer: VolumeReplacer) -> None:
+        self._volumes = volumes
+        self._replacer = replacer
+        self.service = RpcService(
+            {},
+            {
+                "volume.usage": self._usage,
+                "volume.read": self._read,
+                "volume.write": self._write,
+                "volume.undelete": self._undelete,
+                "volume.remove": self._remove,
+            },
+            roles=(MASTERS,),
+        )
+
+    async def _usage(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        names = sorted(await self._volumes.directories())[:_NAMES_MAX]
+        await stream.send({name: await self._volumes.directory_bytes(name) for name in names})
+
+    async def _read(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        with reporting_failures():
+            async with self._volumes.read(msgspec.convert(params, ReplaceRequest).name) as chunks:
+                async for chunk in chunks:
+                    await stream.send(chunk)
+
+    async def _write(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        request = msgspec.convert(params, ReplaceRequest)
+        with reporting_failures():
+            async with self._volumes.write(request.name, request.layout) as receiver:
+                async for message in stream:
+                    if not isinstance(message, bytes):
+                        break
+                    await receiver.send(message)
+                else:
+                    raise BadRequest("the upload is incomplete; the volume was not changed")
+                await self._replacer.wait_until_replaceable(request.name)
+                length_bytes = await receiver.finish(self._replacer.origin(request))
+        await stream.send({"bytes": length_bytes})
+
+    async def _undelete(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        request = msgspec.convert(params, UndeleteRequest)
+        await self._replacer.wait_until_replaceable(request.name)
+        with reporting_failures():
+            await self._volumes.undelete(request.name, request.entry, self._replacer.origin(request))
+        await stream.send({})
+
+    async def _remove(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        request = msgspec.convert(params, ReplaceRequest)
+        await self._replacer.wait_until_replaceable(request.name)
+        with reporting_failures():
+            await self._volumes.remove(self._replacer.origin(request, MOVED))
+        await stream.send({})

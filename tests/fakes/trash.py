@@ -1,0 +1,35 @@
+"""The in-memory trash of the fake volumes."""
+
+from __future__ import annotations
+
+import datetime as dt
+import itertools
+
+import trio
+
+from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+
+
+class FakeTrash:
+    def __init__(self) -> None:
+        self.kept: dict[str, tuple[TrashEntry, bytes]] = {}
+        self.now = dt.datetime(2030, 1, 1, tzinfo=dt.UTC)
+        self._numbers = itertools.count(1)
+
+    def add(self, data: bytes, origin: TrashOrigin) -> None:
+        entry = TrashEntry(id=f"trash-{next(self._numbers):08x}", origin=origin, trashed_at=self.now)
+        self.kept[entry.id] = entry, data
+
+    def take(self, entry_id: str) -> bytes:
+        if entry_id not in self.kept:
+            raise VolumeFailed(f"{entry_id!r} is not in this node's trash")
+        return self.kept.pop(entry_id)[1]
+
+    async def entries(self) -> list[TrashEntry]:
+        await trio.lowlevel.checkpoint()
+        return [entry for entry, _ in self.kept.values()]
+
+    async def purge(self, entry_id: str) -> None:
+        await trio.lowlevel.checkpoint()
+        self.take(entry_id)
