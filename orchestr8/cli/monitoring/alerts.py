@@ -10,6 +10,12 @@ from typing import Any
 
 _CRITICAL, _WARNING = "critical", "warning"
 _POD = "{{ $labels.pod }} -n {{ $labels.namespace }}"
+_CLAIM = "namespace, persistentvolumeclaim"
+_BACKUP_AGE = f"max by ({_CLAIM}) (orchestr8_volume_backup_age_seconds)"
+_LOST_DATA = (
+    f"max by ({_CLAIM}, node, reason, restore_to)"
+    ' (orchestr8_volume_unavailable{reason=~"VolumeNodeDown|VolumeDataMissing"})'
+)
 
 
 def _rule(name: str, expression: str, duration: str, severity: str, summary: str, remedy: str) -> dict[str, Any]:
@@ -61,7 +67,7 @@ _CLUSTER_RULES = [
         "orchestr8_backup_failing > 0 or orchestr8_backup_age_seconds > 26 * 3600",
         "15m",
         _WARNING,
-        "Backups on master {{ $labels.instance }} are failing or older than 26 hours.",
+        "Backups of the cluster state on master {{ $labels.instance }} are failing or older than 26 hours.",
         "orchestr8 backup create",
     ),
     _rule(
@@ -151,9 +157,58 @@ _APPLICATION_RULES = [
         "orchestr8 volume list",
     ),
 ]
+# One fault can affect hundreds of volumes, so these rules count the claims or limit their number.
+_VOLUME_RULES = [
+    _rule(
+        "Orchestr8VolumeBackupsFail",
+        f"count by (state) (max by ({_CLAIM}, state)"
+        ' (orchestr8_volume_backup_state{state=~"Missing|Old|Failed|VerificationFailed"}))',
+        "15m",
+        _WARNING,
+        "Volumes whose backup is in state {{ $labels.state }}: {{ $value }}.",
+        "orchestr8 status",
+    ),
+    _rule(
+        "Orchestr8NoBackupTarget",
+        f'count(max by ({_CLAIM}) (orchestr8_volume_backup_state{{state="NoTarget"}}))',
+        "15m",
+        "info",
+        "Volumes that are not backed up because the cluster has no backup target: {{ $value }}.",
+        "orchestr8 backup target set --help",
+    ),
+    _rule(
+        "Orchestr8VolumeNeedsRestore",
+        f"topk(10, {_LOST_DATA} * on ({_CLAIM}) group_left () {_BACKUP_AGE})",
+        "5m",
+        _CRITICAL,
+        "The data of claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} is"
+        ' {{ if eq $labels.reason "VolumeNodeDown" }}on a dead node,{{ else }}missing from node{{ end }}'
+        " {{ $labels.node }}. Its backup is {{ $value | humanizeDuration }} old.",
+        "orchestr8 volume restore {{ $labels.persistentvolumeclaim }} -n {{ $labels.namespace }}"
+        ' --from latest --to {{ or $labels.restore_to "NODE" }}',
+    ),
+    _rule(
+        "Orchestr8VolumeLostWithoutBackup",
+        f"count by (node) ({_LOST_DATA} unless on ({_CLAIM}) {_BACKUP_AGE})",
+        "5m",
+        _CRITICAL,
+        "Unavailable volumes without a backup on node {{ $labels.node }}: {{ $value }}. The node and its disk must"
+        " come back. Keep the claims.",
+        "orchestr8 status",
+    ),
+    _rule(
+        "Orchestr8VolumeRestorePending",
+        f'count(max by ({_CLAIM}) (orchestr8_volume_unavailable{{reason="VolumeRestorePending"}}))',
+        "15m",
+        _WARNING,
+        "Volumes that are still waiting to be restored from the backup target: {{ $value }}.",
+        "orchestr8 status",
+    ),
+]
 RULES = {
     "groups": [
         {"name": "orchestr8-cluster", "rules": _CLUSTER_RULES},
         {"name": "orchestr8-applications", "rules": _APPLICATION_RULES},
+        {"name": "orchestr8-volumes", "rules": _VOLUME_RULES},
     ]
 }

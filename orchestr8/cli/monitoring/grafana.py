@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 _SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 _COLUMNS = 24
+_CLAIM_LEGEND = "{{namespace}}/{{persistentvolumeclaim}}"
 _NAMESPACE_FILTER = 'namespace=~"$namespace"'
 _CONTAINER_FILTER = f'{{{_NAMESPACE_FILTER}, container!="", image!=""}}'
 _RATE = "[$__rate_interval]"
@@ -32,6 +33,11 @@ def _quantile(histogram: str, by: str, only: str = "") -> str:
 
 def _share_of_node(used: str, resource: str) -> str:
     return f'sum by (node) ({used}) / max by (node) (kube_node_status_capacity{{resource="{resource}"}})'
+
+
+def _by_claim(name: str, *labels: str) -> str:
+    grouping = ", ".join(("namespace", "persistentvolumeclaim", *labels))
+    return f"max by ({grouping}) (orchestr8_volume_{name}{{{_NAMESPACE_FILTER}}})"
 
 
 _ROWS: dict[str, list[list[_Panel]]] = {
@@ -109,6 +115,29 @@ _ROWS: dict[str, list[list[_Panel]]] = {
                 {
                     "{{namespace}}/{{persistentvolumeclaim}}": "max by (namespace, persistentvolumeclaim)"
                     f" (kubelet_volume_stats_used_bytes{{{_NAMESPACE_FILTER}}} / kubelet_volume_stats_capacity_bytes)"
+                },
+            ),
+        ],
+    ],
+    "Volume backups": [
+        [
+            _Panel(
+                "Volumes by backup state",
+                "none",
+                {"{{state}}": f"count by (state) ({_by_claim('backup_state', 'state')})"},
+            ),
+            _Panel(
+                "Oldest 10 backups (infinite if there is none)",
+                "s",
+                {_CLAIM_LEGEND: f"topk(10, {_by_claim('backup_age_seconds')} or {_by_claim('backup_state')} * Inf)"},
+            ),
+            _Panel(
+                "Live copies and trial restores",
+                "none",
+                {
+                    "live copies": f"sum({_by_claim('backup_live_copy')}) or vector(0)",
+                    "trial restore passed": f"sum({_by_claim('verification_success')}) or vector(0)",
+                    "trial restore failed": f"sum(1 - {_by_claim('verification_success')}) or vector(0)",
                 },
             ),
         ],

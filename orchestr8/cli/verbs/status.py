@@ -155,9 +155,11 @@ def _show(response: dict[str, Any]) -> None:
     backup = response.get("backup")
     if backup and backup["count"]:
         click.echo(
-            f"Backups: {backup['count']} on {response['answeredBy']}, the newest is "
+            f"Backups: {backup['count']} of the cluster state on {response['answeredBy']}, the newest is "
             f"{output.format_age(backup['ageSeconds'])} old"
         )
+    if volumes := response.get("volumeBackups"):
+        click.echo(f"Volume backups: {volumes['line']}")
     output.print_warnings([*alarms, *warnings])
 
 
@@ -166,23 +168,37 @@ def _show(response: dict[str, Any]) -> None:
 Examples:
   orchestr8 why web-7d9f  # Show the pod's problem, or why each node does not fit
   orchestr8 why pod/web-7d9f -n prod
+  orchestr8 why pvc/data-db-0  # Show where a claim's data is, and its last backup
   orchestr8 why web-7d9f -o json
 """
 )
-@click.argument("pod", metavar="POD", shell_complete=complete_names("pods"))
+@click.argument("pod", metavar="POD|pvc/CLAIM", shell_complete=complete_names("pods"))
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 @with_stale_option
 def why(cluster: Cluster, pod: str, output_format: str | None) -> None:
-    """Explain why a pod is not running, or why it is on its node."""
+    """Explain why a pod is not running, or the state of a claim's data."""
     kind, _, name = pod.rpartition("/")
-    if kind not in ("", "pod", "pods", "po"):
-        raise BadRequest(f"`why` takes a pod, not a {kind}: list the pods with `orchestr8 get pods`")
-    response = cluster.api.get(f"/orchestr8/v1/why/{quote(cluster.namespace)}/{quote(name)}")
+    if kind in ("pvc", "claim", "persistentvolumeclaim", "persistentvolumeclaims"):
+        response = _explain_claim(cluster, name)
+    elif kind in ("", "pod", "pods", "po"):
+        response = cluster.api.get(f"/orchestr8/v1/why/{quote(cluster.namespace)}/{quote(name)}")
+    else:
+        raise BadRequest(f"`why` takes a pod or a claim, not a {kind}: list them with `orchestr8 get pods,pvc`")
     if output_format:
         output.show_object(response, output_format)
     else:
         click.echo(response["text"].rstrip())
+
+
+def _explain_claim(cluster: Cluster, name: str) -> Any:
+    claim = f"{quote(cluster.namespace)}/persistentvolumeclaims/{quote(name)}"
+    try:
+        return cluster.api.get(f"/orchestr8/v1/why/{claim}")
+    except NotFound as error:
+        if not name or name in error.message.split('"'):
+            raise
+        raise BadRequest("this master is too old to explain a claim: upgrade it, or name a pod instead") from error
 
 
 @click.command(

@@ -75,6 +75,8 @@ function nextStep({ subject: { kind, namespace, name }, remedy, reason }) {
   const link = (label, address) => h("a", { class: "button", href: address }, label);
   const [, verb, object] = remedy.match(/^orchestr8 (\S+) *(?:pod\/)?(\S*)/) ?? [];
   if (reason.startsWith("Backup")) return backUpButton();
+  if (reason.startsWith("Volume"))
+    return !location.hash.startsWith(href("storage")) && link("Storage", href("storage"));
   if (verb === "logs" && namespace)
     return link("Logs", href("logs", namespace, kind, name, { deleted: remedy.includes("--deleted") }));
   if (verb === "patch" && object === "clustersettings") return link("Settings", href("edit", "", object, "cluster"));

@@ -1,6 +1,6 @@
 // The Problems page, which is also the start page.
 
-import { duration, fill, h, problemList, requireKind, status } from "../lib/ui.js";
+import { duration, fill, h, href, problemList, requireKind, status } from "../lib/ui.js";
 
 const MAX_CARDS = 50;
 
@@ -71,10 +71,13 @@ function textOf({ hurts, reason, cause }) {
 
 function noProblems(summary, namespace) {
   const detail = summary
-    ? `${summary.nodes.ready}/${summary.nodes.all} nodes, ${backupText(summary, "backup ", "no backup yet")}`
+    ? `${summary.nodes.ready}/${summary.nodes.all} nodes, ${backupText(summary, "cluster state backup ", "no backup yet")}`
     : "No problems in the objects that you can access.";
   const heading = status("ok", namespace ? `No problems in ${namespace}` : "No problems");
-  return h("section", { class: "card all-well" }, h("h2", heading), h("p", { class: "muted" }, detail));
+  const uncovered =
+    summary?.volumeBackups?.NoTarget &&
+    h("p", "Volumes are not backed up. ", h("a", { href: href("storage") }, "Set up a backup target"), ".");
+  return h("section", { class: "card all-well" }, h("h2", heading), h("p", { class: "muted" }, detail), uncovered);
 }
 
 function backupText({ backupMinutes }, prefix, none) {
@@ -92,9 +95,24 @@ function tilesOf(summary, problems) {
     tile("Nodes ready", ...share(summary.nodes)),
     tile("Pods running", ...share({ ready: Running, all: Running + Pending + Unknown })),
     tile(
-      "Backup",
+      "Cluster state backup",
       isLate ? "warn" : summary.backupMinutes === null ? "idle" : "ok",
       backupText(summary, "", "none yet"),
     ),
+    summary.volumeBackups && tile("Volume backups", ...volumeCoverage(summary.volumeBackups)),
   ];
+}
+
+/**
+ * Returns the tone and text for the numbers of volumes by backup state. It is green only if none lacks a backup.
+ * @param {Record<string, number>} states
+ * @returns {[string, string]}
+ */
+function volumeCoverage({ OptedOut = 0, ...states }) {
+  const { Ok = 0, Pending = 0, NoTarget = 0 } = states;
+  const all = Object.values(states).reduce((sum, count) => sum + count, 0);
+  if (NoTarget) return ["warn", "not set up"];
+  if (!all) return ["idle", "opted out"];
+  const tone = Ok === all ? "ok" : Ok + Pending === all ? "busy" : "warn";
+  return [tone, `${Ok}/${all}${OptedOut ? `, ${OptedOut} opted out` : ""}`];
 }

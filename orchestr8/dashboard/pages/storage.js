@@ -1,4 +1,4 @@
-// The Storage page: claims, volumes and storage classes, with data locations, users and reasons for pending claims.
+// The Storage page: claims, volumes and storage classes, with data locations, users, backups and the trash.
 
 import {
   ageColumn,
@@ -13,6 +13,7 @@ import {
   stateColumn,
   textColumn,
 } from "../components/object_parts.js";
+import { backupSections } from "../components/volume_backups.js";
 import { api, bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
 
 const VOLUMES = "/orchestr8/v1/volumes";
@@ -54,14 +55,22 @@ export default async function (page) {
     page.live(path("Pod", namespace), keep("pods"), { optional: true }),
     page.live(claimEventsPath, keep("events"), { optional: true }),
   ]);
-  if (await may({ verb: "get", path: VOLUMES })) {
+  const backups = (await may({ verb: "get", path: VOLUMES })) && (await backupSections(page, USAGE_SECONDS));
+  if (backups) {
     // Not awaited, because an unresponsive node delays the response by seconds.
     page.every(USAGE_SECONDS, async () => {
-      const answer = await api.get(VOLUMES, { signal: page.signal }).catch(() => ({ volumes: [] }));
+      const answer = await api.get(VOLUMES, { signal: page.signal }).catch((error) => ({ volumes: [], error }));
+      backups.show(answer);
       keep("usage")(new Map(answer.volumes.map((each) => [each.volume, each.usedBytes])));
     });
   }
-  return [problems, section("Claims", claims), section("Volumes", volumes), section("Storage classes", classes)];
+  return [
+    problems,
+    section("Claims", claims),
+    ...(backups ? backups.sections : []),
+    section("Volumes", volumes),
+    section("Storage classes", classes),
+  ];
 }
 
 /** Returns the keys of the claims that a pod uses, including those of its ephemeral volumes. */
@@ -155,7 +164,7 @@ const claimTable = (namespace) =>
     ],
   });
 
-const reclaimText = (policy) => (policy === "Delete" ? "data is deleted" : "data is kept");
+const reclaimText = (policy) => (policy === "Delete" ? "data goes to the trash" : "data is kept");
 
 const volumeTable = () =>
   table({

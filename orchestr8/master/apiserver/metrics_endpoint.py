@@ -22,6 +22,8 @@ from orchestr8.master.apiserver.discovery import version_info
 from orchestr8.master.apiserver.messages import TEXT, Request, Response
 from orchestr8.master.apiserver.request_metrics import RequestMetrics
 from orchestr8.master.metrics.objects import WRITERS, write_object
+from orchestr8.master.metrics.volume_backups import write_volume
+from orchestr8.master.status.problems.volume_backups import claimed_volumes
 from orchestr8.problems import FAILURE, WARNING, Problem, shown
 from orchestr8.util.exposition import Exposition
 
@@ -49,6 +51,7 @@ class MetricsEndpoint:
         if request.query.flag("objects", leads):
             async with self._writing_objects:
                 parts += await self._object_series(request.identity)
+                parts.append(await self._volume_series(request.identity))
         else:
             parts.append(b"# The series kube_* come from the leader, and from any master with ?objects=true.\n")
         return Response(body=b"".join(parts), content_type=TEXT)
@@ -96,6 +99,16 @@ class MetricsEndpoint:
                 parts.append(family)
                 await trio.lowlevel.checkpoint()
         return parts
+
+    async def _volume_series(self, identity: Identity) -> bytes:
+        view, now, series = self._deps.store.view(), self._deps.clock.now(), Exposition("orchestr8")
+        if not authorization.is_allowed(identity, Attributes("list", "", "persistentvolumeclaims"), view):
+            return b""
+        for number, claimed in enumerate(claimed_volumes(view).values(), 1):
+            write_volume(series, self._deps.store.view(), claimed, now)
+            if number % _OBJECTS_PER_CHECKPOINT == 0:
+                await trio.lowlevel.checkpoint()
+        return series.text()
 
 
 def write_problems(series: Exposition, problems: Sequence[Problem]) -> None:

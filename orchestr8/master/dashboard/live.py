@@ -134,4 +134,5 @@ def _summary(status: Mapping[str, Any] | None) -> dict[str, Any] | None:
         "nodes": {"ready": sum(each["ready"] for each in nodes), "all": len(nodes)},
         "masters": {"ready": sum(each["connected"] for each in masters), "all": len(masters)},
         "backupMinutes": backup["ageSeconds"] // 60 if backup and backup["newest"] else None,
+        "volumeBackups": (status.get("volumeBackups") or {}).get("states"),
     }

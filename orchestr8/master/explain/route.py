@@ -1,6 +1,7 @@
-"""Diagnostics for one pod, available to users who may read it.
+"""Diagnostics for one pod or claim, available to users who may read it.
 
 GET /orchestr8/v1/why/NAMESPACE/POD      why it is not running, or why it was placed on its node
+GET /orchestr8/v1/why/NAMESPACE/persistentvolumeclaims/CLAIM    where its data is, and how it is backed up
 GET /orchestr8/v1/reach/NAMESPACE/POD    which pods can connect to it, and which pods it can connect to
 """
 
@@ -19,10 +20,14 @@ from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
+from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.explain.reachability import compute_reach, load_neighbourhood
 from orchestr8.master.scheduler import explain
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
+from orchestr8.master.status.problems.volume_data import pod_data_problem
 from orchestr8.problems import problem_json
+
+_CLAIMS = "persistentvolumeclaims"
 
 
 async def why(deps: ApiDeps, call: Call) -> Response:
@@ -30,6 +35,8 @@ async def why(deps: ApiDeps, call: Call) -> Response:
 
     Permission to get the path itself, which the viewer role has, also gives the full response.
     """
+    if len(call.rest) == 3 and call.rest[1] == _CLAIMS:
+        return await _why_claim(deps, call)
     namespace, name = await _requested_pod(deps, call)
     has_path = call.may(Attributes("get", path=call.request.path))
     if not has_path:
@@ -41,10 +48,20 @@ async def why(deps: ApiDeps, call: Call) -> Response:
     assert pod is not None  # explain() would have raised
     if not sees_cluster:
         explanation = explain.without_others(explanation, pod.spec.node_name)
+    if pod_data_problem(view, pod, now) is not None:
+        explanation = msgspec.structs.replace(explanation, hints=())  # the scheduler would suggest moving the volume
     problem = pod_problem(view, pod, now)
     text = explain_pod(pod, problem, explain.format_table(explanation, now), now)
     problem_data = problem_json(problem.id, problem) if problem is not None else None
     return json_response({"text": text, "explanation": explanation, "problem": problem_data})
+
+
+async def _why_claim(deps: ApiDeps, call: Call) -> Response:
+    namespace, _, name = call.rest
+    await _prepare_read(deps, call)
+    if not call.may(Attributes("get", path=call.request.path)):
+        call.require(Attributes("get", resource=_CLAIMS, namespace=namespace, name=name))
+    return json_response(explain_claim(deps.store.view(), namespace, name, deps.clock.now()))
 
 
 async def reach(deps: ApiDeps, call: Call) -> Response:
@@ -71,8 +88,14 @@ def _peer_permissions(namespace: str) -> tuple[Attributes, ...]:
 
 
 async def _requested_pod(deps: ApiDeps, call: Call) -> tuple[str, str]:
-    if call.request.method not in ("GET", "HEAD") or len(call.rest) != 2:
+    if len(call.rest) != 2:
+        raise NotFound(NO_SUCH_RESOURCE)
+    await _prepare_read(deps, call)
+    return call.rest[0], call.rest[1]
+
+
+async def _prepare_read(deps: ApiDeps, call: Call) -> None:
+    if call.request.method not in ("GET", "HEAD"):
         raise NotFound(NO_SUCH_RESOURCE)
     if not accepts_stale(call.request):
         await deps.store.read_barrier()
-    return call.rest[0], call.rest[1]

@@ -35,6 +35,7 @@ from orchestr8.master.status.problems.masters import (
     state_differs,
 )
 from orchestr8.master.status.problems.stale import version_skew
+from orchestr8.master.status.problems.volume_backups import backup_coverage
 from orchestr8.master.upgrade import record
 from orchestr8.problems import Problem, by_id, problem_json, problem_lines, worst_first
 from orchestr8.raft.admin import FollowerProgress
@@ -92,6 +93,7 @@ def cluster_status(
         "nodes": nodes,
         "network": _network_json(cluster_settings, stored_nodes),
         "pods": view.derived(frozenset({"Pod"}), _phases),
+        "volumeBackups": backup_coverage(view, now),
         "store": store_health.status_json(raft),
         "alarms": problem_lines(alarms),
         "problems": [problem_json(id_, each) for id_, each in problems.items()],

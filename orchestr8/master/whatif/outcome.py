@@ -21,6 +21,7 @@ from orchestr8.master.scheduler.explain import remedies
 from orchestr8.master.scheduler.info import PodFamily
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.cluster import top_owner
+from orchestr8.master.status.problems.volume_data import NODE_DOWN, pod_data_problem
 from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.view import View
 
@@ -278,6 +279,7 @@ class _Remedies:
     """The remedies for unschedulable pods, cached per pod family."""
 
     def __init__(self, trial: Trial, without: Collection[str]) -> None:
+        self._trial = trial
         self._cache = trial.cache
         self._without = without
         self._found: dict[PodFamily, tuple[str, ...]] = {}
@@ -286,6 +288,9 @@ class _Remedies:
         info = self._cache.pods.get((pod.metadata.namespace, pod.metadata.name))
         if info is None or not info.is_pending or info.gates:
             return ()
+        data = pod_data_problem(self._trial.view(), pod, self._trial.now.wall)
+        if data is not None and data.reason == NODE_DOWN:
+            return (f"its data were available again ({data.remedy.partition('  #')[0]})",)
         if info.family not in self._found and len(self._found) < _EXPLAINED_FAMILIES:
             self._found[info.family] = remedies(info, self._cache, self._without) or ("a suitable node were added",)
         return self._found.get(info.family, ())

@@ -26,6 +26,7 @@ from orchestr8.master.whatif import scenarios
 from orchestr8.master.whatif.outcome import TrialFindings, describe
 from orchestr8.master.whatif.scenarios import Add, Apply, Drain, Lose, Question
 from orchestr8.master.whatif.simulation import Trial, TrialLimitExceeded
+from orchestr8.master.whatif.volumes import lost_volume_notes
 
 ApplyScenario = Callable[..., Awaitable[None]]  # (trial, findings=)
 
@@ -58,7 +59,10 @@ class WhatIf:
                     await apply_scenario(trial, findings=findings)
                     findings.is_complete = True
                 without = question.nodes if isinstance(question, Drain | Lose) else ()
-                outcome = await describe(trial, findings, partial(_may_read, call), without)
+                may_read = partial(_may_read, call)
+                if isinstance(question, Lose):
+                    findings.notes += lost_volume_notes(deps.store.view(), without, may_read, deps.clock.now())
+                outcome = await describe(trial, findings, may_read, without)
         finally:
             self._in_flight -= Counter([user])
         return json_response(outcome)

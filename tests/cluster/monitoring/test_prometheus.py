@@ -179,13 +179,15 @@ def test_alert_rules_evaluate_and_dashboard_queries_return_data(cluster: Cluster
     rules = until(
         "every rule has been evaluated",
         lambda: [rule for group in _data(here, f"{prometheus}/rules")["groups"] for rule in group["rules"]],
-        holds=lambda rules: [rule["health"] for rule in rules] == ["ok"] * 15,
+        holds=lambda rules: [rule["health"] for rule in rules] == ["ok"] * 20,
         seconds=90,
         step=0.5,
     )
     assert [rule["name"] for rule in rules if rule["state"] == "firing"] == []
     # These have samples only if something is wrong, or if a Job or Deployment exists.
     rare = {
+        "orchestr8_volume_backup_age_seconds",  # needs a backup target
+        "orchestr8_volume_unavailable",
         "orchestr8_problem",
         "kube_pod_container_status_waiting_reason",
         "kube_job_failed",

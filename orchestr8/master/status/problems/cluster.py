@@ -17,9 +17,11 @@ from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.status.problems.pods import NODE_NOT_READY, problem_of
 from orchestr8.master.status.problems.proxies import ingress_problems
+from orchestr8.master.status.problems.volume_data import DATA_MISSING, NODE_DOWN, RESTORE_PENDING, pod_data_problem
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
+_REPORTED_ELSEWHERE = (NODE_NOT_READY, NODE_DOWN, DATA_MISSING, RESTORE_PENDING)
 _GRACE_SECONDS = 10  # shorter problems are part of a normal startup
 _PROBE_GRACE_SECONDS = 30
 _MAX_OWNER_DEPTH = 4  # pod -> ReplicaSet -> Deployment, plus any owners that custom resources add
@@ -27,18 +29,22 @@ _MAX_OWNER_DEPTH = 4  # pod -> ReplicaSet -> Deployment, plus any owners that cu
 
 def pod_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
     """Return why the pod is not running, or None."""
-    return problem_of(pod, _events(view).get(pod.metadata.uid or "", ()), now)
+    own = problem_of(pod, _events(view).get(pod.metadata.uid or "", ()), now)
+    data = pod_data_problem(view, pod, now)
+    if data is None:
+        return own
+    return msgspec.structs.replace(data, since=data.since or (own.since if own else pod.metadata.creation_timestamp))
 
 
 def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:
     """Return pod problems, those that affect the most pods first, followed by Ingress problems.
 
-    Pods on an unresponsive node are omitted, because the node has a problem of its own.
+    Pods on an unresponsive node or without their data are omitted, because the node or claim has a problem of its own.
     """
     groups: dict[str, list[Problem]] = defaultdict(list)
     for pod in view.derived(frozenset({"Pod"}), _unhealthy_pods):
         problem = pod_problem(view, pod, now)
-        if problem is not None and problem.reason != NODE_NOT_READY and _is_past_grace_period(problem, now):
+        if problem is not None and problem.reason not in _REPORTED_ELSEWHERE and _is_past_grace_period(problem, now):
             owner_problem = msgspec.structs.replace(problem, hurts=top_owner(view, pod))
             groups[owner_problem.id].append(owner_problem)
     merged = map(_merge_group, groups.values())
@@ -98,7 +104,7 @@ def explain_pod(pod: Pod, problem: Problem | None, placing: str, now: dt.datetim
     ``placing`` is the scheduler's explanation. It is shown if the pod is unscheduled or is running normally.
     """
     node, name = pod.spec.node_name, f"Pod {pod.metadata.name}"
-    if problem is not None and (node or pod.status.phase == "Failed"):
+    if problem is not None and problem.reason != "Unschedulable":
         location = f" on node {node}" if node else ""
         return f"{name} is not running{location}{problem.age(now)}: {problem.cause}\nnext:  {problem.remedy}"
     if not node or pod.status.phase not in ("Pending", "Running"):

@@ -15,6 +15,8 @@ from orchestr8.master.status.problems import (
     sources,
     stale,
     upgrade,
+    volume_backups,
+    volume_data,
     workloads,
 )
 from orchestr8.problems import Problem
@@ -24,6 +26,7 @@ from orchestr8.store.view import View
 _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     upgrade.upgrade_problems,
     nodes.node_problems,
+    volume_data.data_problems,
     workloads.failed_images,
     workloads.unserved_addresses,
     workloads.rejected_pods,
@@ -31,6 +34,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     cluster.cluster_problems,
     workloads.stuck_rollouts,
     workloads.failed_jobs,
+    volume_backups.backup_problems,
     sources.failing_sources,
     proxies.nodes_without_haproxy,
     gateways.unserved_gateways,

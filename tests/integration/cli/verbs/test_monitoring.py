@@ -13,6 +13,8 @@ from tests.support.metrics.endpoint import PROMTOOL
 POD = 'namespace="shop",pod="web"'
 CLAIM = '{namespace="shop",persistentvolumeclaim="data"}'
 FSYNC = "orchestr8_fsync_seconds_bucket"
+STATE, BACKUP_AGE = "orchestr8_volume_backup_state", f"orchestr8_volume_backup_age_seconds{CLAIM}"
+UNAVAILABLE = f'orchestr8_volume_unavailable{CLAIM[:-1]},node="w1",reason="VolumeNodeDown",restore_to="w2"}}'
 # alert -> series -> (values when healthy, values during the fault)
 CASES = {
     "Orchestr8MasterDown": {'up{job="apiserver",instance="m1"}': ("1x30", "0x30")},
@@ -59,6 +61,31 @@ CASES = {
         f"kubelet_volume_stats_available_bytes{CLAIM}": ("50x30", "10x30"),
         f"kubelet_volume_stats_capacity_bytes{CLAIM}": ("100x30", "100x30"),
     },
+    "Orchestr8VolumeBackupsFail": {
+        f'{STATE}{{persistentvolumeclaim="c{number}",state="{state}"}}': values
+        for number in range(200)
+        for state, values in (("OptedOut", ("1x30", "")), ("Failed", ("", "1x30")))
+    },
+    "Orchestr8NoBackupTarget": {f'{STATE}{{state="NoTarget"}}': ("1x5 stale", "1x30")},
+    "Orchestr8VolumeNeedsRestore": {UNAVAILABLE: ("1x30", "1x30"), BACKUP_AGE: ("", "10800x30")},
+    "Orchestr8VolumeLostWithoutBackup": {UNAVAILABLE: ("1x30", "1x30"), BACKUP_AGE: ("10800x30", "")},
+    "Orchestr8VolumeRestorePending": {
+        'orchestr8_volume_unavailable{reason="VolumeRestorePending"}': ("1x5 stale", "1x30")
+    },
+}
+RESTORE_ALERT = {
+    "exp_labels": {
+        "namespace": "shop",
+        "persistentvolumeclaim": "data",
+        "node": "w1",
+        "reason": "VolumeNodeDown",
+        "restore_to": "w2",
+        "severity": "critical",
+    },
+    "exp_annotations": {
+        "summary": "The data of claim shop/data is on a dead node, w1. Its backup is 3h 0m 0s old.",
+        "remedy": "orchestr8 volume restore data -n shop --from latest --to w2",
+    },
 }
 
 
@@ -78,9 +105,12 @@ def case(alert, series, *, fires):
 def test_each_rule_fires_once_for_its_fault_and_not_without_it(cli, tmp_path):
     rules = cli.ok("monitoring rules")
     assert [rule["alert"] for group in yaml.safe_load(rules)["groups"] for rule in group["rules"]] == list(CASES)
-    assert len(CASES) == 15
+    assert len(CASES) == 20
     (tmp_path / "rules.yaml").write_text(rules)
     tests = [case(alert, series, fires=fires) for alert, series in CASES.items() for fires in (False, True)]
+    name = "Orchestr8VolumeNeedsRestore"
+    wording = [{"alertname": name, "eval_time": "30m", "exp_alerts": [RESTORE_ALERT]}]
+    tests.append({**case(name, CASES[name], fires=True), "alert_rule_test": wording})
     (tmp_path / "tests.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "tests": tests}))
     for words in (("check", "rules", "rules.yaml"), ("test", "rules", "tests.yaml")):
         done = subprocess.run([PROMTOOL, *words], cwd=tmp_path, capture_output=True, text=True, check=False)

@@ -55,3 +55,15 @@ async def test_reach_lists_only_namespaces_that_the_caller_may_read(api):
     await allow_ann(api, "networking.k8s.io", "networkpolicies")
     assert await seen() == (["pod default/b", "pod other/c"], True)
     assert await seen(**ANN) == (["pod default/b"], False)
+
+
+async def test_why_explains_a_claim_to_users_who_may_read_it(api):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claims, why = (
+        "/api/v1/namespaces/default/persistentvolumeclaims",
+        "/orchestr8/v1/why/default/persistentvolumeclaims",
+    )
+    await api.request("POST", claims, {"metadata": {"name": "data"}, "spec": spec})
+    assert (await api.request("GET", f"{why}/data"))["text"].startswith("Claim data has no volume yet")
+    assert (await api.call("GET", f"{why}/none")).status == 404
+    assert (await api.call("GET", f"{why}/data", **ANN)).status == 403

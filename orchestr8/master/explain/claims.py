@@ -1,0 +1,39 @@
+"""Explain the state of a claim: where its data is, whether it is available, and how it is backed up. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from typing import Any
+
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.volume import node_of
+from orchestr8.errors import NotFound
+from orchestr8.master.state.volume_backups import NO_TARGET, backup_health
+from orchestr8.master.status.problems.volume_backups import backup_problem, claimed_volumes, describe_backup
+from orchestr8.master.status.problems.volume_data import unavailable_data
+from orchestr8.master.status.problems.workloads import pending_claims
+from orchestr8.problems import ProblemSubject, problem_json
+from orchestr8.store.view import View
+
+
+def explain_claim(view: View, namespace: str, name: str, now: dt.datetime) -> dict[str, Any]:
+    """Return the response of `orchestr8 why pvc/NAME`. Raises NotFound."""
+    claim = view.get(PersistentVolumeClaim, namespace, name)
+    if claim is None:
+        raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
+    claimed, health = claimed_volumes(view).get((namespace, name)), None
+    if claimed is None:
+        subject = ProblemSubject("persistentvolumeclaim", namespace, name)
+        problem = next((each for each in pending_claims(view, now) if each.subject == subject), None)
+        text = f"Claim {name} has no volume yet. A volume is usually provisioned when a pod first uses the claim."
+        if claim.status.phase == "Bound":
+            text = f"Claim {name} is bound to volume {claim.spec.volume_name}, which orchestr8 does not back up."
+    else:
+        health, unavailable = backup_health(view, claimed.volume, now), unavailable_data(view, claimed, now)
+        problem = unavailable.problem if unavailable is not None else backup_problem(claimed, health, now)
+        text = f"Claim {name} keeps its data on node {node_of(claimed.volume)} and has {describe_backup(health, now)}."
+        if health.state == NO_TARGET:
+            text += "\nnext:  orchestr8 backup target set --help"
+    if problem is not None:
+        text = f"Claim {name}: {problem.cause}\nnext:  {problem.remedy}"
+    return {"text": text, "backup": health, "problem": problem_json(problem.id, problem) if problem else None}

@@ -1,0 +1,128 @@
+"""Describe the backups of claims, and report those that are missing, old or failed. Pure.
+
+A cluster without a backup target is reported as a fact and not as a problem, because its volumes may be backed up by
+another tool, and `orchestr8 status --check` must keep succeeding there.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.machinery.columns import age
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
+from orchestr8.master.state import volume_backups as states
+from orchestr8.master.state.volume_backups import BackupHealth, backup_health
+from orchestr8.problems import CLUSTER, Problem, affected_object
+from orchestr8.store.view import View
+
+_LISTED_SEPARATELY = 3  # more claims with the same problem usually share a cause, such as an unreachable target
+# state -> (reason, what is wrong with one claim, what is wrong with many)
+_PROBLEMS = {
+    states.FAILED: ("VolumeBackupFailed", "its backup failed", "failed to back up"),
+    states.MISSING: ("VolumeBackupMissing", "its first backup is overdue", "have no backup"),
+    states.OLD: ("VolumeBackupOld", "its backup is overdue", "have an overdue backup"),
+    states.UNVERIFIED: ("VolumeVerificationFailed", "its backup may be unusable", "failed their trial restore"),
+}
+_WITHOUT_BACKUP = {
+    states.NO_TARGET: "no backup, because the cluster has no backup target",
+    states.OPTED_OUT: "no backup, because the claim opts out",
+    states.PENDING: "no backup yet",
+}
+
+
+class ClaimedVolume(msgspec.Struct, frozen=True):
+    """A claim and its volume on a disk that orchestr8 manages."""
+
+    namespace: str
+    claim: str
+    volume: PersistentVolume
+
+    @property
+    def subject(self) -> str:
+        return affected_object("PersistentVolumeClaim", self.namespace, self.claim)
+
+    @property
+    def arguments(self) -> str:
+        return f"{self.claim} -n {self.namespace}"
+
+
+def claimed_volumes(view: View) -> Mapping[tuple[str, str], ClaimedVolume]:
+    """Return the bound claims whose volumes orchestr8 manages, by namespace and name."""
+    return view.derived(frozenset({"PersistentVolume", "PersistentVolumeClaim"}), _index_claims)
+
+
+def _index_claims(view: View) -> Mapping[tuple[str, str], ClaimedVolume]:
+    found = {}
+    for claim in view.list(PersistentVolumeClaim):
+        volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
+        if volume is not None and claim.status.phase == "Bound" and is_locally_provisioned(volume):
+            key = claim.metadata.namespace, claim.metadata.name
+            found[key] = ClaimedVolume(*key, volume)
+    return found
+
+
+def describe_backup(health: BackupHealth, now: dt.datetime) -> str:
+    """Return a phrase that follows "has", such as ``a backup that is 3h old (live copy, no trial restore yet)``."""
+    if health.last is None:
+        return _WITHOUT_BACKUP.get(health.state, "no backup")
+    trial = "no trial restore yet"
+    if health.verified is not None:
+        trial = f"trial restore {'failed' if health.verified.error else 'passed'} {age(health.verified.at, now)} ago"
+    source = "live copy" if health.last.is_live_copy else "snapshot"
+    return f"a backup that is {age(health.last.at, now)} old ({source}, {trial})"
+
+
+def backup_problem(claimed: ClaimedVolume, health: BackupHealth, now: dt.datetime) -> Problem | None:
+    if health.state not in _PROBLEMS:
+        return None
+    reason, fault, _ = _PROBLEMS[health.state]
+    error = f": {health.error.rstrip('.')}" if health.error else ""
+    return Problem(
+        reason=reason,
+        cause=f"{fault}{error}; it has {describe_backup(health, now)}",
+        hurts=claimed.subject,
+        remedy=f"orchestr8 volume backup {claimed.arguments}",
+    )
+
+
+def backup_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
+    """Yield a problem for each affected claim, or a single problem if many claims are in the same state."""
+    by_state: dict[str, list[Problem]] = defaultdict(list)
+    for claimed in claimed_volumes(view).values():
+        health = backup_health(view, claimed.volume, now)
+        if (problem := backup_problem(claimed, health, now)) is not None:
+            by_state[health.state].append(problem)
+    for state, problems in by_state.items():
+        if len(problems) <= _LISTED_SEPARATELY:
+            yield from problems
+        else:
+            reason, _, fault = _PROBLEMS[state]
+            cause = f"{len(problems)} volumes {fault}. For example, {problems[0].hurts}: {problems[0].cause}"
+            yield Problem(reason=reason, cause=cause, hurts=CLUSTER, remedy="orchestr8 volume list -A")
+
+
+def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
+    """Summarise the backups of all claims as JSON-compatible data. Return None if there are no volumes."""
+    healths = [backup_health(view, each.volume, now) for each in claimed_volumes(view).values()]
+    if not healths:
+        return None
+    counts = Counter(each.state for each in healths)
+    expected = len(healths) - counts[states.OPTED_OUT]
+    if counts[states.NO_TARGET]:
+        noun = "volume is" if expected == 1 else "volumes are"
+        line = f"{expected} {noun} NOT backed up: set a target with `orchestr8 backup target set`"
+    else:
+        current = [each.last for each in healths if each.state == states.OK and each.last is not None]
+        parts = [f"{counts[states.OK]} of {expected} up to date"] if expected else []
+        if current:
+            live = sum(each.is_live_copy for each in current)
+            parts[0] += f" (oldest {age(min(each.at for each in current), now)}, {live} as a live copy)"
+        others = {states.PENDING: "waiting for the first backup", states.OPTED_OUT: "opted out"}
+        line = ", ".join([*parts, *(f"{counts[state]} {words}" for state, words in others.items() if counts[state])])
+    return {"states": dict(sorted(counts.items())), "line": line}

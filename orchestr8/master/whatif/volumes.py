@@ -1,0 +1,36 @@
+"""Describe the volumes that would be lost with their nodes, and their backups. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Collection
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage.volume import node_of
+from orchestr8.master.scheduler.volume_matching import hostname_of
+from orchestr8.master.state.volume_backups import backup_health
+from orchestr8.master.status.problems.volume_backups import claimed_volumes, describe_backup
+from orchestr8.master.whatif.outcome import MayRead
+from orchestr8.store.view import View
+
+_VOLUMES_SHOWN = 20
+
+
+def lost_volume_notes(view: View, nodes: Collection[str], may_read: MayRead, now: dt.datetime) -> list[str]:
+    """Return a note for each readable claim on the nodes, starting with the claims that have no backup."""
+    hostnames = {hostname_of(node) for node in view.list(Node) if node.metadata.name in nodes}
+    lost = [
+        (each, backup_health(view, each.volume, now))
+        for key, each in claimed_volumes(view).items()
+        if node_of(each.volume) in hostnames and may_read("PersistentVolumeClaim", *key)
+    ]
+    lost.sort(key=lambda pair: pair[1].last is not None)
+    notes = [
+        f"Claim {each.namespace}/{each.claim} keeps its data on node {node_of(each.volume)} and has "
+        f"{describe_backup(health, now)}"
+        for each, health in lost[:_VOLUMES_SHOWN]
+    ]
+    if rest := lost[_VOLUMES_SHOWN:]:
+        unprotected = sum(health.last is None for _, health in rest)
+        notes.append(f"Claims not listed: {len(rest)}, including {unprotected} without a backup")
+    return notes
