@@ -18,6 +18,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from tests import ROOT
 from tests.cluster.lab import cgroups
 from tests.cluster.lab.segment import LabFailed, Segment
 
@@ -30,7 +31,7 @@ _HIDDEN = (
     "/var/lib/dpkg/info",  # otherwise `podman info` searches all its file lists ten times per worker start
 )
 _BASE_ENVIRONMENT = {
-    "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+    "PATH": f"{ROOT}/.tmp/restic/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME": "/root",
     "LANG": "C.UTF-8",
     # Podman 5 otherwise warns on every call.

@@ -1,0 +1,117 @@
+"""Finds restic, and prepares its options and environment for one repository."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import msgspec
+import trio
+
+from orchestr8.backup.restic import address as keys
+from orchestr8.backup.restic.address import TargetAddress, parse_address
+from orchestr8.backup.restic.messages import Repository
+from orchestr8.backup.restic.output import ResticFailed
+from orchestr8.config import proxy_environment
+from orchestr8.release import tree
+
+_VERSION_MIN = (0, 18)  # older versions report a file that is deleted during a backup as an error
+_VERSION_SECONDS = 30.0
+_CORES_MAX = 4  # restic's buffers grow with the number of cores that it uses
+_HOW_TO_INSTALL = (
+    "Use orchestr8's binary or .deb package, which includes restic, or install restic 0.18 or later from "
+    "https://github.com/restic/restic/releases in /usr/local/bin"
+)
+_SSH_OPTIONS = (
+    *("BatchMode=yes", "IdentitiesOnly=yes", "IdentityAgent=none", "StrictHostKeyChecking=yes", "UpdateHostKeys=no"),
+    *("GlobalKnownHostsFile=/dev/null", "ConnectTimeout=30", "ServerAliveInterval=15", "ServerAliveCountMax=4"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Invocation:
+    """The start of restic's command line, its environment, and the values that no message may contain."""
+
+    argv: tuple[str, ...]
+    environment: dict[str, str] = field(repr=False)
+    secrets: tuple[str, ...] = field(repr=False)
+
+
+async def find_restic() -> str:
+    """Return the path of the release's restic, or else the one on the PATH. Raises ResticFailed."""
+    release = tree.running_tree()
+    program = (shutil.which(release / "bin" / "restic") if release else None) or shutil.which("restic")
+    if program is None:
+        raise ResticFailed(f"restic is not installed, and a pip installation does not include it. {_HOW_TO_INSTALL}")
+    printed = b""
+    with trio.move_on_after(_VERSION_SECONDS), contextlib.suppress(OSError):
+        done = await trio.run_process([program, "version"], capture_stdout=True, stderr=subprocess.DEVNULL, check=False)
+        printed = done.stdout
+    version = re.match(rb"restic (\d+)\.(\d+)", printed)
+    if version is None:
+        raise ResticFailed(f"`{program} version` failed. {_HOW_TO_INSTALL}")
+    major, minor = int(version[1]), int(version[2])
+    if (major, minor) < _VERSION_MIN:
+        raise ResticFailed(f"{program} is version {major}.{minor}, which is too old. {_HOW_TO_INSTALL}")
+    return str(program)
+
+
+@contextlib.contextmanager
+def prepare_invocation(program: str, repository: Repository, work_directory: Path) -> Iterator[Invocation]:
+    """Yield the invocation for a repository. Credentials go in variables and files, as any user can read arguments."""
+    target = parse_address(repository.address)
+    credentials = repository.credentials
+    # Without keys, restic would ask a cloud's metadata service for the host's own credentials.
+    if missing := [key for key in keys.REQUIRED_KEYS[target.scheme] if not credentials.get(key, "").strip()]:
+        raise ResticFailed(f"the backup target's Secret has no {' and no '.join(missing)}: add the missing keys to it")
+    (work_directory / "runs").mkdir(mode=0o700, parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=work_directory.absolute() / "runs") as private:
+        proxies = msgspec.structs.asdict(proxy_environment())
+        environment = {
+            **{name.upper(): value for name, value in proxies.items() if value},
+            "PATH": os.environ.get("PATH", os.defpath),
+            "HOME": private,
+            "TMPDIR": private,
+            "TZ": "UTC",
+            "GOMAXPROCS": str(min(len(os.sched_getaffinity(0)), _CORES_MAX)),
+            "GOMEMLIMIT": "512MiB",
+            "RESTIC_REPOSITORY": target.restic_location(repository.path),
+            "RESTIC_PASSWORD": repository.password,
+            "RESTIC_CACHE_DIR": str(work_directory.absolute() / "cache"),
+            "RESTIC_PROGRESS_FPS": "1",
+            # Each btrfs snapshot has a new device ID, with which restic would store every directory again.
+            "RESTIC_FEATURES": "device-id-for-hardlinks",
+        }
+        secret_keys = (keys.ACCESS_KEY, keys.SECRET_KEY, keys.SESSION_TOKEN)
+        s3_keys = {key: value for key in secret_keys if (value := credentials.get(key, "").strip())}
+        options = _backend_options(target, credentials, Path(private))
+        secrets = (repository.password, *s3_keys.values(), proxies["http_proxy"], proxies["https_proxy"])
+        yield Invocation((program, "--json", *options), environment | s3_keys, tuple(filter(None, secrets)))
+
+
+def _backend_options(target: TargetAddress, credentials: dict[str, str], private: Path) -> list[str]:
+    def write(key: str) -> str:
+        path = private / key
+        path.touch(0o600)
+        path.write_text(credentials[key].strip() + "\n")  # ssh rejects a key without the final newline
+        return str(path)
+
+    if target.scheme == "s3":
+        region = ["--option", f"s3.region={target.region}"] if target.region else []
+        authority = ["--cacert", write(keys.CA_CERTIFICATE)] if credentials.get(keys.CA_CERTIFICATE) else []
+        return ["--stuck-request-timeout", "2m", *region, *authority]
+    if target.scheme == "sftp":
+        if shutil.which("ssh") is None:
+            raise ResticFailed("an SFTP target needs ssh, which is not installed: run `apt install openssh-client`")
+        files = (f"IdentityFile={write(keys.SSH_KEY)}", f"UserKnownHostsFile={write(keys.KNOWN_HOSTS)}")
+        arguments = shlex.join(("-F", "/dev/null", *(f"-o{each}" for each in (*_SSH_OPTIONS, *files))))
+        return ["--option", f"sftp.args={arguments}"]
+    return []

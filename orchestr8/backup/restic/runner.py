@@ -1,0 +1,282 @@
+"""The operations on one restic repository, for masters and workers. snapshots.py describes what a backup consists of.
+
+Every method raises ResticFailed, and cancelling it stops restic. Reading takes no lock, so that a restore works on a
+full or read-only target and after a node died while pruning. A concurrent prune can make it fail, but not go wrong.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime as dt
+import functools
+import os
+import secrets
+import socket
+import stat
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+import trio
+
+from orchestr8.backup.restic import snapshots as tags
+from orchestr8.backup.restic.address import CLUSTER_REPOSITORY, parse_address
+from orchestr8.backup.restic.messages import BackupRecord, Repository, Retention
+from orchestr8.backup.restic.output import RepositoryLocked, RepositoryMissing, ResticFailed, parse_message
+from orchestr8.backup.restic.process import run_restic
+from orchestr8.backup.restic.program import Invocation, find_restic, prepare_invocation
+from orchestr8.backup.restic.snapshots import Snapshot, Summary, complete_backups, expired_snapshots
+
+T = TypeVar("T")
+OnProgress = Callable[[int, int], None]  # receives the bytes that are done and the total
+
+_QUICK_SECONDS = 300.0
+_FORGET_MAX = 2_000  # keeps the command line short; the next prune forgets the rest
+_LOCKS_MAX = 32
+_LOCK_LIFETIME = dt.timedelta(minutes=30)
+
+
+class _Lock(msgspec.Struct, frozen=True):
+    time: dt.datetime
+    hostname: str = ""
+    pid: int = 0
+
+
+def _ignore_progress(done_bytes: int, total_bytes: int) -> None:
+    pass
+
+
+@contextlib.asynccontextmanager
+async def open_restic(repository: Repository, work_directory: Path) -> AsyncIterator[Restic]:
+    """Yield a runner. ``work_directory`` holds restic's cache and, while the block runs, the target's key files."""
+    program = await find_restic()
+    target = parse_address(repository.address)
+    if target.scheme == "file":
+        # An empty mount point looks like the shared directory, except that the masters' repository is missing.
+        proof = Path(target.path) if repository.path == CLUSTER_REPOSITORY else Path(target.path, CLUSTER_REPOSITORY)
+        is_visible = False
+        with trio.move_on_after(_QUICK_SECONDS):  # a dead NFS server blocks forever
+            is_visible = await trio.to_thread.run_sync(os.path.isdir, proof, abandon_on_cancel=True)
+        if not is_visible:
+            raise ResticFailed(
+                f"this host cannot see the directory {proof}: mount the same shared directory at {target.path} on "
+                "every host, or use an S3 or SFTP target"
+            )
+    with contextlib.ExitStack() as stack:
+        with _os_failures():
+            invocation = stack.enter_context(prepare_invocation(program, repository, work_directory))
+        yield Restic(invocation)
+
+
+@contextlib.contextmanager
+def _os_failures() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise ResticFailed(f"cannot run restic: {error}") from error
+
+
+class Restic:
+    """One repository. Create it with ``open_restic``."""
+
+    def __init__(self, invocation: Invocation) -> None:
+        self._run = functools.partial(run_restic, invocation)
+        self._private = Path(invocation.environment["TMPDIR"])
+
+    async def ensure_repository(self) -> None:
+        """Create the repository if it is missing. This also proves that the credentials and the password are right."""
+        try:
+            await self._read("cat", "config")
+        except RepositoryMissing:
+            await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
+
+    async def back_up(
+        self,
+        directory: Path,
+        *,
+        volume_uid: str,
+        is_live_copy: bool = False,
+        is_manual: bool = False,
+        on_progress: OnProgress = _ignore_progress,
+    ) -> BackupRecord:
+        """Back up the contents of a directory, creating the repository if necessary."""
+        flags = [tag for tag, is_set in ((tags.LIVE_COPY, is_live_copy), (tags.MANUAL, is_manual)) if is_set]
+        attempt = functools.partial(self._back_up_once, directory, volume_uid, flags, on_progress)
+        with _os_failures():
+            try:
+                return await self._past_stale_locks(attempt)
+            except RepositoryMissing:
+                await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
+                return await attempt()
+
+    async def list_backups(self) -> list[BackupRecord]:
+        """Return the complete backups, oldest first. A missing repository has none."""
+        try:
+            return [each.to_record() for each in complete_backups(await self._snapshots())]
+        except RepositoryMissing:
+            return []
+
+    async def restore(
+        self, backup_id: str, directory: Path, *, verify: bool = False, on_progress: OnProgress = _ignore_progress
+    ) -> None:
+        """Restore a backup into an empty directory. With ``verify``, read the files back and compare their hashes."""
+
+        def on_line(line: bytes) -> None:
+            message = parse_message(line)
+            if message.total_bytes:
+                on_progress(message.bytes_restored, message.total_bytes)
+
+        snapshot = await self._find(backup_id)
+        with _os_failures():
+            if tags.EMPTY not in snapshot.tags:
+                options = ["--no-lock", "--sparse", "--target", ".", *(["--verify"] if verify else [])]
+                await self._run(["restore", snapshot.id, *options], on_line=on_line, directory=directory)
+            uid, gid, mode = snapshot.tag(tags.ROOT).split(":")
+            os.chown(directory, int(uid), int(gid))
+            await trio.Path(directory).chmod(int(mode, 8))
+
+    async def dump(self, backup_id: str, name: str, destination: Path) -> None:
+        """Write the file ``name`` of a backup to ``destination``, which is incomplete if this fails."""
+        snapshot = await self._find(backup_id)
+        with _os_failures():
+            output_fd = os.open(destination, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+            try:
+                await self._run(["dump", "--no-lock", snapshot.id, f"/{name}"], output_fd=output_fd)
+            finally:
+                os.close(output_fd)
+
+    async def prune(self, volume_uid: str, keep: Retention) -> None:
+        """Forget the expired backups of one volume, and free their space and that of interrupted runs."""
+        expired = expired_snapshots(await self._snapshots(must_be_complete=True), volume_uid, keep)[:_FORGET_MAX]
+        arguments = ["forget", "--prune", *(each.id for each in expired)] if expired else ["prune"]
+        await self._past_stale_locks(functools.partial(self._run, arguments))
+
+    async def check(self) -> None:
+        """Check that the repository's index and packs hold everything that its snapshots refer to."""
+        await self._past_stale_locks(functools.partial(self._run, ["check"]))
+
+    async def _back_up_once(
+        self, directory: Path, volume_uid: str, flags: Sequence[str], on_progress: OnProgress
+    ) -> BackupRecord:
+        now = dt.datetime.now(dt.UTC)
+        root = await trio.Path(directory).stat()
+        shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
+        labels = [*shared, *flags, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]
+        source = directory
+        if await trio.to_thread.run_sync(_is_empty, directory):  # restic refuses to save an empty snapshot
+            source, labels = self._private / tags.EMPTY, [*labels, tags.EMPTY]
+            source.mkdir(exist_ok=True)
+            (source / ".orchestr8-empty-volume").touch()
+        snapshot_id, size_bytes, is_complete = "", 0, trio.Event()
+        failures: list[ResticFailed | OSError] = []
+
+        def on_line(line: bytes) -> None:
+            nonlocal snapshot_id, size_bytes
+            message = parse_message(line)
+            if message.message_type == "summary":
+                snapshot_id, size_bytes = message.snapshot_id, message.total_bytes_processed
+            elif message.message_type == "status":
+                on_progress(message.bytes_done, message.total_bytes)
+
+        async def save_files() -> None:
+            # The path differs between generations and btrfs snapshots, so restic must find the parent by host alone.
+            arguments = [*_backup_arguments(tags.FILES_HOST, now, labels), "--group-by", "host", "."]
+            await self._run(arguments, on_line=on_line, directory=source, is_live_copy=tags.LIVE_COPY in flags)
+            if not snapshot_id:
+                raise ResticFailed("restic backup saved no snapshot: try again")
+            # restic skips deleted files silently, even if the whole volume was deleted.
+            if not await trio.Path(directory).exists() or not os.path.samestat(root, await trio.Path(directory).stat()):
+                raise ResticFailed("the volume was replaced or deleted during the backup, which does not count")
+            is_complete.set()
+
+        async def confirmation() -> bytes:
+            await is_complete.wait()
+            return f"{snapshot_id}\n".encode()
+
+        async def save_receipt() -> None:
+            # It starts at once, so that both key derivations overlap. Its earlier time keeps it from being `latest`.
+            arguments = _backup_arguments(tags.RECEIPT_HOST, now - dt.timedelta(milliseconds=1), shared)
+            await self._run([*arguments, "--force", "--stdin", "--stdin-filename", "receipt"], read_input=confirmation)
+
+        async def run_step(step: Callable[[], Awaitable[None]]) -> None:
+            try:
+                await step()
+            except (ResticFailed, OSError) as error:
+                failures.append(error)
+                nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run_step, save_files)
+            nursery.start_soon(run_step, save_receipt)
+        if failures:
+            raise failures[0]
+        return Snapshot(id=snapshot_id, time=now, tags=tuple(labels), summary=Summary(size_bytes)).to_record()
+
+    async def _find(self, backup_id: str) -> Snapshot:
+        backups = complete_backups(await self._snapshots())
+        found = [each for each in backups if backup_id in (each.id, each.id[: tags.SHORT_ID_CHARS])]
+        if len(found) != 1:
+            raise ResticFailed(f"the repository has no complete backup {backup_id!r}: list the backups and choose one")
+        return found[0]
+
+    async def _snapshots(self, *, must_be_complete: bool = False) -> list[Snapshot]:
+        printed = _Printed()
+        arguments = ["snapshots", "--no-lock"]
+        diagnostics = await self._run(arguments, on_line=printed.add, timeout_seconds=_QUICK_SECONDS)
+        snapshots = printed.decode(list[Snapshot])
+        # restic skips what it cannot load. A good backup would then seem to lack its receipt, and be pruned.
+        if diagnostics.has_unreadable_snapshots and (must_be_complete or not snapshots):
+            raise ResticFailed(f"some snapshots cannot be read: {diagnostics.details}. Run `restic check` on them")
+        return snapshots
+
+    async def _read(self, *arguments: str) -> _Printed:
+        printed = _Printed()
+        await self._run([*arguments, "--no-lock"], on_line=printed.add, timeout_seconds=_QUICK_SECONDS)
+        return printed
+
+    async def _past_stale_locks(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Call ``attempt``, and call it again after removing the locks of dead processes if it was locked out."""
+        try:
+            return await attempt()
+        except RepositoryLocked:
+            if await self._has_live_local_lock():
+                raise
+        await self._run(["unlock"], timeout_seconds=_QUICK_SECONDS)
+        return await attempt()
+
+    async def _has_live_local_lock(self) -> bool:
+        """`restic unlock` probes a lock's PID with SIGHUP, which could kill an unrelated process after a reboot."""
+        for lock_id in (await self._read("list", "locks")).text.decode().split()[:_LOCKS_MAX]:
+            lock = (await self._read("cat", "lock", lock_id)).decode(_Lock)
+            is_recent = dt.datetime.now(dt.UTC) - lock.time <= _LOCK_LIFETIME
+            if is_recent and lock.hostname == socket.gethostname() and await trio.Path(f"/proc/{lock.pid}").exists():
+                return True
+        return False
+
+
+class _Printed:
+    """The standard output of a command, up to a limit."""
+
+    _BYTES_MAX = 16 << 20
+
+    def __init__(self) -> None:
+        self.text = bytearray()
+
+    def add(self, line: bytes) -> None:
+        self.text += (line + b"\n")[: self._BYTES_MAX - len(self.text)]
+
+    def decode(self, kind: type[T]) -> T:
+        try:
+            return msgspec.json.decode(self.text, type=kind)
+        except msgspec.DecodeError as error:
+            raise ResticFailed(f"restic's output is too long or not valid: {error}") from error
+
+
+def _backup_arguments(host: str, time: dt.datetime, labels: Sequence[str]) -> list[str]:
+    return ["backup", "--host", host, "--time", f"{time:%F %T.%f}", *(f"--tag={each}" for each in labels)]
+
+
+def _is_empty(directory: Path) -> bool:
+    with os.scandir(directory) as entries:
+        return next(entries, None) is None
