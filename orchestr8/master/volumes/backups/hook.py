@@ -1,0 +1,78 @@
+"""Runs a claim's backup command, such as pg_dump, in a pod that mounts the claim.
+
+The command's output is discarded, because it may contain data or passwords and errors end up in events.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import trio
+
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, BackupPolicy
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.errors import BadRequest, Unavailable
+from orchestr8.master.apiserver.deps import Sessions
+from orchestr8.store.view import View
+
+_COMMAND_SECONDS = 3_600.0
+
+
+def choose_container(view: View, claim: PersistentVolumeClaim, wanted: str) -> tuple[Pod, str] | None:
+    """Return the pod and container for the command, or None if no pod uses the claim, whose files are then at rest.
+
+    Raises Unavailable if pods use the claim but none can run the command.
+    """
+    mounts = [
+        (pod, names)
+        for pod in view.list(Pod, claim.metadata.namespace)
+        if pod.spec.node_name and not pod.has_finished and (names := _volume_names(pod, claim.metadata.name))
+    ]
+    for pod, names in sorted(mounts, key=lambda each: (not each[0].is_ready, each[0].metadata.name)):
+        statuses = (*pod.status.container_statuses, *pod.status.init_container_statuses)
+        running = {each.name for each in statuses if each.state is not None and each.state.running is not None}
+        for container in (*pod.spec.containers, *pod.spec.init_containers):
+            has_mount = any(mount.name in names for mount in container.volume_mounts)
+            if container.name == wanted if wanted else has_mount:
+                if container.name in running:
+                    return pod, container.name
+                break  # another container of this pod would have different programs
+    if not mounts:
+        return None
+    which = f'container "{wanted}"' if wanted else "the container that mounts the claim"
+    raise Unavailable(
+        f"cannot run the backup command, because {which} is not running in pod {mounts[0][0].metadata.name}: check "
+        f"the pod and the claim's annotation {CONTAINER}"
+    )
+
+
+async def run_command(sessions: Sessions, pod: Pod, container: str, policy: BackupPolicy) -> None:
+    """Run the command to its end. Raises BadRequest or Unavailable unless it exits with code 0."""
+    channels = dict.fromkeys(("stdin", "stdout", "stderr", "tty"), False)
+    params = {"uid": pod.metadata.uid, "container": container, "command": list(policy.command), **channels}
+    subject = f"the backup command in pod {pod.metadata.name}, container {container},"
+    message = {}
+    with trio.move_on_after(_COMMAND_SECONDS) as timeout, suppress(trio.EndOfChannel):
+        async with sessions.open_stream(pod.spec.node_name or "", "pod.exec", params) as stream:
+            while "channel" in (message := await stream.receive()):
+                pass
+    code = message.get("exit_code")
+    if code is None:
+        why = "did not finish within an hour" if timeout.cancelled_caught else "could not start or was interrupted"
+        raise Unavailable(f"{subject} {why}: check the pod and the claim's annotation {COMMAND}")
+    if code != 0:
+        raise BadRequest(
+            f"{subject} exited with code {code}: to see its output, run the command from the claim's annotation "
+            f"{COMMAND} with `orchestr8 exec`"
+        )
+
+
+def _volume_names(pod: Pod, claim: str) -> set[str]:
+    """Return the names under which the pod refers to the claim."""
+    return {
+        volume.name
+        for volume in pod.spec.volumes
+        if (volume.persistent_volume_claim is not None and volume.persistent_volume_claim.claim_name == claim)
+        or (volume.ephemeral is not None and f"{pod.metadata.name}-{volume.name}" == claim)
+    }

@@ -1,0 +1,53 @@
+"""Serve a claim's backups below /orchestr8/v1/volumes/NS/CLAIM. The caller admits only administrators.
+
+POST backups      back up now; responds with progress lines (progress.py) and then the backup
+GET  backups      the backups in the target, also for a deleted claim; responds in the same way
+GET  repository   the location and password of the claim's restic repository
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.backup.restic.address import volume_repository
+from orchestr8.errors import NotFound
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import Send, StreamResponse
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.state.backup_target import target_repository
+from orchestr8.master.volumes import listing
+from orchestr8.master.volumes.backups.catalog import list_from_any_node
+from orchestr8.master.volumes.backups.runner import BackupRunner
+from orchestr8.master.volumes.progress import Progress, progress_response
+
+
+def answer_backups(deps: ApiDeps, method: str, namespace: str, claim: str, verb: str) -> StreamResponse:
+    """Handle a request. Raises NotFound or BadRequest."""
+    view = deps.store.view()
+    match method, verb:
+        case "POST", "backups":
+            runner = BackupRunner(deps, deps.store.propose, listing.find(view, namespace, claim))
+            return progress_response(lambda progress: runner.back_up(progress, is_manual=True))
+        case "GET", "backups":
+            stored = view.get(PersistentVolumeClaim, namespace, claim)
+            volume = view.get(PersistentVolume, "", stored.spec.volume_name or "") if stored else None
+            uid = volume.metadata.uid if volume else None
+
+            async def list_all(_progress: Progress) -> list[dict[str, Any]]:
+                backups = await list_from_any_node(view, deps.sessions, namespace, claim)
+                return [{**msgspec.to_builtins(each), "isEarlierVolume": each.volume_uid != uid} for each in backups]
+
+            return progress_response(list_all)
+        case "GET", "repository":
+            repository = target_repository(view, volume_repository(namespace, claim))
+
+            async def describe(send: Send) -> None:
+                shown = {"address": repository.address, "path": repository.path, "password": repository.password}
+                await send(msgspec.json.encode(shown))
+
+            return StreamResponse(describe)
+    raise NotFound(NO_SUCH_RESOURCE)

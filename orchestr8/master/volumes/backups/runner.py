@@ -1,0 +1,166 @@
+"""Performs one backup, prune or trial restore on a volume's node, and records the result."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+import msgspec
+
+from orchestr8.api.meta import with_metadata
+from orchestr8.api.storage.backup_policy import read_policy
+from orchestr8.api.storage.backup_status import (
+    BACKUP_STATUS,
+    CompletedBackup,
+    VolumeBackupStatus,
+    read_backup_status,
+    with_backup,
+    with_failure,
+    with_verification,
+)
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.backup.restic.address import volume_repository
+from orchestr8.backup.restic.messages import BackupRecord, BackupRequest, PruneRequest, Repository, VerifyRequest
+from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.state.backup_target import BackupTarget, read_target, target_repository
+from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
+from orchestr8.master.state.events import record_events
+from orchestr8.master.state.volume_backups import status_in
+from orchestr8.master.volumes import listing
+from orchestr8.master.volumes.backups import hook, plan
+from orchestr8.master.volumes.backups.catalog import check_has_restic, read_repository
+from orchestr8.master.volumes.listing import BoundClaim
+from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.streams import call_node
+from orchestr8.store.command import Result, Txn
+from orchestr8.store.plan import PlannedEvent
+
+_ATTEMPTS = 10
+
+
+class BackupRunner:
+    """Works on one claim and the target that is set when it is created. Raises BadRequest if there is no target."""
+
+    def __init__(self, deps: ApiDeps, propose: Callable[[Txn], Awaitable[Result]], bound: BoundClaim) -> None:
+        target = read_target(deps.store.view())
+        if target is None:
+            raise BadRequest("the cluster has no backup target: set one with `orchestr8 backup target set`")
+        self._deps = deps
+        self._propose = propose
+        self._bound = bound
+        self._node = bound.node.metadata.name
+        self._target: BackupTarget = target
+
+    async def back_up(self, progress: Progress, *, is_manual: bool) -> BackupRecord:
+        """Run the claim's command, back up its volume and record the outcome. Raises the reason for a failure."""
+        self._check_available()
+        started = self._deps.clock.now()
+        try:
+            backup = await self._create(progress, is_manual)
+        except Orchestr8Error as error:
+            why, now = error.message, self._deps.clock.now()
+            await self._record(lambda status: with_failure(status, now, why))
+            await self._emit("Warning", "BackupFailed", f"The backup failed: {why}")
+            raise
+        # The schedule is computed from this time, so it comes from the master's clock and not from the node's.
+        last = CompletedBackup(id=backup.id, at=started, size_bytes=backup.size_bytes, is_live_copy=backup.is_live_copy)
+        await self._record(lambda status: with_backup(status, last))
+        source = "as a live copy" if backup.is_live_copy else "from a snapshot"
+        await self._emit("Normal", "BackedUp", f"Backed up the volume {source}")
+        return backup
+
+    async def prune(self) -> None:
+        """Apply the retention policy. After a failed trial restore an older backup may be the only good one."""
+        try:
+            bound = self._check_available()
+            verified = read_backup_status(bound.volume).verified
+            if verified is not None and verified.error:
+                return
+            repository = self._repository()
+            policy = read_policy(bound.claim.metadata.annotations)
+            keep = plan.retention(policy, await self._own_backups(repository), self._deps.clock.now())
+            request = PruneRequest(repository=repository, volume_uid=bound.volume.metadata.uid, keep=keep)
+            await call_node(self._deps.sessions, self._node, "backup.prune", request)
+        except Orchestr8Error as error:
+            await self._emit("Warning", "BackupPruneFailed", f"Cannot remove old backups: {error.message}")
+
+    async def verify(self) -> None:
+        """Have the node restore the newest backup to spare space and check it, and record the outcome."""
+        why = ""
+        try:
+            check_has_restic(self._bound.node)
+            repository = self._repository()
+            backups = await self._own_backups(repository)
+            if not backups:
+                raise NotFound("the target no longer has a backup of this volume: run `orchestr8 volume backup`")
+            request = VerifyRequest(repository=repository, backup=backups[-1])
+            await call_node(self._deps.sessions, self._node, "backup.verify", request)
+            event = "Normal", "BackupVerified", f"Restored backup {backups[-1].id} to spare space and verified it"
+        except Orchestr8Error as error:
+            why = error.message
+            event = "Warning", "BackupVerificationFailed", f"The trial restore failed: {why}"
+        await self._record(lambda status: with_verification(status, self._deps.clock.now(), why))
+        await self._emit(*event)
+
+    async def _create(self, progress: Progress, is_manual: bool) -> BackupRecord:
+        claim, volume = self._bound.claim, self._bound.volume.metadata
+        check_has_restic(self._bound.node)
+        policy, repository = read_policy(claim.metadata.annotations), self._repository()
+        if policy.command:
+            if place := hook.choose_container(self._deps.store.view(), claim, policy.container):
+                progress.step("running the backup command")
+                await hook.run_command(self._deps.sessions, *place, policy)
+                self._check_available()
+            else:
+                await self._emit("Normal", "BackupCommandSkipped", "No pod uses the claim, so its command did not run")
+        request = BackupRequest(repository=repository, name=volume.name, volume_uid=volume.uid, is_manual=is_manual)
+        response = await call_node(self._deps.sessions, self._node, "backup.create", request, progress.report)
+        return msgspec.convert(response["result"], BackupRecord)
+
+    def _check_available(self) -> BoundClaim:
+        """Return the claim's current state. Raises Conflict if its volume must not be backed up now."""
+        meta = self._bound.claim.metadata
+        bound = listing.find(self._deps.store.view(), meta.namespace, meta.name)
+        why = plan.obstacle(bound.volume, bound.node)
+        if (bound.volume.metadata.uid, bound.node.metadata.name) != (self._bound.volume.metadata.uid, self._node):
+            why = "its volume has just been moved or replaced"
+        if why:
+            raise Conflict(f'cannot back up "{meta.name}" now, because {why}: try again later')
+        return bound
+
+    def _repository(self) -> Repository:
+        meta = self._bound.claim.metadata
+        repository = target_repository(self._deps.store.view(), volume_repository(meta.namespace, meta.name))
+        if repository.address != self._target.address:
+            raise Conflict("the backup target has just changed: try again")
+        return repository
+
+    async def _own_backups(self, repository: Repository) -> list[BackupRecord]:
+        backups = await read_repository(self._deps.sessions, self._node, repository)
+        return [each for each in backups if each.volume_uid == self._bound.volume.metadata.uid]
+
+    async def _record(self, update: Callable[[VolumeBackupStatus], VolumeBackupStatus]) -> None:
+        """Update the volume's status, unless the volume or the target has been replaced in the meantime."""
+        for attempt in range(_ATTEMPTS):
+            view, meta = self._deps.store.view(), self._bound.volume.metadata
+            volume, target = view.get(PersistentVolume, "", meta.name), read_target(view)
+            if not volume or volume.metadata.uid != meta.uid or not target or target.address != self._target.address:
+                return
+            text = msgspec.json.encode(update(status_in(target, volume))).decode()
+            changed = with_metadata(volume, annotations={**volume.metadata.annotations, BACKUP_STATUS: text})
+            step = TransactionStep((unchanged(volume),), (put(changed),))
+            try:
+                await self._propose(transaction(self._deps.names.uid(), [step]))
+                return
+            except (Conflict, NotFound):
+                if attempt == _ATTEMPTS - 1:
+                    raise
+
+    async def _emit(self, type_: str, reason: str, message: str) -> None:
+        event = PlannedEvent(regarding=self._bound.claim, type=type_, reason=reason, message=message)
+        deps = self._deps
+        txn = record_events(deps.store.view(), [("volume-backup", event)], deps.clock.now(), deps.names)
+        if txn.writes:
+            with suppress(Orchestr8Error):  # a lost event does not change the outcome
+                await self._propose(txn)

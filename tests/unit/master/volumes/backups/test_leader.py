@@ -1,0 +1,267 @@
+"""Tests of scheduled and manual backups, with nodes whose backup streams are fakes."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime as dt
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import msgspec
+import pytest
+import trio
+from trio.testing import MockClock
+
+from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.core.events import Event
+from orchestr8.api.fields import change
+from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, ENABLED, RETENTION, SCHEDULE
+from orchestr8.api.storage.layout import RESTIC_FEATURE
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
+from orchestr8.errors import Unavailable
+from orchestr8.master.state.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
+from orchestr8.master.state.volume_backups import BackupHealth, backup_health
+from orchestr8.master.volumes.backups import leader
+from orchestr8.master.volumes.backups.route import answer_backups
+from tests.support.apiserver.local_api import Api
+from tests.support.volumes import objects
+
+MINUTE, HOUR, DAY = 60, 3_600, 86_400
+
+
+@pytest.fixture(autouse=True)
+def _poll_rarely(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leader, "_POLL_SECONDS", 60.0)
+
+
+class World:
+    """A store with a target and two nodes. It also plays the nodes, where each stream takes ``seconds``."""
+
+    def __init__(self) -> None:
+        api = Api()
+        self.store = api.store
+        self.deps = dataclasses.replace(api.deps, sessions=self)
+        self.calls: list[tuple[str, str, dict[str, Any]]] = []
+        self.backups: list[dict[str, Any]] = []
+        self.failing: set[str] = set()
+        self.exit_code, self.seconds = 0, 1
+        key = {"key": RecoveryKey(bytes(32)).text().encode()}
+        self.store.put(Secret(metadata=ObjectMeta(name=KEY_NAME, namespace="kube-system"), data=key))
+        self.set_target("file:///one")
+        for name in ("w1", "w2"):
+            node = objects.node(name)
+            self.store.put(change(node, status=change(node.status, declared_features=(RESTIC_FEATURE,))))
+
+    def set_target(self, address: str) -> None:
+        text = msgspec.json.encode(BackupTarget(address=address, since=self.deps.clock.now())).decode()
+        meta = ObjectMeta(name=TARGET_KEY.name, namespace=TARGET_KEY.namespace)
+        self.store.put(ConfigMap(metadata=meta, data={TARGET_FIELD: text}))
+
+    def add(self, name: str, policy: dict[str, str] | None = None, *, on: str = "w1", marks: Any = None) -> None:
+        claim = with_metadata(objects.claim(name, volume=name), annotations=policy or {})
+        self.store.put(change(claim, status=change(claim.status, phase="Bound")))
+        volume = objects.volume(name, on=on)
+        reference = ObjectReference(namespace="default", name=name, uid=claim.metadata.uid)
+        marks = {storage.DIRECTORY_CREATED: "true"} if marks is None else marks
+        self.store.put(
+            with_metadata(
+                change(volume, spec=change(volume.spec, claim_ref=reference)),
+                uid=f"uid-{name}",
+                creation_timestamp=self.deps.clock.now() - dt.timedelta(hours=1),
+                annotations={storage.PROVISIONED_BY: storage.PROVISIONER, **marks},
+            )
+        )
+
+    def add_running_pod(self, claim: str) -> None:
+        pod = msgspec.to_builtins(objects.pod("db-0", claim, on="w1", phase="Running"))
+        pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "v0", "mountPath": "/data"}]
+        pod["status"]["containerStatuses"] = [{"name": "main", "state": {"running": {}}}]
+        self.store.put(msgspec.convert(pod, Pod))
+
+    async def lead(self, seconds: float) -> list[str]:
+        """Run a new leader for a while, and return the methods that it called, except for listings."""
+        self.calls.clear()
+        with trio.move_on_after(seconds):
+            await leader.run_volume_backups(self.store, self.deps)
+        return [method.partition(".")[2] for _, method, _ in self.calls if method != "backup.list"]
+
+    async def ask(self, method: str, claim: str) -> Any:
+        lines: list[bytes] = []
+
+        async def send(line: bytes) -> None:
+            lines.append(line)
+
+        await answer_backups(self.deps, method, "default", claim, "backups").run(send)
+        return json.loads(lines[-1])
+
+    def health(self, name: str = "data") -> BackupHealth:
+        view = self.store.view()
+        volume = view.get(PersistentVolume, "", name)
+        assert volume is not None
+        return backup_health(view, volume, self.deps.clock.now())
+
+    def params(self, method: str) -> list[dict[str, Any]]:
+        return [params for _, called, params in self.calls if called == method]
+
+    @asynccontextmanager
+    async def open_stream(self, node: str, method: str, params: dict[str, Any]) -> AsyncIterator[Any]:
+        self.calls.append((node, method, params))
+        at = self.deps.clock.now().isoformat()
+        await trio.sleep(self.seconds)
+        if self.failing & {method, node}:
+            raise Unavailable("the target is down")
+        result: Any = self.backups if method == "backup.list" else {}
+        if method == "backup.create":
+            result = {"id": f"b{len(self.backups)}", "at": at, "volumeUid": params["volumeUid"]}
+            self.backups.append(result | {"isManual": params["isManual"]})
+        sender, receiver = trio.open_memory_channel[Any](1)
+        sender.send_nowait({"exit_code": self.exit_code} if method == "pod.exec" else {"result": result})
+        yield receiver
+
+
+@pytest.fixture
+async def world() -> World:
+    return World()
+
+
+async def test_volume_is_backed_up_daily_and_verified_at_first_and_then_monthly(
+    world: World, autojump_clock: MockClock
+) -> None:
+    world.add("data")
+    assert world.health().state == "Pending"
+    assert await world.lead(3 * MINUTE) == ["create", "prune", "verify"]
+    keep = world.params("backup.prune")[0]["keep"]
+    assert (keep["daily"], keep["weekly"], keep["monthly"]) == (7, 4, 6)
+    assert world.health().state == "Ok"
+    assert {event.reason for event in world.store.view().list(Event)} == {"BackedUp", "BackupVerified"}
+    assert await world.lead(2 * DAY) == ["create", "prune"] * 2
+    await trio.sleep(29 * DAY)
+    assert world.health().state == "Old"
+    assert await world.lead(5 * MINUTE) == ["create", "prune", "verify"]  # the missed runs are made up once
+
+
+async def test_annotations_change_schedule_and_retention_or_opt_out(world: World, autojump_clock: MockClock) -> None:
+    world.add("data", {SCHEDULE: "@every 2h", RETENTION: "hourly=5"})
+    world.add("cache", {ENABLED: "false"})
+    await world.lead(3 * MINUTE)
+    assert (await world.lead(6 * HOUR)).count("create") == 3
+    assert world.params("backup.prune")[0]["keep"] == {
+        "last": 1,
+        "hourly": 5,
+        "daily": 0,
+        "weekly": 0,
+        "monthly": 0,
+        "yearly": 0,
+    }
+    assert (world.health("cache").state, world.health("cache").last) == ("OptedOut", None)
+
+
+@pytest.mark.parametrize("mark", [storage.BUSY, storage.RESTORE_PENDING, None])
+async def test_locked_pending_or_uncreated_volume_is_never_backed_up(
+    world: World, autojump_clock: MockClock, mark: str | None
+) -> None:
+    world.add("data", marks={storage.DIRECTORY_CREATED: "true", mark: "x"} if mark else {})
+    assert await world.lead(7 * HOUR) == []
+    assert (await world.ask("POST", "data"))["error"]["reason"] == "Conflict"
+    assert (world.calls, world.health().state) == ([], "Missing")
+
+
+async def test_each_node_runs_one_backup_at_a_time_and_an_interrupted_one_is_repeated(
+    world: World, autojump_clock: MockClock
+) -> None:
+    for name, node in (("data", "w1"), ("b", "w1"), ("c", "w2")):
+        world.add(name, on=node)
+    world.seconds = HOUR
+    await world.lead(30 * MINUTE)
+    assert sorted(node for node, _, _ in world.calls) == ["w1", "w2"]
+    assert [world.health(name).last for name in ("data", "b", "c")] == [None] * 3
+    world.seconds = 1
+    await world.lead(5 * MINUTE)
+    assert [world.health(name).state for name in ("data", "b", "c")] == ["Ok"] * 3
+
+
+async def test_failed_backup_is_retried_with_backoff_and_prunes_nothing(
+    world: World, autojump_clock: MockClock
+) -> None:
+    world.add("data")
+    world.failing = {"backup.create"}
+    assert await world.lead(HOUR) == ["create"] * 6
+    assert (world.health().state, world.health().error) == ("Failed", "the target is down")
+    world.failing = set()
+    await world.lead(HOUR)
+    assert world.health().state == "Ok"
+
+
+async def test_failed_verification_is_reported_and_suspends_pruning(world: World, autojump_clock: MockClock) -> None:
+    world.add("data")
+    world.failing = {"backup.verify"}
+    await world.lead(3 * MINUTE)
+    assert set(await world.lead(DAY)) == {"create", "verify"}
+    assert world.health().state == "VerificationFailed"
+
+
+async def test_backup_to_an_earlier_target_does_not_count(world: World, autojump_clock: MockClock) -> None:
+    world.add("data")
+    await world.lead(3 * MINUTE)
+    world.set_target("file:///two")
+    assert world.health() == BackupHealth(state="Pending")
+    world.seconds = 10 * MINUTE
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(world.ask, "POST", "data")
+        await trio.sleep(MINUTE)
+        world.set_target("file:///three")
+    assert world.health() == BackupHealth(state="Pending")
+    await world.lead(2 * MINUTE)
+    assert world.params("backup.create")[0]["repository"]["address"] == "file:///three"
+
+
+async def test_command_runs_first_and_its_failure_fails_the_backup(world: World, autojump_clock: MockClock) -> None:
+    world.add("data", {COMMAND: "pg_dump > /data/dump"})
+    world.add_running_pod("data")
+    world.exit_code = 2
+    assert await world.lead(90) == ["exec"]
+    assert "exited with code 2" in world.health().error
+    world.exit_code = 0
+    assert await world.lead(150) == ["exec", "create", "prune", "verify"]
+    assert world.params("pod.exec")[0]["command"] == ["/bin/sh", "-c", "pg_dump > /data/dump"]
+
+
+async def test_command_needs_its_container_unless_no_pod_uses_the_claim(
+    world: World, autojump_clock: MockClock
+) -> None:
+    world.add("data", {COMMAND: '["dump"]', CONTAINER: "tools"})
+    assert "result" in await world.ask("POST", "data")
+    world.add_running_pod("data")
+    assert 'container "tools" is not running' in (await world.ask("POST", "data"))["error"]["message"]
+    assert [method for _, method, _ in world.calls] == ["backup.create"]
+
+
+async def test_retention_covers_a_recent_manual_backup(world: World, autojump_clock: MockClock) -> None:
+    world.add("data", {SCHEDULE: "@every 1h", RETENTION: "daily=1"})
+    await world.ask("POST", "data")
+    await world.lead(5 * HOUR)
+    assert world.params("backup.prune")[-1]["keep"]["last"] == len(world.backups) > 4
+    await world.lead(2 * DAY)
+    assert world.params("backup.prune")[-1]["keep"]["last"] == 1
+
+
+async def test_listing_survives_a_dead_node_and_marks_earlier_volumes(world: World, autojump_clock: MockClock) -> None:
+    world.add("data")
+    world.backups.append({"id": "old", "at": "2020-01-01T00:00:00Z", "volumeUid": "earlier"})
+    await world.ask("POST", "data")
+    world.failing = {"w1"}
+    assert [each["isEarlierVolume"] for each in (await world.ask("GET", "data"))["result"]] == [True, False]
+    assert [each["isEarlierVolume"] for each in (await world.ask("GET", "deleted"))["result"]] == [True, True]
+
+
+async def test_node_without_restic_is_reported(world: World, autojump_clock: MockClock) -> None:
+    world.store.put(objects.node("w1"))
+    world.add("data")
+    assert await world.lead(2 * MINUTE) == []
+    assert "node w1 is too old or has no usable restic" in world.health().error
