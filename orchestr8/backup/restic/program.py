@@ -25,6 +25,7 @@ from orchestr8.release import tree
 
 _VERSION_MIN = (0, 18)  # older versions report a file that is deleted during a backup as an error
 _VERSION_SECONDS = 30.0
+_CACHE_BYTES_MAX = 1 << 30
 _CORES_MAX = 4  # restic's buffers grow with the number of cores that it uses
 _HOW_TO_INSTALL = (
     "Use orchestr8's binary or .deb package, which includes restic, or install restic 0.18 or later from "
@@ -45,10 +46,15 @@ class Invocation:
     secrets: tuple[str, ...] = field(repr=False)
 
 
-async def find_restic() -> str:
-    """Return the path of the release's restic, or else the one on the PATH. Raises ResticFailed."""
+def installed_restic() -> str | None:
+    """Return the path of the release's restic, or else the one on the PATH."""
     release = tree.running_tree()
-    program = (shutil.which(release / "bin" / "restic") if release else None) or shutil.which("restic")
+    return (shutil.which(str(release / tree.RESTIC)) if release else None) or shutil.which("restic")
+
+
+async def find_restic() -> str:
+    """Return the path of a restic that is new enough. Raises ResticFailed."""
+    program = installed_restic()
     if program is None:
         raise ResticFailed(f"restic is not installed, and a pip installation does not include it. {_HOW_TO_INSTALL}")
     printed = b""
@@ -61,7 +67,23 @@ async def find_restic() -> str:
     major, minor = int(version[1]), int(version[2])
     if (major, minor) < _VERSION_MIN:
         raise ResticFailed(f"{program} is version {major}.{minor}, which is too old. {_HOW_TO_INSTALL}")
-    return str(program)
+    return program
+
+
+def remove_abandoned_files(work_directory: Path) -> None:
+    """Remove the key files that a killed process left behind. No run may be using ``work_directory``."""
+    shutil.rmtree(work_directory / "runs", ignore_errors=True)
+
+
+def trim_cache(work_directory: Path) -> None:
+    """Remove the caches of the least recently used repositories until the others fit the limit. This blocks."""
+    with contextlib.suppress(OSError):  # a concurrent run may remove files, and the next call tries again
+        total_bytes = 0
+        caches = [each for each in (work_directory / "cache").iterdir() if each.is_dir()]
+        for cache in sorted(caches, key=lambda each: each.stat().st_mtime, reverse=True):
+            total_bytes += sum(each.stat().st_size for each in cache.rglob("*"))
+            if total_bytes > _CACHE_BYTES_MAX:
+                shutil.rmtree(cache)
 
 
 @contextlib.contextmanager

@@ -154,7 +154,7 @@ class Restic:
 
     async def check(self) -> None:
         """Check that the repository's index and packs hold everything that its snapshots refer to."""
-        await self._past_stale_locks(functools.partial(self._run, ["check"]))
+        await self._run(["check", "--no-lock"])
 
     async def _back_up_once(
         self, directory: Path, volume_uid: str, flags: Sequence[str], on_progress: OnProgress
