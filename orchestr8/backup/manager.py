@@ -8,9 +8,13 @@ backup.
 
 from __future__ import annotations
 
+import dataclasses
 import datetime as dt
 import functools
 import random
+import shutil
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -81,7 +85,7 @@ def backup_problems(report: BackupStatus, now: dt.datetime) -> list[Problem]:
         problems.append(problem("BackupOld", f"the newest backup is {age_seconds / 3600:.0f} h old"))
     if report.verified is not None and report.verified.problem:
         problems.append(problem("BackupDamaged", report.verified.problem))
-    remedy = "fix the target, or backup.targets in its master.toml"
+    remedy = "fix the target (orchestr8 backup target show), or backup.targets in its master.toml"
     failing = (copies.problem for copies in report.copies if copies.problem)
     return problems + [problem("BackupNotCopied", f"copies of backups are missing: {why}", remedy) for why in failing]
 
@@ -141,11 +145,15 @@ class BackupManager:
         self.status = BackupStatus(
             master=me, enabled=location.settings.enabled, directory=str(location.directory), since=clock.now()
         )
+        self.keep = location.settings.keep
+        self.uploaded_digest = ""  # written by the task that copies the state to the backup target
         self._location = location
+        self._target_copies: CopyStatus | None = None
         self._trust = trust
         self._clock = clock
         self._random = rng
         self._one_at_a_time = trio.Lock()
+        self._one_temporary = trio.Lock()
         self._updates = trio.Lock()
         self._backup_created = trio.Event()
 
@@ -162,13 +170,10 @@ class BackupManager:
         Raises Unavailable if there is no quorum or no key, or if the file cannot be written.
         """
         async with self._one_at_a_time:
-            with trio.move_on_after(_BARRIER_SECONDS) as deadline:
-                await self.store.read_barrier()
-            if deadline.cancelled_caught:
-                raise Unavailable("no leader is responding, so a backup could miss acknowledged writes")
+            await self._catch_up()
             key = await self.key_sync.key()
             try:
-                path = await self._write(key, reason, spare)
+                path = await self._write(self._location, key, reason, spare)
             except OSError as error:
                 problem = f"{self.directory.path}: {error.strerror or error}"
                 self._update_report(problem=problem)
@@ -180,6 +185,28 @@ class BackupManager:
         self._backup_created = trio.Event()
         get_logger().info("backup created", name=path.name, reason=reason)
         return next(entry for entry in entries if entry.name == path.name)
+
+    @asynccontextmanager
+    async def temporary_backup(self) -> AsyncIterator[Path]:
+        """Yield a backup, alone in its directory, that does not count among this master's backups."""
+        location = dataclasses.replace(self._location, directory=self._location.directory / ".for-target")
+        remove = functools.partial(trio.to_thread.run_sync, shutil.rmtree, location.directory, True)
+        async with self._one_temporary:
+            await remove()  # a crash may have left one
+            try:
+                async with self._one_at_a_time:
+                    await self._catch_up()
+                    path = await self._write(location, await self.key_sync.key(), "for the target", "")
+                yield path
+            finally:
+                with trio.CancelScope(shield=True):
+                    await remove()
+
+    def report_target(self, copies: CopyStatus | None) -> None:
+        """Replace the status of the cluster's backup target. None means that there is no target."""
+        others = tuple(each for each in self.status.copies if each is not self._target_copies)
+        self._target_copies = copies
+        self._update_report(copies=(*others, copies) if copies else others)
 
     async def before_restore(self, spare: str) -> BackupEntry:
         """Back up the state that a restore is about to replace."""
@@ -266,11 +293,17 @@ class BackupManager:
 
     # -- internal -------------------------------------------------------------------------------------
 
-    async def _write(self, key: RecoveryKey, reason: str, spare: str) -> Path:
+    async def _catch_up(self) -> None:
+        with trio.move_on_after(_BARRIER_SECONDS) as deadline:
+            await self.store.read_barrier()
+        if deadline.cancelled_caught:
+            raise Unavailable("no leader is responding, so a backup could miss acknowledged writes")
+
+    async def _write(self, location: BackupLocation, key: RecoveryKey, reason: str, spare: str) -> Path:
         dump = self.store.dump()
         create_file = functools.partial(
             create_backup,
-            self._location,
+            location,
             self._trust.authorities,
             self.me,
             StateDump(dump.revision, self.directory.check_free_space(dump.chunks)),

@@ -11,7 +11,7 @@ from __future__ import annotations
 import datetime as dt
 import random
 import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -28,6 +28,7 @@ from orchestr8.raft.files.encrypted import EncryptedDisk
 from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import INVITED, Member
+from orchestr8.store.state import State
 
 # The log starts at an index that an empty master cannot have. A joining master therefore receives a snapshot instead of
 # assuming that it is up to date.
@@ -63,17 +64,19 @@ async def restore_into_new_cluster(
     force: bool,
     now: dt.datetime,
     rng: random.Random,
+    adjust: Callable[[State], None] = lambda _state: None,
 ) -> NewCluster:
     """Restore the backup in ``file`` as a new cluster whose only voter is ``name``.
 
     ``directory`` is the master's state directory, which must not be in use. ``address`` is this master's ``host:port``,
     or None to use the address in the backup. With ``force``, existing data is moved aside. Raises Conflict, BadRequest,
-    CorruptState or OSError, in which case ``directory`` is unchanged.
+    CorruptState or OSError, in which case ``directory`` is unchanged. ``adjust`` may change the state first.
     """
     if not force and await trio.to_thread.run_sync(holds_data, directory):
         raise Conflict(f"{directory} contains a master's data: use --force to move it aside and continue")
     verified, state = await trio.to_thread.run_sync(archive.load, file, tuple(keys))
     members = addresses(verified, name, address)
+    adjust(state)
     state.begin_new_history()
     new = directory / _NEW
     try:

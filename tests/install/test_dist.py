@@ -83,7 +83,9 @@ def test_sbom_is_valid_cyclonedx_and_every_component_has_a_licence(built):
         with tarfile.open(fileobj=release, mode="r:gz") as tar:
             names = [name.split("/") for name in tar.getnames()]
     licensed = {name[2] for name in names if name[:2] == ["share", "licenses"]} - {"orchestr8", "common-licenses"}
-    assert {each["name"] for each in components} == licensed > {"libc6", "libssl3", "kubectl", "restic", "trio", "xterm"}
+    assert (
+        {each["name"] for each in components} == licensed > {"libc6", "libssl3", "kubectl", "restic", "trio", "xterm"}
+    )
     spdx = get_spdx_licensing()
     for each in components:
         assert PackageURL.from_string(each["purl"]).version == each["version"]

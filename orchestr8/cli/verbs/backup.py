@@ -8,25 +8,24 @@ copies that a restore creates.
 from __future__ import annotations
 
 import datetime as dt
-import json
 import secrets
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, split_lines, with_cluster, with_cluster_opener
+from orchestr8.cli.backup_operations import run_operation
+from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.node_control import MASTERS_PATH
 from orchestr8.cli.objects.files import read_text
-from orchestr8.client.failures import from_status
-from orchestr8.errors import Conflict, OutcomeUnknown, Unavailable
+from orchestr8.cli.verbs import backup_target
+from orchestr8.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 
 _PATH = "/orchestr8/v1/backups"
+_NO_SUCH_ROUTE = "the server could not find the requested resource"
 _CHUNK_BYTES = 2 << 20
-_IDLE_TIMEOUT_SECONDS = 60.0
 _key_option = click.option(
     "--recovery-key-file",
     "key_text",
@@ -48,11 +47,16 @@ Examples:
 
 \b
 If no master is left, run:
-  orchestr8 master init --restore FILE --recovery-key-file KEY --address IP
+  orchestr8 master init --restore FILE|URL --recovery-key-file KEY --address IP
 """
 )
 def backup() -> None:
     """Create, list, verify, download and restore backups."""
+
+
+backup.add_command(backup_target.target)
+backup.add_command(backup_target.password)
+backup.add_command(backup_target.restic)
 
 
 @backup.command()
@@ -60,7 +64,7 @@ def backup() -> None:
 @with_cluster
 def create(cluster: Cluster, reason: str) -> None:
     """Create a backup on the connected master."""
-    created = _run_operation(cluster, _PATH, {"reason": reason})
+    created = run_operation(cluster, _PATH, {"reason": reason})
     click.echo(f"{created['name']} created on {created['header']['master']} ({_size(created['bytes'])})")
 
 
@@ -105,7 +109,7 @@ def verify(open_cluster: Any, what: str, key_text: str | None) -> None:
         cluster = open_cluster()
         try:
             _connect_to_holder(cluster, what)
-            _show_verified(what, _run_operation(cluster, f"{_PATH}/{what}/verify", _request_body(key_text)))
+            _show_verified(what, run_operation(cluster, f"{_PATH}/{what}/verify", _request_body(key_text)))
         finally:
             cluster.api.close()
 
@@ -166,22 +170,32 @@ def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> Non
         archive.check(file)  # reject a damaged file before prompting or uploading
     else:
         _connect_to_holder(cluster, what)
+    path = f"{_PATH}/{what}" if file is None else _upload(cluster, file)
+    output.print_warnings(_volume_changes(cluster, path, body))
     if not yes:
         click.confirm(
             f"This replaces all objects in the cluster with those in {what}. Later changes will be lost. Continue?",
             abort=True,
         )
-    path = f"{_PATH}/{what}"
-    if file is not None:
-        path = _upload(cluster, file)
     try:
-        done = _run_operation(cluster, f"{path}/restore", body)
+        done = run_operation(cluster, f"{path}/restore", body)
     except Conflict as error:
         raise Failure(error.message, "nothing was changed", 4) from error
     click.echo(f"restored to {done['madeAt']}: {done['objects']} objects, revision {done['revision']}")
     click.echo(
         f"the previous state was saved; to undo the restore: orchestr8 backup restore {done['before']}", err=True
     )
+
+
+def _volume_changes(cluster: Cluster, path: str, body: dict[str, str]) -> list[str]:
+    try:
+        return list(run_operation(cluster, f"{path}/volumes", body))
+    except OutcomeUnknown as error:
+        raise Unavailable(f"{error.message}; nothing was changed") from error
+    except NotFound as error:
+        if error.message != _NO_SUCH_ROUTE:
+            raise
+        return ["the connected master is too old to say which volumes this restore affects"]
 
 
 def _connect_to_holder(cluster: Cluster, name: str) -> None:
@@ -228,36 +242,6 @@ def _upload(cluster: Cluster, file: Path) -> str:
             cluster.api.request("PUT", f"{path}?offset={offset}", chunk, content_type="application/octet-stream")
             offset += len(chunk)
     return path
-
-
-def _run_operation(cluster: Cluster, path: str, body: dict[str, str]) -> Any:
-    """Start a long operation, show its progress and return its result. Raises the error that the master reports."""
-    doing, error = "", None
-    with output.ProgressLine() as progress:
-        try:
-            for line in split_lines(_stream_operation(cluster, path, body)):
-                message = json.loads(line)
-                if "result" in message:
-                    return message["result"]
-                if "error" in message:
-                    error = from_status(message["error"])
-                    break
-                if "step" in message:
-                    step = message["step"]
-                    doing = step["doing"]
-                    progress.update(doing + (f" {step.get('done', 0)}/{step['of']}" if step.get("of") else ""))
-            lost = f"{cluster.api.server} closed the connection before the operation finished"
-        except Unavailable as cut:
-            lost = cut.message
-    if error is not None:
-        raise error
-    if doing == "swapping":
-        raise OutcomeUnknown(f"{lost}, while the state was being swapped")
-    raise Unavailable(f"{lost}; nothing was changed")
-
-
-def _stream_operation(cluster: Cluster, path: str, body: dict[str, str]) -> Iterator[bytes]:
-    return cluster.api.stream(path, silent_seconds=_IDLE_TIMEOUT_SECONDS, method="POST", body=body)
 
 
 def _request_body(key_text: str | None) -> dict[str, str]:

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from orchestr8.backup.new_cluster import NewCluster
     from orchestr8.backup.recovery_keys import RecoveryKey
     from orchestr8.cli.host.first_master import EarlierSetup
+    from orchestr8.cli.host.restore_source import RestoreSource
     from orchestr8.config import MasterSettings
 
 _ADDITIONAL_MASTERS = 2
@@ -72,9 +73,16 @@ pods and volumes.
 @kubeconfig_option
 @click.option(
     "--restore",
-    type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    metavar="FILE",
-    help="Restore the cluster from this backup when no master is left.",
+    metavar="FILE|URL",
+    help="Restore the cluster from this backup or backup target when no master is left.",
+)
+@click.option("--with-volumes", is_flag=True, help="With --restore, also restore the volumes from the backup target.")
+@click.option(
+    "--target-keys",
+    type=click.Path(path_type=Path, exists=True),
+    metavar="PATH",
+    help="Keys for --restore URL: a file of NAME=VALUE lines, or a directory with a file for each key; default: "
+    "the AWS_* environment variables.",
 )
 @click.option("--recovery-key", metavar="KEY", help="Recovery key for --restore; default: this host's key, or prompt.")
 @click.option(
@@ -94,7 +102,9 @@ def init(
     data_dir: Path | None,
     config: Path | None,
     kubeconfig: str | None,
-    restore: Path | None,
+    restore: str | None,
+    with_volumes: bool,
+    target_keys: Path | None,
     recovery_key: str | None,
     recovery_key_file: str | None,
     force: bool,
@@ -105,6 +115,10 @@ def init(
     restored from a backup and keeps its CA, objects and names. This host is then the only master until the others
     rejoin.
     """
+    if restore is None and (with_volumes or target_keys):
+        raise click.UsageError("--with-volumes and --target-keys need --restore")
+    if restore is not None and "://" not in restore and not Path(restore).is_file():
+        raise click.UsageError(f"--restore: the file {restore!r} does not exist; for a directory, write file:///path")
     with reporting_errors(api_hints=False):
         from orchestr8 import config as configuration
         from orchestr8.cli.host import adoption, first_master, installation, setup_marker
@@ -115,6 +129,8 @@ def init(
         existing = configuration.load_master(file) if file.exists() else configuration.MasterSettings()
         directory = data_dir or Path(existing.master.data_dir)
         if restore is not None:
+            from orchestr8.cli.host.restore_source import RestoreSource
+
             require_writable(file.parent, directory)
             if members:
                 raise click.UsageError(
@@ -123,9 +139,11 @@ def init(
             if start or also_worker:
                 raise click.UsageError("--restore cannot be combined with --start or --worker")
             host, key_text = name or host_name(), recovery_key_file or recovery_key
-            done = restore_cluster(restore, host, address, directory, file, key_text=key_text, force=force)
+            source = RestoreSource(restore, target_keys, with_volumes=with_volumes)
+            done = restore_cluster(source, host, address, directory, file, key_text=key_text, force=force)
             write_own_kubeconfig(configuration.load_master(file), kubeconfig_path(kubeconfig))
             print_restored(done, host, file)
+            source.print_volume_advice()
             return
         if members and also_worker:
             raise click.UsageError("--worker needs a quorum: omit --member; other masters can join without it")
@@ -308,7 +326,7 @@ def _write_settings(file: Path, text: str) -> tuple[MasterSettings, bool]:
 
 
 def restore_cluster(
-    file: Path,
+    source: RestoreSource,
     name: str,
     address: str | None,
     directory: Path,
@@ -329,13 +347,14 @@ def restore_cluster(
     at = host_port(address, 7443) if address is not None else None
     now, rng = dt.datetime.now(dt.UTC), random.SystemRandom()
 
-    async def restore() -> NewCluster:
+    async def restore(file: Path) -> NewCluster:
         return await new_cluster.restore_into_new_cluster(
-            file, keys, directory, name, at, force=force, now=now, rng=rng
+            file, keys, directory, name, at, force=force, now=now, rng=rng, adjust=source.adjust
         )
 
-    with exclusive_state(directory):  # a running master would keep writing to the directories that are moved aside
-        done = trio.run(restore)
+    # A running master would keep writing to the directories that are moved aside.
+    with source.archive(keys) as file, exclusive_state(directory):
+        done = trio.run(restore, file)
     _write_restored_settings(config_file, name, done, directory)
     return done
 

@@ -5,8 +5,12 @@
     GET  backups/NAME                                                download the file
     POST backups/NAME/verify                                         verify the whole file
     POST backups/NAME/restore                    {recoveryKey}       replace the current state with the backup
+    POST backups/NAME/volumes                    {recoveryKey}       describe how a restore affects the volumes
     PUT  backups/uploads/ID?offset=N             bytes               upload part of a file, in order
-    POST backups/uploads/ID/verify, .../restore                      as above
+    POST backups/uploads/ID/verify, .../restore, .../volumes         as above
+    GET  backups/target                                              show the backup target
+    POST backups/target/set                      {address, secret}   test and store the backup target
+    POST backups/target/remove                                       stop using the backup target
 
 Slow operations respond with one JSON object per line: {"step": ...} while they run, then {"result": ...} or {"error":
 Status}. If the client disconnects before a restore has replaced the state, the restore is cancelled and nothing
@@ -33,6 +37,9 @@ from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.messages import Request, Response, Send, StreamResponse, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
+from orchestr8.master.backups import target
+from orchestr8.master.backups.target_copies import keep_target_copies
+from orchestr8.master.backups.volume_changes import describe_volume_changes
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
@@ -53,6 +60,12 @@ class BackupHandler:
         self._peers = peers
         self._names = names
 
+    async def run(self) -> None:
+        """Create backups and copy them to the targets, forever."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.keeper.run)
+            nursery.start_soon(keep_target_copies, self.keeper, self._clock)
+
     async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response | StreamResponse:
         """Handle a request. ``rest`` holds the path segments after /orchestr8/v1/backups.
 
@@ -60,6 +73,8 @@ class BackupHandler:
         """
         if not is_admin(identity, self.keeper.store.view()):
             raise Forbidden(f'User "{identity.user}" may not access backups: they contain all secrets of the cluster')
+        if rest[:1] == ["target"]:
+            return await self._answer_target(request, rest[1:])
         match request.method, rest:
             case "GET", []:
                 return json_response({"masters": await self._peers.list()})
@@ -77,6 +92,10 @@ class BackupHandler:
             case "POST", ["uploads", upload, "restore"]:
                 path = await trio.to_thread.run_sync(self.keeper.directory.received, upload)
                 return self._restore(request, path, upload)
+            case "POST", ["uploads", upload, "volumes"]:
+                return self._compare(request, await trio.to_thread.run_sync(self.keeper.directory.received, upload))
+            case "POST", [name, "volumes"]:
+                return self._compare(request, await trio.to_thread.run_sync(self.keeper.directory.find, name))
             case "POST", [name, "verify"]:
                 return _progress_response(lambda _report: self._verify(name))
             case "POST", [name, "restore"]:
@@ -85,6 +104,26 @@ class BackupHandler:
 
     def metrics(self) -> str:
         return manager.metrics(self.keeper.status, self._clock.now())
+
+    async def _answer_target(self, request: Request, rest: list[str]) -> Response | StreamResponse:
+        match request.method, rest:
+            case "GET", []:
+                return json_response(target.describe_target(self.keeper))
+            case "POST", ["set"]:
+                params = request.json(target.TargetParams)
+                return _progress_response(lambda _: target.set_target(self.keeper, params, self._names, self._clock))
+            case "POST", ["remove"]:
+                return json_response(await target.remove_target(self.keeper, self._names))
+        raise NotFound(NO_SUCH_RESOURCE)
+
+    def _compare(self, request: Request, path: Path) -> StreamResponse:
+        keys = self._keys(request)
+
+        async def compare(_report: ReportStep) -> list[str]:
+            _, state = await trio.to_thread.run_sync(archive.load, path, keys)
+            return describe_volume_changes(self.keeper.store.view(), state.view())
+
+        return _progress_response(compare)
 
     async def _receive(self, request: Request, upload: str) -> Response:
         offset = request.query.number("offset")

@@ -7,12 +7,15 @@ import datetime as dt
 import msgspec
 
 from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.encoding import codec
+from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.backup.recovery_keys import shared_key
 from orchestr8.backup.restic.address import repository_password
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.errors import BadRequest, Unavailable
-from orchestr8.store.command import Key
+from orchestr8.store.command import Key, Put
 from orchestr8.store.view import View
+from orchestr8.util.names import NameGenerator
 
 TARGET_KEY = Key("ConfigMap", "kube-system", "orchestr8-backup-target")
 TARGET_FIELD = "target.json"
@@ -49,3 +52,27 @@ def target_repository(view: View, path: str) -> Repository:
     return Repository(
         address=target.address, path=path, password=repository_password(key.secret, path), credentials=credentials
     )
+
+
+def target_writes(
+    view: View, address: str, secret: str | dict[str, str], names: NameGenerator, now: dt.datetime
+) -> tuple[Put, ...]:
+    """Return the writes that store a target. ``secret`` names a Secret in kube-system, or holds keys to store there."""
+    metadata = ObjectMeta(name=TARGET_KEY.name, namespace=TARGET_KEY.namespace)
+    objects: list[Object] = []
+    if isinstance(secret, dict):
+        objects.append(Secret(metadata=metadata, data={name: value.encode() for name, value in secret.items()}))
+        secret = metadata.name
+    before = read_target(view)
+    since = before.since if before is not None and before.address == address else now
+    target = BackupTarget(address=address, since=since, secret=secret)
+    objects.append(ConfigMap(metadata=metadata, data={TARGET_FIELD: msgspec.json.encode(target).decode()}))
+    return tuple(_put(view, each, names, now) for each in objects)
+
+
+def _put(view: View, fresh: Object, names: NameGenerator, now: dt.datetime) -> Put:
+    key = Key(fresh.kind, fresh.metadata.namespace, fresh.metadata.name)
+    before = view.stored(*key)
+    uid = before.obj.metadata.uid if before else names.uid()
+    created = before.obj.metadata.creation_timestamp if before else now.replace(microsecond=0)
+    return Put(key, codec.encode(with_metadata(fresh, uid=uid, creation_timestamp=created)))

@@ -53,7 +53,7 @@ class Image:
 
 def busybox() -> Image:
     """Return ``busybox:1``, which has a shell and small tools and runs ``sh`` by default."""
-    return build("busybox", "1", _busybox_files(), cmd=["sh"])
+    return build("busybox", "1", busybox_files(), cmd=["sh"])
 
 
 def web() -> Image:
@@ -136,7 +136,7 @@ def push(image: Image, registry: str) -> None:
 def _web(tag: str) -> Image:
     page = f"web:{tag}\n".encode()
     files = {
-        **_busybox_files(),
+        **busybox_files(),
         "www/index.html": (page, 0o644),
         "www/healthz": (b"ok\n", 0o644),
         "www/cgi-bin/who": (_WHO.encode(), 0o755),
@@ -144,7 +144,7 @@ def _web(tag: str) -> Image:
     return build("web", tag, files, cmd=["httpd", "-f", "-p", "8080", "-h", "/www"])
 
 
-def _busybox_files() -> dict[str, tuple[bytes, int]]:
+def busybox_files() -> dict[str, tuple[bytes, int]]:
     return {
         "bin/busybox": (_BUSYBOX.read_bytes(), 0o755),
         "etc/passwd": (b"root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n", 0o644),

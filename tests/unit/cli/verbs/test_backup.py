@@ -21,6 +21,7 @@ DONE = {"backup": NAME, "madeAt": "2026-11-24T12:30:05+00:00", "objects": 4, "re
 @pytest.fixture(autouse=True)
 def one_master(api):
     api.canned[("GET", PATH)] = (200, {"masters": [{"master": "m1", "entries": []}]})
+    api.canned[("POST", f"{PATH}/latest/volumes")] = (200, lines({"result": ["claim a/b is not in the backup"]}))
 
 
 def asked(api: Any, method: str, path: str) -> list[Any]:
@@ -50,7 +51,8 @@ def test_create_prints_the_new_backup(cli, api):
 
 def test_restore_asks_for_confirmation_and_names_the_safety_backup(cli, api):
     api.canned[("POST", f"{PATH}/latest/restore")] = (200, lines({"step": {"doing": "swapping"}}, {"result": DONE}))
-    assert cli("backup restore latest", stdin="n\n").exit_code != 0
+    declined = cli("backup restore latest", stdin="n\n")
+    assert declined.exit_code != 0 and "claim a/b is not in the backup" in declined.output
     assert not asked(api, "POST", f"{PATH}/latest/restore")
     result = cli("backup restore latest", stdin="y\n")
     assert result.exit_code == 0 and "4 objects" in result.output and "backup restore b.o8b" in result.output
@@ -99,6 +101,8 @@ def test_local_file_is_uploaded_in_chunks_and_restored(cli, api, tmp_path: Path,
             assert target.endswith(f"?offset={sum(map(len, pieces))}")
             pieces.append(body)
             return 200, {}
+        if target.endswith("/volumes"):
+            return 200, lines({"result": []})
         if target.endswith("/restore"):
             assert target.split("/")[-2].isalnum()
             return 200, lines({"result": DONE})

@@ -1,0 +1,145 @@
+"""The `backup` subcommands for the backup target and for restic."""
+
+from __future__ import annotations
+
+import datetime as dt
+import os
+import shutil
+import signal
+from typing import Any
+
+import click
+
+from orchestr8.cli.backup_operations import run_operation
+from orchestr8.cli.cluster import Cluster, reporting_errors, with_cluster
+from orchestr8.cli.display import output
+from orchestr8.cli.failures import NOT_FOUND, Failure
+from orchestr8.cli.objects.files import read_text
+from orchestr8.errors import NotFound
+from orchestr8.release import tree
+
+_PATH = "/orchestr8/v1/backups/target"
+_TOO_OLD = "the connected master is too old to have a backup target"
+
+
+@click.group(
+    epilog="""\b
+Examples:
+  orchestr8 backup target set 's3://bucket/home?endpoint=https://s3.example.org' --secret s3-keys
+  orchestr8 backup target set sftp://backup@nas.example.org/srv/home --secret ssh-keys
+  orchestr8 backup target set file:///mnt/backups
+"""
+)
+def target() -> None:
+    """Manage the off-site target for backups."""
+
+
+@target.command("set")
+@click.argument("address", metavar="URL")
+@click.option("--secret", default="", metavar="NAME", help="Secret with the target's keys.")
+@with_cluster
+def set_(cluster: Cluster, address: str, secret: str) -> None:
+    """Test a target, and back up the cluster and its volumes there.
+
+    For S3, the Secret needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For SFTP, it needs ssh-privatekey and
+    known_hosts. A directory needs no Secret, but every host must mount it at the same path.
+    """
+    from orchestr8.backup.restic.address import parse_address
+
+    parse_address(address)
+    try:
+        done = run_operation(
+            cluster, f"{_PATH}/set", {"address": address, "secret": secret, "namespace": cluster.namespace}
+        )
+    except NotFound as error:
+        raise Failure(_TOO_OLD, "run `orchestr8 upgrade`") from error
+    click.echo(f"backup target set to {address}")
+    if done["copiedTo"]:
+        click.echo(
+            f'The Secret "{secret}" was copied to kube-system/{done["copiedTo"]}. Repeat this command to update it.',
+            err=True,
+        )
+    click.echo(
+        "Keep the recovery key, this address and the target's keys outside the cluster: you need them if every host "
+        "is lost.\nThe recovery key is in /var/lib/orchestr8/master/pki/recovery.key on each master.",
+        err=True,
+    )
+
+
+@target.command()
+@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@with_cluster
+def show(cluster: Cluster, output_format: str | None) -> None:
+    """Show the target and whether the cluster state is there."""
+    response = _request(cluster, "GET", _PATH)
+    if output_format:
+        output.show_object(response, output_format)
+        return
+    if response["target"] is None:
+        raise Failure("the cluster has no backup target", "set one with `orchestr8 backup target set URL`", NOT_FOUND)
+    copies, state = response["copies"], "not copied yet"
+    if copies and copies["problem"]:
+        state = "failing"
+    elif copies:
+        age = dt.datetime.now(dt.UTC) - dt.datetime.fromisoformat(copies["at"])
+        state = f"copied (checked by {response['master']} {output.format_age(age.total_seconds())} ago)"
+    row = [response["target"]["address"], response["target"]["secret"] or "<none>", state]
+    output.TextTable(["Target", "Secret", "Cluster state"]).show([row])
+    output.print_warnings([copies["problem"]] if copies and copies["problem"] else [])
+
+
+@target.command()
+@with_cluster
+def remove(cluster: Cluster) -> None:
+    """Stop backing up to the target. Nothing in it is deleted."""
+    removed = _request(cluster, "POST", f"{_PATH}/remove")
+    click.echo(f"backup target removed; the backups in {removed['address']} were kept, and no new ones are created")
+
+
+@click.command()
+@click.argument("repository", metavar="cluster|volumes/NAMESPACE/CLAIM")
+@click.option(
+    "--recovery-key-file", "key_text", type=read_text, required=True, metavar="FILE", help="File with the recovery key."
+)
+def password(repository: str, key_text: str) -> None:
+    """Print the restic password of a repository in the target.
+
+    The password is derived from the recovery key, so this command needs no cluster.
+    """
+    from orchestr8.backup import recovery_keys
+    from orchestr8.backup.restic import address
+
+    parts = repository.split("/")
+    if repository != address.CLUSTER_REPOSITORY and not (len(parts) == 3 and parts[0] == "volumes" and all(parts)):
+        raise click.UsageError("the repository must be cluster or volumes/NAMESPACE/CLAIM")
+    with reporting_errors(api_hints=False):
+        click.echo(address.repository_password(recovery_keys.parse(key_text).secret, repository))
+
+
+@click.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
+@click.argument("words", metavar="ARGUMENT...", nargs=-1, type=click.UNPROCESSED)
+def restic(words: tuple[str, ...]) -> None:
+    """Run restic.
+
+    The binary and the .deb package include the upstream restic. A pip installation uses the one on the PATH.
+    """
+    release = tree.running_tree()
+    program = str(release / tree.RESTIC) if release else shutil.which("restic")
+    if program is None:
+        raise Failure(
+            "restic is not on the PATH, and a pip installation of orchestr8 does not include it",
+            "use orchestr8's binary or .deb package, or see https://restic.net",
+            NOT_FOUND,
+        )
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores SIGPIPE, and restic would inherit that
+    try:
+        os.execv(program, [program, *words])
+    except OSError as error:
+        raise Failure(f"{program}: {error.strerror}") from error
+
+
+def _request(cluster: Cluster, method: str, path: str) -> Any:
+    try:
+        return cluster.api.request(method, path)
+    except NotFound as error:
+        raise Failure(_TOO_OLD, "run `orchestr8 upgrade`") from error
