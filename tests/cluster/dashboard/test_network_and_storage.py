@@ -110,6 +110,8 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
         expect(row(tab, "Claims", "till-data")).to_contain_text("B of 10Mi", timeout=90_000)
         expect(row(tab, "Volumes", "shop/till-data")).to_contain_text(f"node {till}/")
         expect(row(tab, "Storage classes", "local")).to_contain_text("default")
+        expect(row(tab, "Backups", "shop/till-data")).to_contain_text(re.compile("local.*Not backed up"))
+        expect(tab.page.get_by_role("heading", name="Trash")).to_have_count(int(who == "admin"))
     check_commands(tab, "storage?namespace=shop")
     _try_edit(tab, who, button(row(tab, "Claims", "till-data"), "Edit"), "PersistentVolumeClaim")
     check_accessibility_as_admin()

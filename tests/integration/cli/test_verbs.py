@@ -474,6 +474,11 @@ def test_why_prints_the_scheduler_explanation(cli, api):
     assert cli.ok("why pod/web-1") == "Pending: 0 of 5 nodes fit.\n"
 
 
+def test_why_accepts_a_claim(cli, api):
+    api.canned[("GET", "/orchestr8/v1/why/default/persistentvolumeclaims/data")] = (200, {"text": "Claim data"})
+    assert cli.ok("why pvc/data") == "Claim data\n"
+
+
 def cluster_status(**changes):
     return {
         "quorum": True,

@@ -104,7 +104,7 @@ def backup_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
         else:
             reason, _, fault = _PROBLEMS[state]
             cause = f"{len(problems)} volumes {fault}. For example, {problems[0].hurts}: {problems[0].cause}"
-            yield Problem(reason=reason, cause=cause, hurts=CLUSTER, remedy="orchestr8 volume list -A")
+            yield Problem(reason=reason, cause=cause, hurts=CLUSTER, remedy="orchestr8 volume list")
 
 
 def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:

@@ -87,7 +87,7 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
     elif reason == NODE_DOWN:
         remedy = f"bring node {hostname} back with its disk, and keep the claim: that node has the only copy"
     else:
-        remedy = f"mount the disk on node {hostname} again, or check its trash: orchestr8 volume list --deleted -A"
+        remedy = f"mount the disk on node {hostname} again, or check its trash: orchestr8 volume list --deleted"
     # The target may hold backups that are newer than a restored cluster state knows of.
     if health.last is not None or reason != RESTORE_PENDING:
         cause += f"; it has {describe_backup(health, now)}"
