@@ -32,6 +32,8 @@ export async function backupSections(page, seconds) {
   const box = h("div", { class: "stack" }, muted("Loading…"));
   const show = ({ volumes, error }) => {
     if (error) return fill(box, notice("warn", `The backups cannot be listed: ${error.message}`));
+    if (volumes.length && !volumes.some((each) => each.backup))
+      return fill(box, notice("warn", "The leader is too old to back up volumes: run orchestr8 upgrade."));
     const rows = volumes.filter((each) => each.phase === "Bound" && each.backup?.state in STATES && inScope(each));
     backups.show(rows);
     fill(advice, rows.some((each) => each.backup.state === "NoTarget") && noTarget());

@@ -23,7 +23,7 @@ from orchestr8.master.apiserver.messages import TEXT, Request, Response
 from orchestr8.master.apiserver.request_metrics import RequestMetrics
 from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.master.metrics.volume_backups import write_volume
-from orchestr8.master.status.problems.volume_backups import claimed_volumes
+from orchestr8.master.volume_health.backups import claimed_volumes
 from orchestr8.problems import FAILURE, WARNING, Problem, shown
 from orchestr8.util.exposition import Exposition
 

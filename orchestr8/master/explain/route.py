@@ -24,7 +24,7 @@ from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.explain.reachability import compute_reach, load_neighbourhood
 from orchestr8.master.scheduler import explain
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
-from orchestr8.master.status.problems.volume_data import pod_data_problem
+from orchestr8.master.volume_health.availability import pod_data_problem
 from orchestr8.problems import problem_json
 
 _CLAIMS = "persistentvolumeclaims"

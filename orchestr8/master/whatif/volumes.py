@@ -9,7 +9,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.volume import node_of
 from orchestr8.master.scheduler.volume_matching import hostname_of
 from orchestr8.master.state.volume_backups import backup_health
-from orchestr8.master.status.problems.volume_backups import claimed_volumes, describe_backup
+from orchestr8.master.volume_health.backups import claimed_volumes, describe_backup
 from orchestr8.master.whatif.outcome import MayRead
 from orchestr8.store.view import View
 

@@ -17,7 +17,7 @@ from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.status.problems.pods import NODE_NOT_READY, problem_of
 from orchestr8.master.status.problems.proxies import ingress_problems
-from orchestr8.master.status.problems.volume_data import DATA_MISSING, NODE_DOWN, RESTORE_PENDING, pod_data_problem
+from orchestr8.master.volume_health.availability import DATA_MISSING, NODE_DOWN, RESTORE_PENDING, pod_data_problem
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 

@@ -15,10 +15,9 @@ from orchestr8.master.status.problems import (
     sources,
     stale,
     upgrade,
-    volume_backups,
-    volume_data,
     workloads,
 )
+from orchestr8.master.volume_health import availability, backups
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -26,7 +25,7 @@ from orchestr8.store.view import View
 _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     upgrade.upgrade_problems,
     nodes.node_problems,
-    volume_data.data_problems,
+    availability.data_problems,
     workloads.failed_images,
     workloads.unserved_addresses,
     workloads.rejected_pods,
@@ -34,7 +33,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     cluster.cluster_problems,
     workloads.stuck_rollouts,
     workloads.failed_jobs,
-    volume_backups.backup_problems,
+    backups.backup_problems,
     sources.failing_sources,
     proxies.nodes_without_haproxy,
     gateways.unserved_gateways,

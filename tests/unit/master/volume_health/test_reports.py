@@ -10,7 +10,7 @@ from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.metrics.volume_backups import write_volume
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.status.problems.listing import state_problems
-from orchestr8.master.status.problems.volume_backups import backup_coverage, claimed_volumes
+from orchestr8.master.volume_health.backups import backup_coverage, claimed_volumes
 from orchestr8.master.whatif.volumes import lost_volume_notes
 from orchestr8.util.exposition import Exposition
 from tests.support.master.status import holding

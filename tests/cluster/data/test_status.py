@@ -1,0 +1,54 @@
+"""The reports about a database's backup, before and after its node loses power."""
+
+from __future__ import annotations
+
+import shlex
+
+from tests.cluster.api import until
+from tests.cluster.cluster import Cluster
+from tests.cluster.data.servers import garage  # noqa: F401 - a fixture
+from tests.cluster.manifests import container, stateful_set
+from tests.cluster.space import space
+from tests.cluster.volumes.objects import claim, inside, mount, node_of, of_claim, runs, secret, volume_of
+from tests.support.backup.servers import Garage
+
+
+def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, garage: Garage) -> None:  # noqa: F811
+    with space(cluster.api, "reports") as here:
+
+        def cli(*arguments: str) -> str:
+            return cluster.cli(*arguments, "-n", here.name, timeout_seconds=180)
+
+        main = container(volumeMounts=[mount("data", "/data")])
+        database = stateful_set("db", replicas=1, containers=[main], volumes=[of_claim("data")])
+        here.create(secret("keys", **garage.credentials), claim("data"), database)
+        runs(here, "db-0")
+        inside(cluster, here, "db-0", "echo precious > /data/rows")
+        dead = node_of(volume_of(here, "data"))
+        (spare,) = {each.name for each in cluster.workers} - {dead}
+        assert "NOT backed up: set a target" in cli("status")
+        assert not [each for each in cluster.status()["problems"] if each["reason"].startswith("Volume")]
+
+        cli("backup", "target", "set", garage.address, "--secret=keys")
+        try:
+            cli("volume", "backup", "data")
+            assert "old (live copy, " in cli("why", "pvc/data")
+            simulated = cluster.cli("whatif", "lose", dead, check=False)
+            assert f"Claim reports/data keeps its data on node {dead} and has a backup that is" in simulated
+
+            cluster.lab[dead].power_off()
+            cause = f"its data is on node {dead}, which is not responding; it has a backup that is"
+            explained = until("why names the dead node", lambda: cli("why", "db-0"), holds=lambda text: cause in text)
+            command = f"orchestr8 volume restore data -n reports --from latest --to {spare}"
+            assert f"next:  {command}  #" in explained
+            assert any(cause in line and command in line for line in cluster.status()["warnings"])
+            assert f'restore_to="{spare}"' in cluster.kubectl("get", "--raw", "/metrics?objects=true")
+
+            cluster.cli(*shlex.split(command)[1:], timeout_seconds=180)
+            here.pod_when("db-0", "runs on the spare node", lambda pod: pod["spec"].get("nodeName") == spare)
+            runs(here, "db-0")
+            assert inside(cluster, here, "db-0", "cat /data/rows") == "precious"
+            assert not [each for each in cluster.status()["problems"] if each["reason"].startswith("Volume")]
+        finally:
+            cluster.repair()
+            cluster.cli("backup", "target", "remove")
