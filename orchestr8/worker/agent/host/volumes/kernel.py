@@ -24,6 +24,7 @@ _OPEN_TREE_CLONE, _MOVE_FROM_DESCRIPTOR = 1, 4
 _MS_BIND, _MS_REC, _MS_SLAVE = 0x1000, 0x4000, 1 << 19
 _MNT_DETACH = 2
 _ATTR_RDONLY = 1
+_RENAME_EXCHANGE = 2
 _OPEN_TRIES = 32
 
 _ESCAPED = re.compile(rb"\\([0-7]{3})")  # proc_pid_mountinfo(5) escapes spaces and similar bytes in octal
@@ -109,6 +110,12 @@ def mounted_below(directory: Path) -> list[str]:
 def sync(directory: int) -> None:
     """Flush the file system that contains an open directory to disk. Raises OSError."""
     _checked(_libc.syncfs(directory), "")
+
+
+def exchange(first: Path, second: Path) -> None:
+    """Atomically swap two directory entries. Raises OSError."""
+    result = _libc.renameat2(_AT_FDCWD, os.fsencode(first), _AT_FDCWD, os.fsencode(second), _RENAME_EXCHANGE)
+    _checked(result, str(second))
 
 
 def _checked(result: int, path: str) -> int:

@@ -1,0 +1,175 @@
+"""The file system of one generation of a ``disk`` volume. Blocking.
+
+    GENERATION/disk.json        the file system's type and ID
+    GENERATION/ID.img           the image, with all of its space reserved
+    GENERATION/mnt              the mount point
+    GENERATION/mnt/data         a subvolume on btrfs, and a directory on ext4
+    GENERATION/mnt/data/files   the directory that pods see
+
+Pods get a directory inside the subvolume, so that files can be prepared next to it and then renamed into it. That
+directory does not exist while the file system is unmounted, so no pod can write to the bare mount point. A generation
+may be renamed while it is mounted. Only ``create`` formats, and it always uses a new image.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+
+from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, VolumeLayout
+from orchestr8.worker.agent.host.volumes import kernel
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.disks import loop
+from orchestr8.worker.agent.host.volumes.disks.programs import find_program, run_program
+
+FILES = "mnt/data/files"
+_RECORD = "disk.json"
+# Neither mkfs nor the mounted file system may discard blocks, because that frees the image's reserved space.
+_FORMAT = {
+    BTRFS: ("mkfs.btrfs", "--quiet", "--nodiscard", "--sectorsize", "4096"),
+    EXT4: ("mkfs.ext4", "-q", "-b", "4096", "-m", "0", "-T", "default", "-E", "nodiscard,lazy_itable_init=0"),
+}
+_MOUNT_OPTIONS = {BTRFS: "noatime,nodiscard", EXT4: "noatime,nodiscard,noinit_itable"}
+
+
+class _Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    fs_type: str
+    id: str
+
+
+def disk_features() -> frozenset[str]:
+    """Return the features that this host has the devices and programs for."""
+    if not os.access(loop.CONTROL, os.R_OK | os.W_OK) or not all(map(find_program, ("mkfs.ext4", "resize2fs"))):
+        return frozenset()
+    has_btrfs = all(map(find_program, ("mkfs.btrfs", "btrfs"))) and "\tbtrfs\n" in Path("/proc/filesystems").read_text()
+    return frozenset({DISK_FEATURE, BTRFS_FEATURE} if has_btrfs else {DISK_FEATURE})
+
+
+def is_disk(generation: Path) -> bool:
+    return (generation / _RECORD).is_file()
+
+
+def unmount_below(directory: Path) -> None:
+    """Unmount every file system under a directory. Containers that still use one keep it until they exit."""
+    for target in reversed(kernel.mounted_below(directory.resolve())):
+        kernel.detach(target)
+
+
+def write_durably(path: Path, content: bytes) -> None:
+    """Create or replace a file atomically."""
+    unfinished = path.with_name(f".{path.name}")
+    with unfinished.open("wb") as file:
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+    unfinished.replace(path)
+    sync_directory(path.parent)
+
+
+def sync_directory(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+class Disk:
+    """An existing file system. Callers must not change one generation from two threads at once."""
+
+    def __init__(self, generation: Path) -> None:
+        try:
+            record = msgspec.json.decode((generation / _RECORD).read_bytes(), type=_Record)
+        except msgspec.DecodeError as error:
+            raise VolumeFailed(f"{generation / _RECORD} is corrupt: {error}") from error
+        self.generation = generation
+        self.fs_type = record.fs_type
+        self.mount_point = generation / "mnt"
+        self.files = generation / FILES
+        self._image = generation / f"{record.id}.img"
+
+    @classmethod
+    def create(cls, generation: Path, layout: VolumeLayout) -> Disk:
+        """Create and mount a file system in the empty directory ``generation``."""
+        if layout.fs_type not in _FORMAT:
+            raise VolumeFailed(f"fsType {layout.fs_type!r} is not supported: use {BTRFS} or {EXT4}")
+        record = _Record(fs_type=layout.fs_type, id=uuid.uuid4().hex)
+        image = generation / f"{record.id}.img"
+        image.touch(mode=0o600, exist_ok=False)
+        _reserve(image, layout.reserved_bytes)
+        run_program(*_FORMAT[layout.fs_type], image)
+        _reserve(image, layout.reserved_bytes)  # mkfs zeroes blocks by punching holes
+        (generation / "mnt").mkdir()
+        write_durably(generation / _RECORD, msgspec.json.encode(record))
+        disk = cls(generation)
+        disk.mount()
+        if layout.fs_type == BTRFS:
+            run_program("btrfs", "subvolume", "create", disk.files.parent)
+        disk.files.mkdir(parents=True)
+        disk.files.chmod(0o777)
+        return disk
+
+    @property
+    def is_mounted(self) -> bool:
+        return self.mount_point.is_mount()
+
+    def mount(self) -> None:
+        """Mount the file system unless it is mounted."""
+        if not self.is_mounted:
+            with loop.attached(self._image) as device:
+                options = _MOUNT_OPTIONS[self.fs_type]
+                run_program("mount", "-t", self.fs_type, "-o", options, "--", device, self.mount_point)
+
+    @contextlib.contextmanager
+    def mounted(self) -> Iterator[None]:
+        """Mount the file system for the duration of the block, unless it is mounted already."""
+        was_mounted = self.is_mounted
+        self.mount()
+        try:
+            yield
+        finally:
+            if not was_mounted:
+                unmount_below(self.mount_point)
+
+    def sync(self) -> None:
+        descriptor = os.open(self.mount_point, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            kernel.sync(descriptor)
+        finally:
+            os.close(descriptor)
+
+    def grow(self, layout: VolumeLayout) -> None:
+        """Grow the mounted file system. It never shrinks, and repeating the call completes an interrupted one."""
+        size_bytes = max(layout.reserved_bytes, self._image.stat().st_size)
+        _reserve(self._image, size_bytes)
+        with loop.attached(self._image) as device:
+            if self.fs_type == BTRFS:
+                run_program("btrfs", "filesystem", "resize", "max", self.mount_point)
+            else:
+                run_program("resize2fs", device)
+        self.sync()
+        _reserve(self._image, size_bytes)  # ext4 zeroes its new tables by punching holes
+
+
+def _reserve(image: Path, size_bytes: int) -> None:
+    """Allocate the image's blocks, so that a full host disk cannot fail the volume's writes."""
+    with image.open("r+b", buffering=0) as file:
+        before, host = os.fstat(file.fileno()), os.fstatvfs(file.fileno())
+        needed_bytes, free_bytes = size_bytes - before.st_blocks * 512, host.f_bavail * host.f_frsize
+        try:
+            if needed_bytes > free_bytes:  # a failed attempt would fill the host's disk for a moment
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            os.posix_fallocate(file.fileno(), 0, size_bytes)
+        except OSError as error:
+            file.truncate(before.st_size)
+            raise VolumeFailed(
+                f"cannot reserve {needed_bytes >> 20} MiB for the volume ({error.strerror}; the node has "
+                f"{free_bytes >> 20} MiB free): free some space, for example with `orchestr8 volume purge`"
+            ) from error
+        os.fsync(file.fileno())

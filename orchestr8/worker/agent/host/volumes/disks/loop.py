@@ -1,0 +1,78 @@
+"""Attaches image files to loop devices. Blocking.
+
+A device detaches itself once it is neither open nor mounted, so a crash never leaks one. losetup(8) cannot set that
+flag. Source: loop(4).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import struct
+from collections.abc import Iterator
+from pathlib import Path
+
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+
+CONTROL = "/dev/loop-control"
+_GET_STATUS, _SET_CAPACITY, _SET_DIRECT_IO, _CONFIGURE, _GET_FREE = 0x4C05, 0x4C07, 0x4C08, 0x4C0A, 0x4C82
+_AUTOCLEAR = 4
+_CONFIG = struct.Struct("=II52xI240x")  # struct loop_config: fd, block_size and info.lo_flags
+_STATUS = struct.Struct("=QQ216x")  # struct loop_info64: lo_device and lo_inode
+_BLOCK_BYTES = 4096  # direct I/O needs blocks at least as large as those of the host's disk
+_ATTACH_TRIES = 32
+_DEVICES = Path("/sys/block")
+
+
+@contextlib.contextmanager
+def attached(image: Path) -> Iterator[str]:
+    """Yield the path of the image's loop device, which stays attached after the block only if it is mounted.
+
+    An existing device is reused: a container may still have it mounted, and two devices would corrupt the image.
+    """
+    device, descriptor = _open_existing(image) or _attach(image)
+    try:
+        # A discard, for example by fstrim.timer, would punch holes in the image and give up its reserved space.
+        with contextlib.suppress(OSError):  # /sys is read-only in a container
+            (_DEVICES / Path(device).name / "queue/discard_max_bytes").write_text("0")
+        fcntl.ioctl(descriptor, _SET_CAPACITY)  # the image may have grown
+        yield device
+    finally:
+        os.close(descriptor)
+
+
+def _open_existing(image: Path) -> tuple[str, int] | None:
+    """Find the device by the image's unique name, because device numbers change at boot and directories are renamed."""
+    status = image.stat()
+    for backing_file in _DEVICES.glob("loop*/loop/backing_file"):
+        device = f"/dev/{backing_file.parent.parent.name}"
+        try:
+            if not backing_file.read_bytes().rstrip().endswith(os.fsencode(image.name)):
+                continue
+            with Path(device).open("rb", buffering=0) as opened:
+                backing = _STATUS.unpack(fcntl.ioctl(opened, _GET_STATUS, bytes(_STATUS.size)))
+                if backing[1] == status.st_ino:
+                    return device, os.dup(opened.fileno())
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ENXIO, errno.ENODEV):  # detached during the search
+                raise
+    return None
+
+
+def _attach(image: Path) -> tuple[str, int]:
+    with Path(CONTROL).open("r+b", buffering=0) as control, image.open("r+b", buffering=0) as file:
+        for _ in range(_ATTACH_TRIES):
+            device = f"/dev/loop{fcntl.ioctl(control, _GET_FREE)}"
+            try:
+                with Path(device).open("r+b", buffering=0) as opened:
+                    fcntl.ioctl(opened, _CONFIGURE, _CONFIG.pack(file.fileno(), _BLOCK_BYTES, _AUTOCLEAR))
+                    with contextlib.suppress(OSError):  # not every host file system supports direct I/O
+                        fcntl.ioctl(opened, _SET_DIRECT_IO, 1)
+                    # Newer kernels can refuse to mount a device that is open for writing.
+                    return device, os.open(device, os.O_RDONLY | os.O_CLOEXEC)
+            except OSError as error:
+                if error.errno not in (errno.EBUSY, errno.ENXIO):  # another process took the device first
+                    raise
+    raise VolumeFailed(f"cannot attach {image}: other processes keep taking the free loop devices")

@@ -1,0 +1,136 @@
+"""The snapshots of a btrfs volume. Blocking.
+
+    GENERATION/snapshots/ID       a marker with the SnapshotInfo, readable while the file system is unmounted
+    GENERATION/mnt/snapshot-ID    the read-only subvolume
+    GENERATION/mnt/temporary-*    a subvolume for a backup, a clone or a rollback in progress
+
+A snapshot exists only if its marker does. The marker is written last and removed first, so a crash can only leave a
+subvolume without a marker, which ``remove_leftovers`` deletes.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import os
+import uuid
+from pathlib import Path
+
+import msgspec
+
+from orchestr8.api.storage.layout import BTRFS
+from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotRequest
+from orchestr8.api.validation import syntax
+from orchestr8.worker.agent.host.volumes import kernel
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.disks.disk import Disk, sync_directory, write_durably
+from orchestr8.worker.agent.host.volumes.disks.programs import run_program
+
+AUTOMATIC_SNAPSHOTS_MAX = 10
+_SNAPSHOTS_MAX = 250
+_FREE_SHARE_MIN = 0.1
+_MARKERS, _SNAPSHOT, _TEMPORARY = "snapshots", "snapshot-", "temporary-"
+
+
+def list_snapshots(generation: Path) -> list[SnapshotInfo]:
+    """Return a generation's snapshots, oldest first. It does not have to be mounted, or of the class ``disk``."""
+    markers = (path for path in (generation / _MARKERS).glob("*") if not path.name.startswith("."))
+    snapshots = (msgspec.json.decode(path.read_bytes(), type=SnapshotInfo) for path in markers)
+    return sorted(snapshots, key=lambda snapshot: snapshot.created_at)
+
+
+def has_snapshot(generation: Path, snapshot_id: str) -> bool:
+    return _marker(generation, snapshot_id).is_file()
+
+
+def create_snapshot(disk: Disk, request: SnapshotRequest) -> SnapshotInfo:
+    """Take a snapshot, or return the existing one with the same ID."""
+    marker, existing = _marker(disk.generation, request.id), list_snapshots(disk.generation)
+    if same := [snapshot for snapshot in existing if snapshot.id == request.id]:
+        return same[0]
+    if len(existing) >= _SNAPSHOTS_MAX:
+        raise VolumeFailed(f"the volume already has {_SNAPSHOTS_MAX} snapshots, which is the limit: delete some first")
+    subvolume = _subvolume(disk, request.id)
+    _delete_subvolume(subvolume)
+    run_program("btrfs", "subvolume", "snapshot", "-r", disk.files.parent, subvolume)
+    info = SnapshotInfo(**msgspec.structs.asdict(request), created_at=dt.datetime.now(dt.UTC))
+    marker.parent.mkdir(exist_ok=True)
+    sync_directory(disk.generation)
+    write_durably(marker, msgspec.json.encode(info))
+    return info
+
+
+def delete_snapshot(disk: Disk, snapshot_id: str) -> None:
+    marker = _marker(disk.generation, snapshot_id)
+    marker.unlink()
+    sync_directory(marker.parent)
+    _delete_subvolume(_subvolume(disk, snapshot_id))
+
+
+def roll_back(disk: Disk, snapshot_id: str) -> None:
+    """Replace the volume's data with a copy of a snapshot. One rename switches them, so a crash leaves either."""
+    copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
+    run_program("btrfs", "subvolume", "snapshot", _subvolume(disk, snapshot_id), copy)
+    try:
+        kernel.exchange(copy, disk.files.parent)
+        disk.sync()
+    finally:
+        _delete_subvolume(copy)
+
+
+def freeze(disk: Disk, snapshot_id: str = "") -> Path:
+    """Return a temporary read-only copy of the files in a snapshot, or of the current ones. ``thaw`` deletes it."""
+    source = _subvolume(disk, snapshot_id) if snapshot_id else disk.files.parent
+    copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
+    run_program("btrfs", "subvolume", "snapshot", "-r", source, copy)
+    return copy / disk.files.name
+
+
+def thaw(files: Path) -> None:
+    _delete_subvolume(files.parent)
+
+
+def remove_leftovers(disk: Disk) -> None:
+    """Delete the subvolumes that a crash left behind. No backup or clone of the volume may be running."""
+    if disk.fs_type != BTRFS:
+        return
+    for entry in disk.mount_point.iterdir():
+        is_unmarked = entry.name.startswith(_SNAPSHOT) and not has_snapshot(
+            disk.generation, entry.name.removeprefix(_SNAPSHOT)
+        )
+        if is_unmarked or entry.name.startswith(_TEMPORARY):
+            _delete_subvolume(entry)
+
+
+def trim_automatic(disk: Disk) -> list[SnapshotInfo]:
+    """Delete the oldest automatic snapshots while there are too many or the volume is nearly full, and return them."""
+    automatic = [snapshot for snapshot in list_snapshots(disk.generation) if snapshot.automatic]
+    deleted = []
+    while automatic and (len(automatic) > AUTOMATIC_SNAPSHOTS_MAX or _is_nearly_full(disk)):
+        deleted.append(automatic.pop(0))
+        delete_snapshot(disk, deleted[-1].id)
+        if _is_nearly_full(disk):
+            # btrfs frees space in the background. Without waiting, every snapshot would go although one was enough.
+            run_program("btrfs", "filesystem", "sync", disk.mount_point)
+            run_program("btrfs", "subvolume", "sync", disk.mount_point)
+            disk.sync()
+    return deleted
+
+
+def _is_nearly_full(disk: Disk) -> bool:
+    status = os.statvfs(disk.mount_point)
+    return status.f_bavail < status.f_blocks * _FREE_SHARE_MIN
+
+
+def _marker(generation: Path, snapshot_id: str) -> Path:
+    if not snapshot_id or syntax.subdomain(snapshot_id):
+        raise VolumeFailed(f"{snapshot_id!r} is not a valid snapshot ID")
+    return generation / _MARKERS / snapshot_id
+
+
+def _subvolume(disk: Disk, snapshot_id: str) -> Path:
+    return disk.mount_point / f"{_SNAPSHOT}{_marker(disk.generation, snapshot_id).name}"
+
+
+def _delete_subvolume(subvolume: Path) -> None:
+    if subvolume.exists():
+        run_program("btrfs", "subvolume", "delete", subvolume)
