@@ -39,6 +39,8 @@ _VERSION_2 = "systemd.unified_cgroup_hierarchy=1"
 _EFFECT_IF_MISSING = {
     "conntrack": "UDP traffic keeps going to pods that have left their Service",
     "wg": "traffic between nodes cannot be encrypted",
+    "mkfs.ext4": "the node cannot hold volumes of the class disk",
+    "mkfs.btrfs": "the node cannot hold volumes with snapshots",
 }
 _CLUSTER_DNS = "169.254.1.1"
 _TUNNELS = ("o8vx", "o8wg")

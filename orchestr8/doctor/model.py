@@ -14,7 +14,7 @@ PACKAGES = {
     "master": ("ca-certificates", "iproute2"),
     "worker": (
         *("podman", "crun", "conmon", "netavark", "catatonit", "nftables", "iproute2", "iptables", "conntrack"),
-        *("wireguard-tools", "ca-certificates"),
+        *("wireguard-tools", "ca-certificates", "e2fsprogs", "btrfs-progs"),
     ),
 }
 APPARMOR_PROFILE = "orchestr8-default"
@@ -27,6 +27,8 @@ TOOLS = {
     "nsenter": "util-linux",
     "conntrack": "conntrack",
     "wg": "wireguard-tools",
+    "mkfs.ext4": "e2fsprogs",
+    "mkfs.btrfs": "btrfs-progs",
 }
 
 

@@ -25,7 +25,7 @@ _ROOTS = readme.ROOT / ".tmp" / "roots"
 _PACKAGES = (
     *("systemd-sysv", "dbus", "openssh-server", "openssh-client", "sudo", "curl", "ca-certificates"),
     *("podman", "crun", "conmon", "netavark", "catatonit", "nftables", "iproute2", "iptables", "conntrack"),
-    "wireguard-tools",
+    *("wireguard-tools", "e2fsprogs", "btrfs-progs"),
 )
 _MAKE_SECONDS = 1200
 # The first two would reconfigure the kernel, which is shared with this machine. The others only waste time.

@@ -24,8 +24,8 @@ _SYSTEM = (
     *("systemd-sysv", "udev", "dbus", "libpam-systemd", "systemd-resolved", "apparmor", "openssh-server", "sudo"),
     *("kmod", "procps", "e2fsprogs", "mount", "curl", "ca-certificates"),
 )
-# The manual asks the user to install these for Ingress and for NFS volumes.
-_OPTIONAL = ("haproxy", "nfs-common", "nfs-kernel-server")
+# The manual asks the user to install these for Ingress, for NFS volumes and for logical volumes.
+_OPTIONAL = ("haproxy", "nfs-common", "nfs-kernel-server", "lvm2")
 _MASKED = (
     *("apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer"),
     *("e2scrub_reap.service", "ldconfig.service", "getty.target", "systemd-hwdb-update.service"),

@@ -47,6 +47,7 @@ SILENT = PodmanApi(socket="/run/podman/podman.sock", of_systemd=True, error="Con
         (worker(podman_api=replace(SILENT, of_systemd=False)), "podman API", FAILURE, "podman info"),
         (worker(missing_tools=("nft",)), "tools", FAILURE, "apt install nftables"),
         (worker(missing_tools=("wg",)), "tools", WARNING, "apt install wireguard-tools"),
+        (worker(missing_tools=("mkfs.btrfs",)), "tools", WARNING, "apt install btrfs-progs"),
         (worker(nft_error="Protocol not supported"), "nftables", FAILURE, "modprobe nf_tables"),
         (worker(swaps=("/dev/sda2",)), "swap", WARNING, "swapoff -a"),
         (worker(forwards=False), "IP forwarding", FAILURE, "sysctl -w net.ipv4.ip_forward=1"),

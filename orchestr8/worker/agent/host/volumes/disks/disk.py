@@ -1,20 +1,19 @@
 """The file system of one generation of a ``disk`` volume. Blocking.
 
-    GENERATION/disk.json        the file system's type and ID
-    GENERATION/ID.img           the image, with all of its space reserved
+    GENERATION/disk.json        the file system's type and ID, and its volume group if it is on a logical volume
+    GENERATION/ID.img           otherwise the image, with all of its space reserved
     GENERATION/mnt              the mount point
     GENERATION/mnt/data         a subvolume on btrfs, and a directory on ext4
     GENERATION/mnt/data/files   the directory that pods see
 
 Pods get a directory inside the subvolume, so that files can be prepared next to it and then renamed into it. That
 directory does not exist while the file system is unmounted, so no pod can write to the bare mount point. A generation
-may be renamed while it is mounted. Only ``create`` formats, and it always uses a new image.
+may be renamed while it is mounted. Only ``create`` formats, and it always uses new space.
 """
 
 from __future__ import annotations
 
 import contextlib
-import errno
 import os
 import uuid
 from collections.abc import Iterator
@@ -26,6 +25,7 @@ from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import loop
+from orchestr8.worker.agent.host.volumes.disks.backing import ImageFile, LogicalVolume
 from orchestr8.worker.agent.host.volumes.disks.programs import find_program, run_program
 
 FILES = "mnt/data/files"
@@ -41,6 +41,7 @@ _MOUNT_OPTIONS = {BTRFS: "noatime,nodiscard", EXT4: "noatime,nodiscard,noinit_it
 class _Record(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     fs_type: str
     id: str
+    volume_group: str = ""
 
 
 def disk_features() -> frozenset[str]:
@@ -92,22 +93,25 @@ class Disk:
         self.fs_type = record.fs_type
         self.mount_point = generation / "mnt"
         self.files = generation / FILES
-        self._image = generation / f"{record.id}.img"
+        self._backing = (
+            LogicalVolume(record.volume_group, f"orchestr8-{record.id}")
+            if record.volume_group
+            else ImageFile(generation / f"{record.id}.img")
+        )
 
     @classmethod
-    def create(cls, generation: Path, layout: VolumeLayout) -> Disk:
+    def create(cls, generation: Path, layout: VolumeLayout, volume_group: str = "") -> Disk:
         """Create and mount a file system in the empty directory ``generation``."""
         if layout.fs_type not in _FORMAT:
             raise VolumeFailed(f"fsType {layout.fs_type!r} is not supported: use {BTRFS} or {EXT4}")
-        record = _Record(fs_type=layout.fs_type, id=uuid.uuid4().hex)
-        image = generation / f"{record.id}.img"
-        image.touch(mode=0o600, exist_ok=False)
-        _reserve(image, layout.reserved_bytes)
-        run_program(*_FORMAT[layout.fs_type], image)
-        _reserve(image, layout.reserved_bytes)  # mkfs zeroes blocks by punching holes
         (generation / "mnt").mkdir()
+        # The record comes first, so that the cleanup after a crash finds the logical volume.
+        record = _Record(fs_type=layout.fs_type, id=uuid.uuid4().hex, volume_group=volume_group)
         write_durably(generation / _RECORD, msgspec.json.encode(record))
         disk = cls(generation)
+        disk._backing.create(layout.reserved_bytes)
+        run_program(*_FORMAT[layout.fs_type], disk._backing.path)
+        disk._backing.reserve(layout.reserved_bytes)  # mkfs zeroes blocks by punching holes
         disk.mount()
         if layout.fs_type == BTRFS:
             run_program("btrfs", "subvolume", "create", disk.files.parent)
@@ -122,7 +126,7 @@ class Disk:
     def mount(self) -> None:
         """Mount the file system unless it is mounted."""
         if not self.is_mounted:
-            with loop.attached(self._image) as device:
+            with self._backing.device() as device:
                 options = _MOUNT_OPTIONS[self.fs_type]
                 run_program("mount", "-t", self.fs_type, "-o", options, "--", device, self.mount_point)
 
@@ -146,30 +150,17 @@ class Disk:
 
     def grow(self, layout: VolumeLayout) -> None:
         """Grow the mounted file system. It never shrinks, and repeating the call completes an interrupted one."""
-        size_bytes = max(layout.reserved_bytes, self._image.stat().st_size)
-        _reserve(self._image, size_bytes)
-        with loop.attached(self._image) as device:
+        self._backing.reserve(layout.reserved_bytes)
+        with self._backing.device() as device:
             if self.fs_type == BTRFS:
                 run_program("btrfs", "filesystem", "resize", "max", self.mount_point)
             else:
                 run_program("resize2fs", device)
         self.sync()
-        _reserve(self._image, size_bytes)  # ext4 zeroes its new tables by punching holes
+        self._backing.reserve(layout.reserved_bytes)  # ext4 zeroes its new tables by punching holes
 
 
-def _reserve(image: Path, size_bytes: int) -> None:
-    """Allocate the image's blocks, so that a full host disk cannot fail the volume's writes."""
-    with image.open("r+b", buffering=0) as file:
-        before, host = os.fstat(file.fileno()), os.fstatvfs(file.fileno())
-        needed_bytes, free_bytes = size_bytes - before.st_blocks * 512, host.f_bavail * host.f_frsize
-        try:
-            if needed_bytes > free_bytes:  # a failed attempt would fill the host's disk for a moment
-                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-            os.posix_fallocate(file.fileno(), 0, size_bytes)
-        except OSError as error:
-            file.truncate(before.st_size)
-            raise VolumeFailed(
-                f"cannot reserve {needed_bytes >> 20} MiB for the volume ({error.strerror}; the node has "
-                f"{free_bytes >> 20} MiB free): free some space, for example with `orchestr8 volume purge`"
-            ) from error
-        os.fsync(file.fileno())
+    def destroy(self) -> None:
+        """Unmount the file system and free its space. The caller removes the generation's directory."""
+        unmount_below(self.mount_point)
+        self._backing.remove()

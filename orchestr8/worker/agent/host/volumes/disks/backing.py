@@ -1,0 +1,84 @@
+"""The space under a volume's file system: an image file or an LVM logical volume. Blocking."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.disks import loop
+from orchestr8.worker.agent.host.volumes.disks.programs import run_program
+from orchestr8.worker.disk import BLOCK_BYTES
+
+
+class ImageFile:
+    """A file whose blocks are all allocated, so that a full host disk cannot fail the volume's writes."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    def create(self, size_bytes: int) -> None:
+        self.path.touch(mode=0o600, exist_ok=False)
+        self.reserve(size_bytes)
+
+    def reserve(self, size_bytes: int) -> None:
+        """Grow to at least ``size_bytes``, and allocate any holes."""
+        with self.path.open("r+b", buffering=0) as file:
+            before, host = os.fstat(file.fileno()), os.fstatvfs(file.fileno())
+            size_bytes = max(size_bytes, before.st_size)
+            needed_bytes, free_bytes = size_bytes - before.st_blocks * BLOCK_BYTES, host.f_bavail * host.f_frsize
+            try:
+                if needed_bytes > free_bytes:  # a failed attempt would fill the host's disk for a moment
+                    raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+                os.posix_fallocate(file.fileno(), 0, size_bytes)
+            except OSError as error:
+                file.truncate(before.st_size)
+                raise VolumeFailed(
+                    f"cannot reserve {needed_bytes >> 20} MiB for the volume ({error.strerror}; the node has "
+                    f"{free_bytes >> 20} MiB free): free some space, for example with `orchestr8 volume purge`"
+                ) from error
+            os.fsync(file.fileno())
+
+    def device(self) -> contextlib.AbstractContextManager[str]:
+        return loop.attached(self.path)
+
+    def remove(self) -> None:
+        self.path.unlink(missing_ok=True)
+
+
+class LogicalVolume:
+    def __init__(self, group: str, name: str) -> None:
+        self.path = Path("/dev", group, name)
+        self._group = group
+        self._name = name
+
+    def create(self, size_bytes: int) -> None:
+        _run_lvm("lvcreate", "--yes", f"--size={size_bytes}b", f"--name={self._name}", "--", self._group)
+
+    def reserve(self, size_bytes: int) -> None:
+        """Grow to at least ``size_bytes``."""
+        with self.path.open("rb", buffering=0) as device:
+            current_bytes = device.seek(0, os.SEEK_END)
+        if current_bytes < size_bytes:
+            _run_lvm("lvextend", f"--size={size_bytes}b", "--", f"{self._group}/{self._name}")
+
+    @contextlib.contextmanager
+    def device(self) -> Iterator[str]:
+        if not self.path.exists():
+            _run_lvm("lvchange", "--activate=y", "--", f"{self._group}/{self._name}")
+        yield str(self.path)
+
+    def remove(self) -> None:
+        """Remove the logical volume. Unlike a path, a selection also succeeds if it is already gone."""
+        _run_lvm("lvremove", "--yes", f"--select=lv_name={self._name}", "--", self._group)
+
+
+def _run_lvm(*arguments: str) -> None:
+    """Run LVM, in a unit of its own under systemd, because the worker's unit may not open the host's disks."""
+    if Path("/run/systemd/system").is_dir():
+        run_program("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--", "lvm", *arguments)
+    else:
+        run_program("lvm", *arguments)
