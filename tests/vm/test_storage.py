@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.cluster.manifests import pod
-from tests.vm.cluster import RESTRICTED, Cluster, container
+from tests.vm.cluster import RESTRICTED, Cluster, Object, container
 from tests.vm.qemu import until
 
 MOUNTS = [{"name": "data", "mountPath": "/data"}]
+VOLUMES = "/var/lib/orchestr8/worker/volumes"
 
 
 def test_a_claim_keeps_its_data_for_the_next_pod(cluster: Cluster) -> None:
@@ -30,3 +33,72 @@ def test_an_nfs_share_is_mounted_written_and_unmounted(cluster: Cluster) -> None
     cluster.delete_workloads()
     until("the share is unmounted", lambda: vm.run("findmnt --noheadings --types nfs,nfs4 || true") == "")
     assert vm.run("cat /srv/share/greeting /srv/share/answer") == "from the server\nfrom the pod"
+
+
+def disk_claim(name: str, storage_class: str = "disk", size: str = "64Mi", **spec: object) -> Object:
+    spec |= {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+    spec |= {"storageClassName": storage_class}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
+
+
+def run_on(cluster: Cluster, claim: str, script: str) -> str:
+    """Run a script in a pod that mounts the claim at /data, and return its output."""
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]
+    output = cluster.output_of(pod("script", container(script, volumeMounts=MOUNTS), volumes=volumes))
+    cluster.kubectl("delete", "pod", "script")
+    return output
+
+
+def grow(cluster: Cluster, claim: str, storage_class: str, size: str) -> None:
+    cluster.apply(disk_claim(claim, storage_class, size))
+    capacity = ("get", "pvc", claim, "-o", "jsonpath={.status.capacity.storage}")
+    until("the claim has grown", lambda: cluster.kubectl(*capacity) == size)
+
+
+def test_a_disk_volume_is_limited_grown_snapshotted_and_restored_after_a_reboot(cluster: Cluster) -> None:
+    vm, allocate = cluster.vm, "fallocate -l 400M /data/big 2>/dev/null && echo fits || echo full; rm -f /data/big"
+    cluster.apply(disk_claim("db"))
+    assert run_on(cluster, "db", f"echo first >/data/row; stat -f -c %T /data; {allocate}") == "btrfs\nfull"
+    grow(cluster, "db", "disk", "512Mi")
+    snapshot = {"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": {"name": "first"}}
+    cluster.apply({**snapshot, "spec": {"source": {"persistentVolumeClaimName": "db"}}})
+    is_ready = ("get", "volumesnapshot", "first", "-o", "jsonpath={.status.readyToUse}")
+    until("the snapshot is ready", lambda: cluster.kubectl(*is_ready) == "true")
+    vm.run("mkdir -m 777 /srv/backups && orchestr8 backup target set file:///srv/backups && orchestr8 volume backup db")
+
+    vm.reboot()
+    cluster.wait_until_started()
+    assert run_on(cluster, "db", f"cat /data/row; echo second >/data/row; {allocate}") == "first\nfits"
+    vm.run(f"fstrim {VOLUMES}/*/disk-*/mnt || true")
+    assert vm.run(f"find {VOLUMES}/*/ -maxdepth 2 -name '*.img' -printf %.2S") == "1", "the image has holes"
+    source = {"apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": "first"}
+    cluster.apply(disk_claim("copy", size="512Mi", dataSource=source))
+    assert run_on(cluster, "copy", "cat /data/row") == "first"
+    vm.run("orchestr8 volume restore db --from latest --yes")
+    assert run_on(cluster, "db", "cat /data/row") == "first"
+    cluster.kubectl("delete", "volumesnapshot", "first")
+
+
+@pytest.mark.parametrize("fs_type", ["btrfs", "ext4"])
+def test_a_disk_volume_on_a_logical_volume_grows_and_is_purged(cluster: Cluster, fs_type: str) -> None:
+    vm, settings = cluster.vm, "/run/systemd/system/orchestr8-worker.service.d"
+    restart = "systemctl daemon-reload && systemctl restart orchestr8-worker"
+    device = vm.run("truncate -s 2G /srv/physical && losetup --find --show /srv/physical")
+    vm.run(f"vgcreate pool {device} && mkdir -p {settings}")
+    vm.run(f"cat >{settings}/pool.conf && {restart}", "[Service]\nEnvironment=ORCHESTR8_WORKER_VOLUME_GROUP=pool\n")
+    name = f"on-{fs_type}"
+    storage_class = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name}}
+    storage_class |= {"provisioner": "orchestr8.io/disk", "parameters": {"fsType": fs_type}}
+    cluster.apply({**storage_class, "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": True})
+    cluster.apply(disk_claim(name, name))
+    mounted = run_on(cluster, name, "echo kept >/data/row; grep ' /data ' /proc/mounts").split()
+    assert mounted[0].startswith(("/dev/mapper/pool-orchestr8", "/dev/dm-")) and mounted[2] == fs_type
+    grow(cluster, name, name, "512Mi")
+    assert run_on(cluster, name, "fallocate -l 512M /data/big && cat /data/row") == "kept"
+
+    cluster.kubectl("delete", "pvc", name)
+    until("the data is in the trash", lambda: name in vm.run("orchestr8 volume list --deleted"))
+    assert vm.run("lvs --noheadings pool") != ""
+    vm.run(f"orchestr8 volume purge {name} --yes")
+    assert vm.run("lvs --noheadings pool") == ""
+    vm.run(f"rm {settings}/pool.conf && {restart} && vgremove pool && losetup --detach {device} && rm /srv/physical")

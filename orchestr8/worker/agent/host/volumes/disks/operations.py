@@ -1,0 +1,173 @@
+"""The ``DiskHost`` for this machine: runs growth, snapshots and clones in threads, under each volume's lock."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any, TypeVar
+
+import trio
+
+from orchestr8.api.storage.layout import BTRFS
+from orchestr8.api.storage.snapshot_messages import (
+    CloneRequest,
+    GrowRequest,
+    SnapshotInfo,
+    SnapshotReference,
+    SnapshotRequest,
+)
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
+from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
+from orchestr8.worker.agent.host.volumes.disks import snapshots
+from orchestr8.worker.agent.host.volumes.disks.disk import Disk, is_disk, unmount_below
+
+T = TypeVar("T")
+_THREADS = 4
+
+
+class LinuxDisks:
+    def __init__(self, directories: VolumeDirectories) -> None:
+        self._directories = directories
+        self._limiter = trio.CapacityLimiter(_THREADS)
+        self._clone_lock = trio.Lock()  # a repeated request waits for the first, and then finds the volume
+
+    async def grow(self, request: GrowRequest) -> None:
+        await self._in_thread(self._grow, request)
+
+    async def create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo:
+        return await self._in_thread(self._create_snapshot, request)
+
+    async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
+        return await self._in_thread(self._list_snapshots, volume)
+
+    async def delete_snapshot(self, snapshot: SnapshotReference) -> None:
+        await self._in_thread(self._delete_snapshot, snapshot)
+
+    async def roll_back(self, snapshot: SnapshotReference) -> None:
+        await self._in_thread(self._roll_back, snapshot)
+
+    async def trim_automatic(self, volume: str) -> list[SnapshotInfo]:
+        return await self._in_thread(self._trim_automatic, volume)
+
+    async def clone(self, request: CloneRequest) -> None:
+        directories = self._directories
+        async with self._clone_lock:
+            if await self._in_thread(directories.exists, request.name):
+                return
+            async with self.frozen(request.source, request.snapshot) as source:
+                staging = await self._in_thread(directories.new_files, request.name, request.layout)
+                try:
+                    await _copy_files(source, staging)
+                    await self._in_thread(directories.publish_new, request.name, staging)
+                except BaseException:
+                    with trio.CancelScope(shield=True):
+                        await self._in_thread(directories.discard, staging)
+                    raise
+
+    @asynccontextmanager
+    async def frozen(self, volume: str, snapshot_id: str = "") -> AsyncIterator[Path]:
+        """Yield a snapshot's files, or else the volume's: those of this instant on btrfs, otherwise the live ones."""
+        files, release = await self._in_thread(self._freeze, volume, snapshot_id)
+        try:
+            yield files
+        finally:
+            with trio.CancelScope(shield=True):
+                await self._in_thread(release)
+
+    def _freeze(self, volume: str, snapshot_id: str) -> tuple[Path, Callable[[], None]]:
+        with self._directories.lock(volume):
+            if snapshot_id:
+                generation = self._generation_with(SnapshotReference(volume=volume, id=snapshot_id))
+                if generation is None:
+                    raise VolumeFailed(f"snapshot {snapshot_id!r} of persistentvolume {volume!r} is not on this node")
+            else:
+                files, generation = self._directories.files(volume), self._directories.generation(volume)
+                if not is_disk(generation) or Disk(generation).fs_type != BTRFS:
+                    return Path(files), lambda: None
+            disk = Disk(generation)
+            disk.mount()
+            frozen = snapshots.freeze(disk, snapshot_id)
+
+        def release() -> None:
+            with self._directories.lock(volume):
+                snapshots.thaw(frozen)
+                if generation.parent.parent != self._directories.root:  # it is in the trash
+                    unmount_below(generation)
+
+        return frozen, release
+
+    def _grow(self, request: GrowRequest) -> None:
+        with self._directories.lock(request.name):
+            self._mounted(request.name).grow(request.layout)
+
+    def _create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo:
+        with self._directories.lock(request.volume):
+            disk = self._mounted(request.volume)
+            if disk.fs_type != BTRFS:
+                raise VolumeFailed(f"persistentvolume {request.volume!r} uses {disk.fs_type}, which has no snapshots")
+            return snapshots.create_snapshot(disk, request)
+
+    def _list_snapshots(self, volume: str) -> list[SnapshotInfo]:
+        if volume:
+            with self._directories.lock(volume):
+                return snapshots.list_snapshots(self._directories.generation(volume))
+        found = [
+            snapshot
+            for generation in self._directories.generations()
+            for snapshot in snapshots.list_snapshots(generation)
+            if not snapshot.automatic or generation.parent.parent == self._directories.root
+        ]
+        return sorted(found, key=lambda snapshot: snapshot.created_at)
+
+    def _delete_snapshot(self, snapshot: SnapshotReference) -> None:
+        with self._directories.lock(snapshot.volume):
+            if (generation := self._generation_with(snapshot)) is not None:
+                disk = Disk(generation)
+                with disk.mounted():
+                    snapshots.delete_snapshot(disk, snapshot.id)
+
+    def _roll_back(self, snapshot: SnapshotReference) -> None:
+        with self._directories.lock(snapshot.volume):
+            disk = self._mounted(snapshot.volume)
+            if not snapshots.has_snapshot(disk.generation, snapshot.id):
+                raise VolumeFailed(
+                    f"the current data of persistentvolume {snapshot.volume!r} has no snapshot {snapshot.id!r}"
+                )
+            snapshots.roll_back(disk, snapshot.id)
+
+    def _trim_automatic(self, volume: str) -> list[SnapshotInfo]:
+        with self._directories.lock(volume):
+            if self._directories.exists(volume) and any(each.automatic for each in self._list_snapshots(volume)):
+                return snapshots.trim_automatic(self._mounted(volume))
+            return []
+
+    def _mounted(self, volume: str) -> Disk:
+        self._directories.files(volume)  # mounts it
+        generation = self._directories.generation(volume)
+        if not is_disk(generation):
+            raise VolumeFailed(f"persistentvolume {volume!r} is a plain directory, not a volume of the class disk")
+        return Disk(generation)
+
+    def _generation_with(self, wanted: SnapshotReference) -> Path | None:
+        """Find a snapshot's generation, which may be in the trash or may have returned under another volume's name."""
+        for generation in self._directories.generations():
+            if snapshots.has_snapshot(generation, wanted.id) and (
+                generation.parent.name == wanted.volume
+                or any((each.volume, each.id) == (wanted.volume, wanted.id) for each in snapshots.list_snapshots(generation))
+            ):
+                return generation
+        return None
+
+    async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
+        with volume_failures():
+            return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
+
+
+async def _copy_files(source: Path, target: Path) -> None:
+    command = ["cp", "--archive", "--no-target-directory", "--", str(source), str(target)]
+    done = await trio.run_process(command, stdin=subprocess.DEVNULL, capture_stderr=True, check=False)
+    if done.returncode:
+        reason = done.stderr.decode(errors="replace").partition("\n")[0][:500]
+        raise VolumeFailed(f"cannot copy the source's files into the volume: {reason}")
