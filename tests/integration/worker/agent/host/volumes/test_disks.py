@@ -1,0 +1,207 @@
+"""Tests of the class ``disk`` with real loop devices, btrfs and ext4. They need root."""
+
+from __future__ import annotations
+
+import errno
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import trio
+
+from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, VolumeLayout
+from orchestr8.api.storage.snapshot_messages import CloneRequest, GrowRequest, SnapshotReference, SnapshotRequest
+from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
+from orchestr8.worker.agent.host.volumes import kernel
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
+from orchestr8.worker.agent.host.volumes.disks.snapshots import AUTOMATIC_SNAPSHOTS_MAX
+from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
+
+MIB = 1 << 20
+SMALL = VolumeLayout(fs_type=BTRFS, size_bytes=16 * MIB)
+
+
+def start(tmp_path: Path) -> LinuxVolumes:
+    volumes = LinuxVolumes(tmp_path / "state", tmp_path / "run")
+    volumes.prepare()
+    return volumes
+
+
+@pytest.fixture
+def volumes(tmp_path: Path) -> Iterator[LinuxVolumes]:
+    yield start(tmp_path)
+    unmount_below(tmp_path)
+    for image in list(tmp_path.rglob("*.img")):
+        image.unlink()
+
+
+async def create(volumes: LinuxVolumes, layout: VolumeLayout = SMALL, name: str = "pv") -> Path:
+    files = Path(await volumes.ensure_directory(name, make=True, layout=layout))
+    (files / "row").write_text("first")
+    return files
+
+
+async def row(volumes: LinuxVolumes, name: str = "pv") -> str:
+    return Path(await volumes.ensure_directory(name, make=False), "row").read_text()
+
+
+async def snapshot_ids(volumes: LinuxVolumes, name: str = "pv") -> list[str]:
+    return [each.id for each in await volumes.disks.list_snapshots(name)]
+
+
+def allocate(path: Path, size_bytes: int) -> None:
+    with path.open("wb") as file:
+        os.posix_fallocate(file.fileno(), 0, size_bytes)
+
+
+def subvolumes(files: Path) -> set[str]:
+    return {entry.name for entry in files.parent.parent.iterdir()}
+
+
+@pytest.mark.parametrize("fs_type", [BTRFS, EXT4])
+@pytest.mark.parametrize("size_bytes", [MIB, 1024 * MIB])
+async def test_requested_size_is_usable_reserved_and_limited(
+    volumes: LinuxVolumes, tmp_path: Path, fs_type: str, size_bytes: int
+) -> None:
+    assert {DISK_FEATURE, BTRFS_FEATURE} <= set(await volumes.features())
+    layout = VolumeLayout(fs_type=fs_type, size_bytes=size_bytes)
+    files = await create(volumes, layout)
+    allocate(files / "all", size_bytes)
+    subprocess.run(["fstrim", files], check=False, capture_output=True)
+    (image,) = tmp_path.glob("state/volumes/pv/*/*.img")
+    assert image.stat().st_blocks * 512 >= layout.reserved_bytes
+    with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
+        allocate(files / "more", layout.reserved_bytes - size_bytes)
+
+
+async def test_volume_grows_while_mounted_and_never_shrinks(volumes: LinuxVolumes) -> None:
+    files = await create(volumes)
+    for size_bytes in (600 * MIB, MIB):
+        await volumes.disks.grow(GrowRequest(name="pv", layout=VolumeLayout(fs_type=BTRFS, size_bytes=size_bytes)))
+    allocate(files / "all", 600 * MIB)
+
+
+async def test_volume_larger_than_the_host_changes_nothing(volumes: LinuxVolumes) -> None:
+    huge = VolumeLayout(fs_type=BTRFS, size_bytes=1 << 50)
+    with pytest.raises(VolumeFailed, match="cannot reserve"):
+        await create(volumes, huge)
+    assert await volumes.directories() == frozenset()
+    await create(volumes)
+    with pytest.raises(VolumeFailed, match="cannot reserve"):
+        await volumes.disks.grow(GrowRequest(name="pv", layout=huge))
+    assert await row(volumes) == "first"
+
+
+async def test_restart_mounts_again_reuses_a_busy_device_and_never_formats(volumes: LinuxVolumes, tmp_path: Path) -> None:
+    files = await create(volumes)
+    with (files / "row").open("a", buffering=1) as container:
+        unmount_below(tmp_path)
+        assert not files.exists()
+        assert await start(tmp_path).ensure_directory("pv", make=True, layout=SMALL) == str(files)
+        container.write(" and more\n")
+        assert await row(volumes) == "first and more\n"
+    unmount_below(tmp_path)
+    (image,) = tmp_path.glob("state/volumes/pv/*/*.img")
+    image.rename(image.with_name("lost.img"))
+    with pytest.raises(VolumeFailed):
+        await start(tmp_path).ensure_directory("pv", make=True, layout=SMALL)
+
+
+async def test_rollback_keeps_all_snapshots_and_can_be_undone(volumes: LinuxVolumes) -> None:
+    files = await create(volumes)
+    before = await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id="before", note={"image": "v1"}))
+    (files / "row").write_text("second")
+    assert await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id="before")) == before
+    await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id="after"))
+    for snapshot_id, expected in (("before", "first"), ("after", "second")):
+        await volumes.disks.roll_back(SnapshotReference(volume="pv", id=snapshot_id))
+        assert await row(volumes) == expected
+        (files / "row").write_text("writable")
+    for snapshot_id in ("missing", "../data", ""):
+        with pytest.raises(VolumeFailed, match="snapshot"):
+            await volumes.disks.roll_back(SnapshotReference(volume="pv", id=snapshot_id))
+    assert await snapshot_ids(volumes) == ["before", "after"]
+    assert subvolumes(files) == {"data", "snapshot-before", "snapshot-after"}
+
+
+async def test_backup_sees_one_instant_and_a_restart_removes_its_snapshot(volumes: LinuxVolumes, tmp_path: Path) -> None:
+    files = await create(volumes)
+    async with volumes.frozen("pv") as frozen:
+        (files / "row").write_text("second")
+        assert frozen.is_snapshot and Path(frozen.path, "row").read_text() == "first"
+        start(tmp_path)
+        assert subvolumes(files) == {"data"}
+
+
+async def test_archives_convert_between_the_classes(volumes: LinuxVolumes, tmp_path: Path) -> None:
+    await create(volumes, VolumeLayout())
+    for layout in (SMALL, VolumeLayout(fs_type=EXT4, size_bytes=MIB), VolumeLayout()):
+        async with volumes.read("pv") as chunks:
+            archive = b"".join([chunk async for chunk in chunks])
+        async with volumes.write("pv", layout) as receiver:
+            await receiver.send(archive)
+            await receiver.finish(TrashOrigin(volume="pv", reason=REPLACED))
+        assert await row(volumes) == "first"
+        assert len(kernel.mounted_below(tmp_path)) == bool(layout.fs_type)
+    async with volumes.stage("pv", SMALL):
+        pass
+    assert kernel.mounted_below(tmp_path) == []
+    await volumes.undelete("pv", (await volumes.trash.entries())[1].id, TrashOrigin(volume="pv", reason=REPLACED))
+    assert await row(volumes) == "first" and len(kernel.mounted_below(tmp_path)) == 1
+    for entry in await volumes.trash.entries():
+        await volumes.trash.purge(entry.id)
+    assert len(list(tmp_path.rglob("*.img"))) == 1
+
+
+async def test_snapshot_in_the_trash_can_be_cloned_and_deleted(volumes: LinuxVolumes, tmp_path: Path) -> None:
+    files = await create(volumes)
+    await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id="kept"))
+    (files / "row").write_text("second")
+    await volumes.disks.clone(CloneRequest(name="live", layout=VolumeLayout(), source="pv"))
+    await volumes.remove(TrashOrigin(volume="pv", reason=DELETED))
+    assert kernel.mounted_below(tmp_path) == [] and await snapshot_ids(volumes, "") == ["kept"]
+    await volumes.disks.clone(CloneRequest(name="old", layout=SMALL, source="pv", snapshot="kept"))
+    await volumes.disks.clone(CloneRequest(name="old", layout=SMALL, source="live"))  # it exists, so nothing changes
+    assert (await row(volumes, "live"), await row(volumes, "old")) == ("second", "first")
+    for _ in range(2):
+        await volumes.disks.delete_snapshot(SnapshotReference(volume="pv", id="kept"))
+    assert await snapshot_ids(volumes, "") == [] and len(kernel.mounted_below(tmp_path)) == 1
+    with pytest.raises(VolumeFailed, match="is not on this node"):
+        await volumes.disks.clone(CloneRequest(name="late", layout=SMALL, source="pv", snapshot="kept"))
+    assert await volumes.directories() == {"live", "old"}
+
+
+async def test_files_of_a_pod_cannot_make_a_directory_pass_for_a_disk(volumes: LinuxVolumes) -> None:
+    files = await create(volumes, VolumeLayout())
+    (files / "disk.json").write_text('{"fsType": "btrfs", "id": "a"}')
+    (files / "snapshots").mkdir()
+    (files / "snapshots/a").write_text("not a marker")
+    assert await row(volumes) == "first" and await snapshot_ids(volumes, "") == []
+
+
+async def test_oldest_automatic_snapshots_go_when_too_many_or_the_volume_is_nearly_full(volumes: LinuxVolumes) -> None:
+    files, disks = await create(volumes), volumes.disks
+    await disks.create_snapshot(SnapshotRequest(volume="pv", id="manual"))
+    for number in range(AUTOMATIC_SNAPSHOTS_MAX + 1):
+        if number == 2:
+            allocate(files / "big", os.statvfs(files).f_bavail * 4096 - 16 * MIB)
+        await disks.create_snapshot(SnapshotRequest(volume="pv", id=f"a{number}", automatic=True))
+        (files / "big").unlink(missing_ok=True)
+    assert [each.id for each in await disks.trim_automatic("pv")] == ["a0", "a1", "a2"]
+    for number in range(3):
+        request = SnapshotRequest(volume="pv", id=f"undo{number}", automatic=True, note={"restores": "a3"})
+        await disks.create_snapshot(request)
+    assert [each.id for each in await disks.trim_automatic("pv")] == ["a4"]
+    assert (await snapshot_ids(volumes))[:2] == ["manual", "a3"]
+
+
+async def test_empty_volume_is_filled_from_an_image(volumes: LinuxVolumes, tmp_path: Path) -> None:
+    await trio.Path(tmp_path / "image/data").mkdir(parents=True)
+    await trio.Path(tmp_path / "image/data/row").write_text("from the image")
+    path = await volumes.ensure_directory("pv", make=True, layout=SMALL)
+    assert await volumes.may_fill(path)
+    await volumes.fill(path, str(tmp_path / "image"), "/data")
+    assert await row(volumes) == "from the image"
