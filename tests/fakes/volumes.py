@@ -9,8 +9,29 @@ import trio
 
 from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.trash_entry import TrashOrigin
-from orchestr8.worker.agent.host.volumes.base import FrozenFiles, FsGroupOwnership, NfsShare, VolumeFailed
+from orchestr8.worker.agent.host.volumes.base import (
+    PLAIN_DIRECTORY,
+    FrozenFiles,
+    FsGroupOwnership,
+    NfsShare,
+    VolumeFailed,
+)
 from tests.fakes.trash import FakeTrash
+
+
+class _NoDisks:
+    """The ``DiskHost`` of a host that does not declare the feature DiskVolumes."""
+
+    async def _refuse(self, request: object) -> None:
+        raise VolumeFailed("this node has no volumes of the class disk")
+
+    grow = clone = create_snapshot = delete_snapshot = roll_back = _refuse
+
+    async def list_snapshots(self, volume: str) -> list[object]:
+        await trio.lowlevel.checkpoint()
+        return []
+
+    trim_automatic = list_snapshots
 
 
 class FakeVolumes:
@@ -28,6 +49,7 @@ class FakeVolumes:
         self.owned: dict[tuple[str, str], int] = {}
         self.filled: dict[str, str] = {}  # path of a volume -> source path in the image
         self.trash = FakeTrash()
+        self.disks = _NoDisks()
 
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()
@@ -37,7 +59,7 @@ class FakeVolumes:
         await trio.lowlevel.checkpoint()
         return frozenset(self.data)
 
-    async def ensure_directory(self, name: str, *, make: bool) -> str:
+    async def ensure_directory(self, name: str, *, make: bool, layout: VolumeLayout = PLAIN_DIRECTORY) -> str:
         await trio.lowlevel.checkpoint()
         if name not in self.data:
             if not make:

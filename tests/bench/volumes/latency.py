@@ -55,9 +55,10 @@ def measure(parent: Path, commits: int) -> dict[tuple[str, str], list[float]]:
         stack.callback(unmount_below, root)
         directories = {"local": root}
         for fs_type in (EXT4, BTRFS):
-            (root / fs_type).mkdir()
+            generation = root / f"disk-{fs_type}"
+            generation.mkdir()
             layout = VolumeLayout(fs_type=fs_type, size_bytes=1 << 30)
-            directories[f"disk, {fs_type}"] = Disk.create(root / fs_type, layout).files
+            directories[f"disk, {fs_type}"] = Disk.create(generation, layout).files
         for workload, prepare in (("8 KiB and fdatasync", _page_commits), ("SQLite commit", _sqlite_commits)):
             writers = {name: stack.enter_context(prepare(directory)) for name, directory in directories.items()}
             for number in range(commits):

@@ -167,13 +167,13 @@ class LinuxHost:
             return await self._in_thread(function, *arguments)
 
 
-async def open_host(state: Path, run: Path, random: Random) -> LinuxHost:
+async def open_host(state: Path, run: Path, random: Random, volume_group: str = "") -> LinuxHost:
     """Create the directories under ``state`` and ``run``, and return the host.
 
     Raises VolumeFailed if ``run`` is on a disk and a tmpfs cannot be mounted there.
     """
     keys = await trio.to_thread.run_sync(EncryptionKeys, state / "pki", random)
-    files, volumes = HostFiles(state, run / "volumes", keys), LinuxVolumes(state, run)
+    files, volumes = HostFiles(state, run / "volumes", keys), LinuxVolumes(state, run, volume_group)
     await trio.to_thread.run_sync(files.prepare)
     await trio.to_thread.run_sync(volumes.prepare)
     return LinuxHost(state, files, volumes)

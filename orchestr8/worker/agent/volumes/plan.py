@@ -21,11 +21,12 @@ from orchestr8.api.pods.pod import HostPathVolumeSource, NFSVolumeSource, Pod, V
 from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for, uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.agent.environment import ConfigMissing, Lookup
 from orchestr8.worker.agent.host.base import VolumeFile
-from orchestr8.worker.agent.host.volumes.base import NfsShare, VolumeFailed
+from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, NfsShare, VolumeFailed
 from orchestr8.worker.agent.volumes.content import FileContext, generated_files, is_generated
 
 
@@ -94,6 +95,7 @@ class ProvisionedDirectory(msgspec.Struct, frozen=True, kw_only=True):
     uid: str
     made: bool
     read_only: bool
+    layout: VolumeLayout = PLAIN_DIRECTORY
 
 
 class LocalVolumeDirectory(msgspec.Struct, frozen=True, kw_only=True):
@@ -251,8 +253,15 @@ def _plan_persistent_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNe
         raise VolumeFailed(f'persistentvolume "{volume.metadata.name}" has an unsupported volume source')
     if storage.is_locally_provisioned(volume):
         made = storage.DIRECTORY_CREATED in volume.metadata.annotations
-        name, uid = volume.metadata.name, volume.metadata.uid
-        return ProvisionedDirectory(name=use.volume, volume=name, uid=uid, made=made, read_only=use.read_only)
+        name, uid, layout = volume.metadata.name, volume.metadata.uid, layout_of(volume)
+        return ProvisionedDirectory(
+            name=use.volume,
+            volume=name,
+            uid=uid,
+            made=made,
+            read_only=use.read_only,
+            layout=layout if layout.fs_type else PLAIN_DIRECTORY,
+        )
     return LocalVolumeDirectory(name=use.volume, path=host_paths.normalized(spec.local.path), read_only=use.read_only)
 
 

@@ -219,7 +219,7 @@ class PodVolumes:
                 path = await host.empty_dir(uid, need.name, need.in_memory, need.size_bytes)
                 await self._apply_fs_group(pod, need.name, path, read_only=False, outlives=False)
             case plan.ProvisionedDirectory():
-                path = await host.volumes.ensure_directory(need.volume, make=not need.made)
+                path = await host.volumes.ensure_directory(need.volume, make=not need.made, layout=need.layout)
                 if not need.made:
                     self._outbox.volume(VolumeReport(need.volume, need.uid, "made"))
                 await self._apply_fs_group(pod, need.name, path, read_only=need.read_only, outlives=True)

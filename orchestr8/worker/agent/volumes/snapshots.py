@@ -17,12 +17,11 @@ from orchestr8.api.storage.snapshot_messages import (
     SnapshotReference,
     SnapshotRequest,
 )
-from orchestr8.errors import BadRequest
 from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.volumes.transfer import check_unused
+from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, reporting_failures
 
 T = TypeVar("T")
 _TRIM_SECONDS = 5.0
@@ -32,10 +31,8 @@ def _stream_handler(
     request_type: type[T], handle: Callable[[T], Awaitable[object]]
 ) -> Callable[[RpcPeer, Any, MessageStream], Awaitable[None]]:
     async def serve(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        try:
+        with reporting_failures():
             result = await handle(msgspec.convert(params, request_type))
-        except (VolumeFailed, msgspec.ValidationError) as error:
-            raise BadRequest(error.message if isinstance(error, VolumeFailed) else str(error)) from error
         await stream.send({} if result is None else msgspec.to_builtins(result))
 
     return serve
@@ -43,6 +40,7 @@ def _stream_handler(
 
 class SnapshotService:
     def __init__(self, context: AgentContext) -> None:
+        self._replacer = VolumeReplacer(context.host.volumes, context.assignments, context.settings.node_name)
         self._context = context
         self._disks = context.host.volumes.disks
         self.service = RpcService(
@@ -83,5 +81,5 @@ class SnapshotService:
         return {"snapshots": await self._disks.list_snapshots(query.volume)}
 
     async def _roll_back(self, snapshot: SnapshotReference) -> None:
-        check_unused(self._context.assignments(), snapshot.volume)
+        await self._replacer.wait_until_replaceable(snapshot.volume)
         await self._disks.roll_back(snapshot)

@@ -15,8 +15,17 @@ from typing import Protocol
 import msgspec
 
 from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.snapshot_messages import (
+    CloneRequest,
+    GrowRequest,
+    SnapshotInfo,
+    SnapshotReference,
+    SnapshotRequest,
+)
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.errors import Orchestr8Error
+
+PLAIN_DIRECTORY = VolumeLayout()
 
 
 class VolumeFailed(Orchestr8Error):
@@ -93,6 +102,34 @@ class VolumeTrash(Protocol):
         ...
 
 
+class DiskHost(Protocol):
+    """Growth, snapshots and clones. Every method may be repeated safely, and raises VolumeFailed."""
+
+    async def grow(self, request: GrowRequest) -> None: ...
+
+    async def clone(self, request: CloneRequest) -> None: ...
+
+    async def create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo: ...
+
+    async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
+        """Return the snapshots of a volume's current data, or with "" all usable ones on the node, oldest first."""
+        ...
+
+    async def delete_snapshot(self, snapshot: SnapshotReference) -> None: ...
+
+    async def roll_back(self, snapshot: SnapshotReference) -> None:
+        """Replace the volume's data with a snapshot's, and keep all snapshots. No pod may be using the volume."""
+        ...
+
+    async def trim_automatic(self, volume: str) -> list[SnapshotInfo]:
+        """Delete and return the automatic snapshots that are too many or that fill the volume."""
+        ...
+
+    def frozen(self, volume: str, snapshot_id: str = "") -> AbstractAsyncContextManager[FrozenFiles]:
+        """Provide a snapshot's files for reading, or else the volume's current ones."""
+        ...
+
+
 class VolumeHost(Protocol):
     """The agent's access to the host's volumes."""
 
@@ -104,6 +141,9 @@ class VolumeHost(Protocol):
     @property
     def trash(self) -> VolumeTrash: ...
 
+    @property
+    def disks(self) -> DiskHost: ...
+
     async def features(self) -> tuple[str, ...]:
         """Return the features of api/storage/layout.py that this host has."""
         ...
@@ -112,7 +152,7 @@ class VolumeHost(Protocol):
         """Return the names of the existing volume directories."""
         ...
 
-    async def ensure_directory(self, name: str, *, make: bool) -> str:
+    async def ensure_directory(self, name: str, *, make: bool, layout: VolumeLayout = PLAIN_DIRECTORY) -> str:
         """Return the real path of a volume's files, creating the directory if ``make`` is set. Raises VolumeFailed."""
         ...
 

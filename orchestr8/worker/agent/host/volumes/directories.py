@@ -1,7 +1,8 @@
 """Manages the directories of PersistentVolumes on this node's disk. Blocking.
 
-    VOLUMES/NAME/data         symlink to the newest files-N
-    VOLUMES/NAME/files-N      the volume's files
+    VOLUMES/NAME/data         symlink to the files of the newest generation
+    VOLUMES/NAME/files-N      a generation of the class local: the volume's files
+    VOLUMES/NAME/disk-N       a generation of the class disk (disks/disk.py), staged as incoming-disk-N
     VOLUMES/NAME/incoming-N   staging for a restore or move; renamed to files-N, then the symlink is switched
 
 Deleted and replaced files go to the trash (trash.py). Names are validated before they are used in paths.
@@ -11,26 +12,31 @@ Incomplete staging directories are removed at startup.
 from __future__ import annotations
 
 import contextlib
-import os
 import threading
+import weakref
 from pathlib import Path
 
+from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.trash_entry import REPLACED, TrashOrigin
 from orchestr8.api.validation import syntax
-from orchestr8.worker.agent.host.volumes import kernel
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.trash import TrashDirectory, sync_directory
-from orchestr8.worker.disk import remove_tree
+from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, VolumeFailed
+from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, Disk, files_in, is_disk, remove_generation
+from orchestr8.worker.agent.host.volumes.disks.snapshots import remove_leftovers
+from orchestr8.worker.agent.host.volumes.durable import sync_directory, sync_file_system
+from orchestr8.worker.agent.host.volumes.trash import TrashDirectory
 
 _DATA = "data"
 _FILES, _INCOMING = "files-", "incoming-"
+_PUBLISHED = (_FILES, DISK_PREFIX)
 
 
 class VolumeDirectories:
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, volume_group: str = "") -> None:
         self.root = root
+        self._volume_group = volume_group
         self.trash = TrashDirectory(root / ".trash")
-        self._lock = threading.RLock()
+        self._locks: weakref.WeakValueDictionary[str, threading.RLock] = weakref.WeakValueDictionary()
+        self._locks_lock = threading.Lock()
 
     def prepare(self) -> None:
         """Create the parent directory of all volumes. Only root may enter it; pods reach volumes through mounts."""
@@ -43,67 +49,108 @@ class VolumeDirectories:
     def names(self) -> frozenset[str]:
         return frozenset(entry.name for entry in self.root.iterdir() if not syntax.subdomain(entry.name))
 
-    def ensure(self, name: str, make: bool) -> str:
-        directory = self._directory(name)
-        with self._lock:  # two pods may request a new volume concurrently, and it must be created only once
-            if not (directory / _DATA).is_symlink():
+    def lock(self, name: str) -> threading.RLock:
+        """Return the lock that serializes changes to one volume, so that a slow disk does not delay the others."""
+        with self._locks_lock:
+            return self._locks.setdefault(name, threading.RLock())
+
+    def exists(self, name: str) -> bool:
+        return (self._directory(name) / _DATA).is_symlink()
+
+    def ensure(self, name: str, make: bool, layout: VolumeLayout = PLAIN_DIRECTORY) -> str:
+        with self.lock(name):  # two pods may request a new volume concurrently, and it must be created only once
+            if not self.exists(name):
                 if not make:
                     raise VolumeFailed(
-                        f"the directory {directory} of persistentvolume {name!r} is missing from this node's disk; "
-                        "restore the data with `orchestr8 volume restore`"
+                        f"the directory {self._directory(name)} of persistentvolume {name!r} is missing from this "
+                        "node's disk; restore the data with `orchestr8 volume restore`"
                     )
-                self.publish(name, self.new_files(name), TrashOrigin(volume=name, reason=REPLACED))
+                self.publish_new(name, self.new_files(name, layout))
             return self.files(name)
 
-    def files(self, name: str) -> str:
-        """Return the real path of the volume's files. Raises VolumeFailed if the volume has no directory."""
+    def generation(self, name: str) -> Path:
+        """Return the volume's current generation. Raises VolumeFailed if the volume has no directory."""
         directory = self._directory(name)
         try:
-            files = directory / (directory / _DATA).readlink()
+            target = (directory / _DATA).readlink()
         except OSError as error:
             raise VolumeFailed(f"persistentvolume {name!r} has no directory on this node") from error
-        if files.parent != directory or not files.name.startswith(_FILES) or not files.is_dir() or files.is_symlink():
+        generation = directory.joinpath(*target.parts[:1])
+        is_valid = generation.name.startswith(_PUBLISHED) and files_in(generation) == directory / target
+        if not is_valid or not generation.is_dir() or generation.is_symlink():
             raise VolumeFailed(f"{directory / _DATA} does not point to the volume's files")
-        return str(files)
+        return generation
 
-    def new_files(self, name: str) -> Path:
-        """Create and return an empty staging directory next to the current files."""
+    def generations(self) -> list[Path]:
+        """Return the current generation of every volume, followed by those in the trash."""
+        found = []
+        for name in self.names():
+            with contextlib.suppress(VolumeFailed):
+                found.append(self.generation(name))
+        for entry in self.trash.entries():
+            with contextlib.suppress(VolumeFailed):
+                found.append(self.trash.generation(entry.id))
+        return found
+
+    def files(self, name: str) -> str:
+        """Return the real path of the volume's files, mounting them if necessary. Raises VolumeFailed."""
+        with self.lock(name):
+            generation = self.generation(name)
+            if is_disk(generation) and not (disk := Disk(generation)).is_mounted:
+                disk.mount()
+                with contextlib.suppress(VolumeFailed):  # leftovers only waste space
+                    remove_leftovers(disk)
+            if not files_in(generation).is_dir():
+                raise VolumeFailed(f"the file system of persistentvolume {name!r} has lost its files")
+            return str(files_in(generation))
+
+    def new_files(self, name: str, layout: VolumeLayout = PLAIN_DIRECTORY) -> Path:
+        """Create and return an empty staging generation. ``files_in`` returns the directory to fill."""
         directory = self._directory(name)
-        with self._lock:
-            staging = directory / f"{_INCOMING}{self._next_generation(directory)}"
+        with self.lock(name):
+            prefix = f"{_INCOMING}{DISK_PREFIX}" if layout.fs_type else _INCOMING
+            staging = directory / f"{prefix}{self._next_generation(directory)}"
             staging.mkdir()
-        staging.chmod(0o777)
+        try:
+            if layout.fs_type:
+                Disk.create(staging, layout, self._volume_group)
+            files_in(staging).chmod(0o777)
+        except (OSError, VolumeFailed):
+            self.discard(staging)
+            raise
         return staging
 
     def publish(self, name: str, staging: Path, replaced: TrashOrigin) -> None:
         """Durably replace the volume's files with ``staging``, then move the previous files to the trash."""
-        descriptor = os.open(staging, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            kernel.sync(descriptor)
-        finally:
-            os.close(descriptor)
-        with self._lock:
-            files = self._directory(name) / f"{_FILES}{_generation(staging.name)}"
-            staging.rename(files)
-            self._switch_to(files, replaced)
+        sync_file_system(files_in(staging))
+        with self.lock(name):
+            generation = self._directory(name) / _published_name(staging, _generation(staging.name))
+            staging.rename(generation)
+            self._switch_to(generation, replaced)
+
+    def publish_new(self, name: str, staging: Path) -> None:
+        """Publish the first data of a volume. Raises VolumeFailed if it has data already."""
+        with self.lock(name):
+            if self.exists(name):
+                raise VolumeFailed(f"persistentvolume {name!r} was created while its data was being copied")
+            self.publish(name, staging, TrashOrigin(volume=name, reason=REPLACED))
 
     def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
         directory = self._directory(name)
-        with self._lock:
-            self.trash.generation(entry_id)
-            files = directory / f"{_FILES}{self._next_generation(directory)}"
-            self.trash.take(entry_id, files)
-            self._switch_to(files, replaced)
+        with self.lock(name):
+            generation = directory / _published_name(self.trash.generation(entry_id), self._next_generation(directory))
+            self.trash.take(entry_id, generation)
+            self._switch_to(generation, replaced)
 
     def discard(self, staging: Path) -> None:
-        with contextlib.suppress(OSError):
-            remove_tree(staging)
+        with contextlib.suppress(OSError, VolumeFailed):
+            remove_generation(staging)
             staging.parent.rmdir()  # succeeds only if the volume has nothing else
 
     def remove(self, origin: TrashOrigin) -> None:
         """Move a volume to the trash, starting with its symlink so that a partly removed volume never looks intact."""
         directory = self._directory(origin.volume)
-        with self._lock:
+        with self.lock(origin.volume):
             if not directory.is_dir():
                 return
             (directory / _DATA).unlink(missing_ok=True)
@@ -123,11 +170,11 @@ class VolumeDirectories:
         directory.mkdir(exist_ok=True, mode=0o700)
         return max((_generation(entry.name) for entry in directory.iterdir()), default=0) + 1
 
-    def _switch_to(self, files: Path, replaced: TrashOrigin) -> None:
-        directory = files.parent
+    def _switch_to(self, generation: Path, replaced: TrashOrigin) -> None:
+        directory = generation.parent
         link = directory / f"{_DATA}.new"
         link.unlink(missing_ok=True)
-        link.symlink_to(files.name)
+        link.symlink_to(files_in(generation).relative_to(directory))
         link.replace(directory / _DATA)
         sync_directory(directory)
         sync_directory(self.root)
@@ -136,17 +183,20 @@ class VolumeDirectories:
 
     def _trash_superseded(self, directory: Path, origin: TrashOrigin) -> None:
         link = directory / _DATA
-        current = link.readlink().name if link.is_symlink() else ""
+        current = link.readlink().parts[0] if link.is_symlink() else ""
         for entry in sorted(directory.iterdir()):
-            if entry.name.startswith(_FILES) and entry.name != current:
+            if entry.name.startswith(_PUBLISHED) and entry.name != current:
                 self.trash.add(entry, origin)
 
     def _recover(self, directory: Path) -> None:
         """Clean up after a crash. Without a symlink, no files count as superseded."""
         for entry in directory.iterdir():
             if entry.name.startswith(_INCOMING):
-                with contextlib.suppress(OSError):
-                    remove_tree(entry)
+                with contextlib.suppress(OSError, VolumeFailed):
+                    remove_generation(entry)
+            elif is_disk(entry):
+                with contextlib.suppress(OSError, VolumeFailed):
+                    remove_leftovers(Disk(entry))  # finds none unless it is still mounted
         with contextlib.suppress(OSError):
             if (directory / _DATA).is_symlink():
                 self._trash_superseded(directory, TrashOrigin(volume=directory.name, reason=REPLACED))
@@ -154,6 +204,10 @@ class VolumeDirectories:
                 directory.rmdir()
 
 
+def _published_name(source: Path, number: int) -> str:
+    return f"{DISK_PREFIX if is_disk(source) else _FILES}{number}"
+
+
 def _generation(name: str) -> int:
-    digits = name.removeprefix(_FILES).removeprefix(_INCOMING)
+    digits = name.rpartition("-")[2]
     return int(digits) if digits.isdecimal() else 0

@@ -13,7 +13,7 @@ import functools
 import os
 import stat
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -23,6 +23,7 @@ from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.worker.agent.host.volumes import archive, image_files
 from orchestr8.worker.agent.host.volumes.base import (
+    PLAIN_DIRECTORY,
     ArchiveReceiver,
     FrozenFiles,
     FsGroupOwnership,
@@ -32,6 +33,8 @@ from orchestr8.worker.agent.host.volumes.base import (
     volume_failures,
 )
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
+from orchestr8.worker.agent.host.volumes.disks.disk import FILES, disk_features, files_in
+from orchestr8.worker.agent.host.volumes.disks.operations import LinuxDisks
 from orchestr8.worker.agent.host.volumes.pod_mounts import PodMounts
 from orchestr8.worker.agent.host.volumes.trash import LinuxTrash
 from orchestr8.worker.disk import disk_bytes
@@ -53,11 +56,12 @@ class _Staging:
 class LinuxVolumes:
     """Volumes on this machine: data in STATE/volumes, mounts in RUN/mounts, and per-pod files in STATE/pods."""
 
-    def __init__(self, state: Path, run: Path) -> None:
-        self._directories = VolumeDirectories(state / "volumes")
+    def __init__(self, state: Path, run: Path, volume_group: str = "") -> None:
+        self._directories = VolumeDirectories(state / "volumes", volume_group)
         self._mounts = PodMounts(run / "mounts")
         self._pods = state / "pods"
         self.trash = LinuxTrash(self._directories.trash)
+        self.disks = LinuxDisks(self._directories)
         self._limiter = trio.CapacityLimiter(_THREADS)
 
     def prepare(self) -> None:
@@ -69,14 +73,17 @@ class LinuxVolumes:
         return str(self._directories.root)
 
     async def features(self) -> tuple[str, ...]:
-        await trio.lowlevel.checkpoint()
-        return (TRASH_FEATURE,)
+        disk = await trio.to_thread.run_sync(disk_features)  # not behind the limiter, which slow volumes can exhaust
+        return (
+            TRASH_FEATURE,
+            *sorted(disk),
+        )
 
     async def directories(self) -> frozenset[str]:
         return await self._in_thread(self._directories.names)
 
-    async def ensure_directory(self, name: str, *, make: bool) -> str:
-        return await self._in_thread(self._directories.ensure, name, make)
+    async def ensure_directory(self, name: str, *, make: bool, layout: VolumeLayout = PLAIN_DIRECTORY) -> str:
+        return await self._in_thread(self._directories.ensure, name, make, layout)
 
     async def remove(self, origin: TrashOrigin) -> None:
         await self._in_thread(self._directories.remove, origin)
@@ -86,17 +93,16 @@ class LinuxVolumes:
 
     @asynccontextmanager
     async def stage(self, name: str, layout: VolumeLayout) -> AsyncIterator[Staging]:
-        directory = await self._in_thread(self._directories.new_files, name)
+        directory = await self._in_thread(self._directories.new_files, name, layout)
         try:
             publish = functools.partial(self._in_thread, self._directories.publish, name, directory)
-            yield _Staging(str(directory), publish)
+            yield _Staging(str(files_in(directory)), publish)
         finally:
             with trio.CancelScope(shield=True):  # a published directory has been renamed, so this does nothing
                 await self._in_thread(self._directories.discard, directory)
 
-    @asynccontextmanager
-    async def frozen(self, name: str) -> AsyncIterator[FrozenFiles]:
-        yield FrozenFiles(path=await self._in_thread(self._directories.files, name))
+    def frozen(self, name: str) -> AbstractAsyncContextManager[FrozenFiles]:
+        return self.disks.frozen(name)
 
     async def directory_bytes(self, name: str) -> int:
         try:
@@ -119,7 +125,7 @@ class LinuxVolumes:
         await self._in_thread(self._apply_fs_group_once, pod_uid, volume, path, ownership)
 
     async def may_fill(self, path: str) -> bool:
-        is_own = Path(path).parent.parent in (self._directories.root, self._pods)
+        is_own = Path(path.removesuffix(f"/{FILES}")).parent.parent in (self._directories.root, self._pods)
         return is_own and await self._in_thread(image_files.is_empty, path)
 
     async def fill(self, path: str, image_root: str, path_in_image: str) -> None:

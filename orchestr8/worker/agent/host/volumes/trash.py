@@ -21,9 +21,11 @@ import trio
 
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
+from orchestr8.worker.agent.host.volumes.disks.disk import remove_generation, unmount_below
+from orchestr8.worker.agent.host.volumes.durable import sync_directory
 from orchestr8.worker.disk import remove_tree
 
-_DESCRIPTION, _PURGING = "entry.json", "purging"
+_DESCRIPTION, _PURGING = "entry.json", "purging-"
 _ID = re.compile(r"trash-[0-9a-f]{8}")
 
 
@@ -36,11 +38,12 @@ class TrashDirectory:
         """Finish purges that were interrupted, and remove empty entries."""
         for directory in self._directories():
             if _generation_in(directory) is None:
-                with contextlib.suppress(OSError):
-                    remove_tree(directory)
+                with contextlib.suppress(OSError, VolumeFailed):
+                    _remove_entry(directory)
 
     def add(self, generation: Path, origin: TrashOrigin) -> None:
-        """Move a generation, which must not be mounted, into the trash."""
+        """Unmount a generation and move it into the trash."""
+        unmount_below(generation)
         entry = TrashEntry(id=f"trash-{secrets.token_hex(4)}", origin=origin, trashed_at=dt.datetime.now(dt.UTC))
         directory = self.root / entry.id
         directory.mkdir(parents=True, mode=0o700)
@@ -80,9 +83,9 @@ class TrashDirectory:
         """Delete an entry permanently. Its data is renamed first, so that partly deleted data never looks intact."""
         with self._lock:
             generation = self.generation(entry_id)
-            generation.rename(generation.with_name(_PURGING))
+            generation.rename(generation.with_name(f"{_PURGING}{generation.name}"))
             sync_directory(generation.parent)
-        remove_tree(generation.parent)
+        _remove_entry(generation.parent)
 
     def _directories(self) -> list[Path]:
         return [each for each in self.root.iterdir() if _ID.fullmatch(each.name)] if self.root.is_dir() else []
@@ -103,15 +106,13 @@ class LinuxTrash:
             await trio.to_thread.run_sync(self._directory.purge, entry_id)
 
 
+def _remove_entry(directory: Path) -> None:
+    for generation in directory.glob(f"{_PURGING}*"):
+        remove_generation(generation)
+    remove_tree(directory)
+
+
 def _generation_in(directory: Path) -> Path | None:
     with contextlib.suppress(FileNotFoundError):
-        return next((each for each in directory.iterdir() if each.name not in (_DESCRIPTION, _PURGING)), None)
+        return next((each for each in directory.iterdir() if not each.name.startswith((_DESCRIPTION, _PURGING))), None)
     return None
-
-
-def sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -27,7 +27,10 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import loop
 from orchestr8.worker.agent.host.volumes.disks.backing import ImageFile, LogicalVolume
 from orchestr8.worker.agent.host.volumes.disks.programs import find_program, run_program
+from orchestr8.worker.agent.host.volumes.durable import sync_file_system, write_durably
+from orchestr8.worker.disk import remove_tree
 
+DISK_PREFIX = "disk-"
 FILES = "mnt/data/files"
 _RECORD = "disk.json"
 # Neither mkfs nor the mounted file system may discard blocks, because that frees the image's reserved space.
@@ -53,7 +56,8 @@ def disk_features() -> frozenset[str]:
 
 
 def is_disk(generation: Path) -> bool:
-    return (generation / _RECORD).is_file()
+    """Return whether a generation is a file system, by its name, because pods control the files in a directory."""
+    return DISK_PREFIX in generation.name
 
 
 def unmount_below(directory: Path) -> None:
@@ -62,23 +66,16 @@ def unmount_below(directory: Path) -> None:
         kernel.detach(target)
 
 
-def write_durably(path: Path, content: bytes) -> None:
-    """Create or replace a file atomically."""
-    unfinished = path.with_name(f".{path.name}")
-    with unfinished.open("wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-    unfinished.replace(path)
-    sync_directory(path.parent)
+def files_in(generation: Path) -> Path:
+    """Return the directory that pods see of a generation of either class."""
+    return generation / FILES if is_disk(generation) else generation
 
 
-def sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+def remove_generation(generation: Path) -> None:
+    """Permanently delete a generation of either class, if it exists."""
+    if is_disk(generation) and (generation / _RECORD).exists():
+        Disk(generation).destroy()
+    remove_tree(generation)
 
 
 class Disk:
@@ -141,13 +138,6 @@ class Disk:
             if not was_mounted:
                 unmount_below(self.mount_point)
 
-    def sync(self) -> None:
-        descriptor = os.open(self.mount_point, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            kernel.sync(descriptor)
-        finally:
-            os.close(descriptor)
-
     def grow(self, layout: VolumeLayout) -> None:
         """Grow the mounted file system. It never shrinks, and repeating the call completes an interrupted one."""
         self._backing.reserve(layout.reserved_bytes)
@@ -156,9 +146,8 @@ class Disk:
                 run_program("btrfs", "filesystem", "resize", "max", self.mount_point)
             else:
                 run_program("resize2fs", device)
-        self.sync()
+        sync_file_system(self.mount_point)
         self._backing.reserve(layout.reserved_bytes)  # ext4 zeroes its new tables by punching holes
-
 
     def destroy(self) -> None:
         """Unmount the file system and free its space. The caller removes the generation's directory."""

@@ -18,10 +18,10 @@ from orchestr8.api.storage.snapshot_messages import (
     SnapshotReference,
     SnapshotRequest,
 )
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
+from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
-from orchestr8.worker.agent.host.volumes.disks.disk import Disk, is_disk, unmount_below
+from orchestr8.worker.agent.host.volumes.disks.disk import Disk, files_in, is_disk, unmount_below
 
 T = TypeVar("T")
 _THREADS = 4
@@ -59,7 +59,7 @@ class LinuxDisks:
             async with self.frozen(request.source, request.snapshot) as source:
                 staging = await self._in_thread(directories.new_files, request.name, request.layout)
                 try:
-                    await _copy_files(source, staging)
+                    await _copy_files(source.path, files_in(staging))
                     await self._in_thread(directories.publish_new, request.name, staging)
                 except BaseException:
                     with trio.CancelScope(shield=True):
@@ -67,7 +67,7 @@ class LinuxDisks:
                     raise
 
     @asynccontextmanager
-    async def frozen(self, volume: str, snapshot_id: str = "") -> AsyncIterator[Path]:
+    async def frozen(self, volume: str, snapshot_id: str = "") -> AsyncIterator[FrozenFiles]:
         """Yield a snapshot's files, or else the volume's: those of this instant on btrfs, otherwise the live ones."""
         files, release = await self._in_thread(self._freeze, volume, snapshot_id)
         try:
@@ -76,7 +76,7 @@ class LinuxDisks:
             with trio.CancelScope(shield=True):
                 await self._in_thread(release)
 
-    def _freeze(self, volume: str, snapshot_id: str) -> tuple[Path, Callable[[], None]]:
+    def _freeze(self, volume: str, snapshot_id: str) -> tuple[FrozenFiles, Callable[[], None]]:
         with self._directories.lock(volume):
             if snapshot_id:
                 generation = self._generation_with(SnapshotReference(volume=volume, id=snapshot_id))
@@ -85,8 +85,10 @@ class LinuxDisks:
             else:
                 files, generation = self._directories.files(volume), self._directories.generation(volume)
                 if not is_disk(generation) or Disk(generation).fs_type != BTRFS:
-                    return Path(files), lambda: None
+                    return FrozenFiles(path=files), lambda: None
             disk = Disk(generation)
+            if generation.parent.parent == self._directories.root:
+                self._directories.files(generation.parent.name)  # mounts it, and removes leftovers before ours exists
             disk.mount()
             frozen = snapshots.freeze(disk, snapshot_id)
 
@@ -96,7 +98,7 @@ class LinuxDisks:
                 if generation.parent.parent != self._directories.root:  # it is in the trash
                     unmount_below(generation)
 
-        return frozen, release
+        return FrozenFiles(path=str(frozen), is_snapshot=True), release
 
     def _grow(self, request: GrowRequest) -> None:
         with self._directories.lock(request.name):
@@ -155,7 +157,10 @@ class LinuxDisks:
         for generation in self._directories.generations():
             if snapshots.has_snapshot(generation, wanted.id) and (
                 generation.parent.name == wanted.volume
-                or any((each.volume, each.id) == (wanted.volume, wanted.id) for each in snapshots.list_snapshots(generation))
+                or any(
+                    (each.volume, each.id) == (wanted.volume, wanted.id)
+                    for each in snapshots.list_snapshots(generation)
+                )
             ):
                 return generation
         return None
@@ -165,8 +170,8 @@ class LinuxDisks:
             return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
 
 
-async def _copy_files(source: Path, target: Path) -> None:
-    command = ["cp", "--archive", "--no-target-directory", "--", str(source), str(target)]
+async def _copy_files(source: str, target: Path) -> None:
+    command = ["cp", "--archive", "--no-target-directory", "--", source, str(target)]
     done = await trio.run_process(command, stdin=subprocess.DEVNULL, capture_stderr=True, check=False)
     if done.returncode:
         reason = done.stderr.decode(errors="replace").partition("\n")[0][:500]

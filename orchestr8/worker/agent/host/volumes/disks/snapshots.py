@@ -22,8 +22,9 @@ from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotReques
 from orchestr8.api.validation import syntax
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.disks.disk import Disk, sync_directory, write_durably
+from orchestr8.worker.agent.host.volumes.disks.disk import Disk, is_disk
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
+from orchestr8.worker.agent.host.volumes.durable import sync_directory, sync_file_system, write_durably
 
 AUTOMATIC_SNAPSHOTS_MAX = 10
 _SNAPSHOTS_MAX = 250
@@ -33,13 +34,15 @@ _MARKERS, _SNAPSHOT, _TEMPORARY = "snapshots", "snapshot-", "temporary-"
 
 def list_snapshots(generation: Path) -> list[SnapshotInfo]:
     """Return a generation's snapshots, oldest first. It does not have to be mounted, or of the class ``disk``."""
+    if not is_disk(generation):
+        return []
     markers = (path for path in (generation / _MARKERS).glob("*") if not path.name.startswith("."))
     snapshots = (msgspec.json.decode(path.read_bytes(), type=SnapshotInfo) for path in markers)
     return sorted(snapshots, key=lambda snapshot: snapshot.created_at)
 
 
 def has_snapshot(generation: Path, snapshot_id: str) -> bool:
-    return _marker(generation, snapshot_id).is_file()
+    return _marker(generation, snapshot_id).is_file() and is_disk(generation)
 
 
 def create_snapshot(disk: Disk, request: SnapshotRequest) -> SnapshotInfo:
@@ -72,7 +75,7 @@ def roll_back(disk: Disk, snapshot_id: str) -> None:
     run_program("btrfs", "subvolume", "snapshot", _subvolume(disk, snapshot_id), copy)
     try:
         kernel.exchange(copy, disk.files.parent)
-        disk.sync()
+        sync_file_system(disk.mount_point)
     finally:
         _delete_subvolume(copy)
 
@@ -104,6 +107,9 @@ def remove_leftovers(disk: Disk) -> None:
 def trim_automatic(disk: Disk) -> list[SnapshotInfo]:
     """Delete the oldest automatic snapshots while there are too many or the volume is nearly full, and return them."""
     automatic = [snapshot for snapshot in list_snapshots(disk.generation) if snapshot.automatic]
+    if automatic:  # a rollback first snapshots the present, which must not push out the snapshot that it restores
+        restored = automatic[-1].note.get("restores")
+        automatic[:-1] = sorted(automatic[:-1], key=lambda snapshot: snapshot.id == restored)
     deleted = []
     while automatic and (len(automatic) > AUTOMATIC_SNAPSHOTS_MAX or _is_nearly_full(disk)):
         deleted.append(automatic.pop(0))
@@ -112,7 +118,7 @@ def trim_automatic(disk: Disk) -> list[SnapshotInfo]:
             # btrfs frees space in the background. Without waiting, every snapshot would go although one was enough.
             run_program("btrfs", "filesystem", "sync", disk.mount_point)
             run_program("btrfs", "subvolume", "sync", disk.mount_point)
-            disk.sync()
+            sync_file_system(disk.mount_point)
     return deleted
 
 

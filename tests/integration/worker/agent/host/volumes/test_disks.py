@@ -95,7 +95,9 @@ async def test_volume_larger_than_the_host_changes_nothing(volumes: LinuxVolumes
     assert await row(volumes) == "first"
 
 
-async def test_restart_mounts_again_reuses_a_busy_device_and_never_formats(volumes: LinuxVolumes, tmp_path: Path) -> None:
+async def test_restart_mounts_again_reuses_a_busy_device_and_never_formats(
+    volumes: LinuxVolumes, tmp_path: Path
+) -> None:
     files = await create(volumes)
     with (files / "row").open("a", buffering=1) as container:
         unmount_below(tmp_path)
@@ -127,7 +129,9 @@ async def test_rollback_keeps_all_snapshots_and_can_be_undone(volumes: LinuxVolu
     assert subvolumes(files) == {"data", "snapshot-before", "snapshot-after"}
 
 
-async def test_backup_sees_one_instant_and_a_restart_removes_its_snapshot(volumes: LinuxVolumes, tmp_path: Path) -> None:
+async def test_backup_sees_one_instant_and_a_restart_removes_its_snapshot(
+    volumes: LinuxVolumes, tmp_path: Path
+) -> None:
     files = await create(volumes)
     async with volumes.frozen("pv") as frozen:
         (files / "row").write_text("second")
