@@ -23,7 +23,7 @@ BIN := $(VENV)/bin
 PYTEST := env -u PYTHONDONTWRITEBYTECODE $(BIN)/pytest -q -p no:cacheprovider
 
 PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2 iptables busybox-static \
-            docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools
+            docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools btrfs-progs
 TEST_PACKAGES := haproxy caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
                  zstd zsh fish bash-completion mandoc man-db chromium chromium-headless-shell fonts-dejavu-core git \
                  openssh-client tinyproxy-bin microsocks

@@ -83,6 +83,7 @@ class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
       to it. ``joined_address`` is preferred as long as the host has that address.
     - Without ``podman_socket``, the worker starts its own Podman service.
     - ``wireguard_program`` is a slower userspace implementation (wireguard-go) for kernels without WireGuard.
+    - With ``volume_group``, new volumes of the class disk are LVM logical volumes instead of image files.
     - Unset ``reserved_...`` values come from the cluster's settings (spec.nodes.systemReserved), or else from the size
       of the host.
     - With ``kubelet_port`` 0, the kubelet API is reachable only through the masters.
@@ -96,6 +97,7 @@ class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     masters: tuple[str, ...] = ()
     podman_socket: str = ""
     wireguard_program: str = ""
+    volume_group: str = ""
     labels: dict[str, str] = {}
     taints: tuple[str, ...] = ()
     devices: dict[str, tuple[str, ...]] = {}

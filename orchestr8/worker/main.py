@@ -86,6 +86,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                 state_dir=directory,
                 run_dir=run_dir,
                 instruments=Instruments.of(worker.name, worker=worker),
+                volume_group=worker.volume_group,
                 identity=own,
                 host_services=(host_control_service(worker), host_service(Inbox(WORKER))),
             )

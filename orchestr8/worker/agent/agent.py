@@ -80,6 +80,7 @@ from orchestr8.worker.agent.pods.streaming import pod_stream_service
 from orchestr8.worker.agent.volumes.certificates import PodCredentials
 from orchestr8.worker.agent.volumes.persistent_volumes import VolumeDirectoryCleanup
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
+from orchestr8.worker.agent.volumes.snapshots import SnapshotService
 from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, VolumeTransferService
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork
@@ -153,6 +154,7 @@ async def run_agent(
     identity: NodeIdentity | None = None,
     host_services: Sequence[RpcService] = (),
     instruments: Instruments | None = None,
+    volume_group: str = "",
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run the agent on this host until cancelled. Pods keep running afterwards.
@@ -162,7 +164,7 @@ async def run_agent(
     ``run_dir`` does not, and holds data that must never be written to disk. ``host_services`` are exposed to the
     masters in addition to the agent's own RPC services. Raises ConfigError for invalid settings.
     """
-    host = await open_host(state_dir, run_dir, random)
+    host = await open_host(state_dir, run_dir, random, volume_group)
     with HeartbeatThread(rpc_network) as thread:
         await run_on(
             host,
@@ -286,6 +288,7 @@ class _Node:
         )
         self.credentials = PodCredentials(host, clock, core.connection)
         self.volume_cleanup = VolumeDirectoryCleanup(context)
+        self.snapshots = SnapshotService(context)
         self.resources = NodeResources(
             images=images,
             volumes=PodVolumes(host, runtime, context.outbox, assignments, core.allocatable, self.credentials),
@@ -388,6 +391,7 @@ class _Agent:
         service = pod_stream_service(context.runtime, pod_network, TasksByApiUid(tasks, assignments), context.clock)
         replacer = VolumeReplacer(host.volumes, assignments, context.settings.node_name)
         service.include(VolumeTransferService(host.volumes, replacer).service)
+        service.include(node.snapshots.service)
         service.include(log_search_service(context, tasks, node.deleted_logs))
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, node.loaded_images.received))
@@ -424,6 +428,7 @@ class _Agent:
         nursery.start_soon(rotate_logs_periodically, runtime, context.assignments)
         nursery.start_soon(core.store.save_changes)
         nursery.start_soon(node.volume_cleanup.run)
+        nursery.start_soon(node.snapshots.run)
         nursery.start_soon(core.static_pods.follow, self.on_static_pods)
         nursery.start_soon(core.static_pods.keep_mirrors)
         nursery.start_soon(node.credentials.run, tasks)
