@@ -128,17 +128,18 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo
+test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo .tmp/restic .tmp/garage .tmp/sshd
 	@.ci/packages $(TEST_PACKAGES)
 
 # These are unpacked, not installed, so that they replace nothing on the host. Debian's kubectl serves as an old client.
 .tmp/kubernetes-client: UNPACKED := kubernetes-client
 .tmp/rsyslog: UNPACKED := rsyslog rsyslog-kubernetes libestr0 libfastjson4 liblognorm5
 .tmp/sudo: UNPACKED := sudo
+.tmp/sshd: UNPACKED := openssh-server libwrap0 $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] || echo libwtmpdb0)
 .tmp/fonts: UNPACKED := fonts-inter
 # Debian 12 has promtool in the package of Prometheus, Debian 13 in one of its own.
 .tmp/promtool: UNPACKED := $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo prometheus || echo promtool)
-.tmp/kubernetes-client .tmp/fonts .tmp/promtool .tmp/rsyslog .tmp/sudo:
+.tmp/kubernetes-client .tmp/fonts .tmp/promtool .tmp/rsyslog .tmp/sudo .tmp/sshd:
 	@rm -rf $@.new && mkdir -p $@.new
 	@cd $@.new && get="apt-get download -qq $(UNPACKED)"; $$get 2>/dev/null || { apt-get update -qq && $$get; }
 	@for each in $@.new/*.deb; do dpkg-deb -x $$each $@.new && rm $$each || exit; done; mv $@.new $@
@@ -157,7 +158,7 @@ bench-packages:
 
 # The newest builds from conda-forge, for programs that Debian lacks or has only in an old version.
 kubernetes-server: .tmp/kubernetes-server
-.tmp/actionlint .tmp/k9s .tmp/traefik .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose: | venv
+.tmp/actionlint .tmp/k9s .tmp/traefik .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose .tmp/restic .tmp/garage: | venv
 	@echo "installing $(@F) from conda-forge"
 	@mkdir -p $(@D) && rm -rf $@.new && $(BIN)/python -m tests.kubernetes.install $(@F) $@.new
 	@mv $@.new $@

@@ -77,6 +77,7 @@ from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
+from orchestr8.worker.agent.volumes.backups import VolumeBackupService
 from orchestr8.worker.agent.volumes.certificates import PodCredentials
 from orchestr8.worker.agent.volumes.persistent_volumes import VolumeDirectoryCleanup
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
@@ -392,6 +393,7 @@ class _Agent:
         replacer = VolumeReplacer(host.volumes, assignments, context.settings.node_name)
         service.include(VolumeTransferService(host.volumes, replacer).service)
         service.include(node.snapshots.service)
+        service.include(VolumeBackupService(host.volumes, replacer).service)
         service.include(log_search_service(context, tasks, node.deleted_logs))
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, node.loaded_images.received))
