@@ -21,5 +21,5 @@ def volume() -> None:
     """List, back up, restore and move persistent volumes."""
 
 
-for command in (listing.list_, backups.backup, transfer.restore, transfer.move):
+for command in (listing.list_, backups.backup, backups.backups, backups.restic_env, transfer.restore, transfer.move):
     volume.add_command(command)

@@ -34,6 +34,7 @@ from orchestr8.master.apiserver.messages import (
 )
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
+from orchestr8.master.volumes.backups.route import answer_backups
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.manager import VolumeDataManager
 
@@ -49,6 +50,7 @@ class _MoveParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 class VolumeHandler:
     def __init__(self, deps: ApiDeps) -> None:
+        self._deps = deps
         self._store = deps.store
         self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
 
@@ -64,6 +66,8 @@ class VolumeHandler:
                 if not is_admin(identity, self._store.view()):
                     raise Forbidden(f'User "{identity.user}" may not access volume data: only administrators may')
                 await self._store.read_barrier()
+                if verb in ("backups", "repository"):
+                    return answer_backups(self._deps, request.method, namespace, claim, verb)
                 bound = self._manager.find(namespace, claim)
                 match request.method, verb:
                     case "GET", "backup":
