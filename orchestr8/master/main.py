@@ -229,7 +229,7 @@ async def serve_master(
             if context.encryption is not None:
                 nursery.start_soon(context.encryption.run, store, *other_files)
             if backups is not None:
-                nursery.start_soon(backups.keeper.run)
+                nursery.start_soon(backups.run)
             rpc_address = host_port(settings.master.listen, settings.master.rpc_port)
             await nursery.start(serve, context.network, rpc_address, rpc_service, nodes.on_connection, keeper)
             nursery.start_soon(keeper.run)
