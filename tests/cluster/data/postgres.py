@@ -56,7 +56,7 @@ def database(name: str, claim_name: str) -> Object:
 def query(cluster: Cluster, here: Space, name: str, sql: str) -> str:
     """Wait until the database accepts connections, and return the output of ``sql``."""
     psql = ["exec", "-n", here.name, f"deploy/{name}", "--", "psql", "-Atc"]
-    until(f"{name} accepts connections", lambda: cluster.cli(*psql, "select 1", check=False).strip(), seconds=120)
+    until(f"{name} accepts connections", lambda: cluster.cli(*psql, "select 1", check=False), holds=bool, seconds=120)
     return cluster.cli(*psql, sql).strip()
 
 

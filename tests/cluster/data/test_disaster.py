@@ -29,6 +29,7 @@ def test_cluster_and_database_return_from_the_target_and_the_recovery_key(lab_of
             until(
                 "the target has a state that knows the backup",
                 lambda: old.api.get("/orchestr8/v1/backups/target")["isCurrent"],
+                holds=bool,
                 seconds=120,
             )
             key = lab["m1"].run(["cat", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout
