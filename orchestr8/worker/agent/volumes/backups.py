@@ -27,7 +27,6 @@ from orchestr8.backup.restic.messages import (
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.program import remove_abandoned_files, trim_cache
 from orchestr8.backup.restic.runner import OnProgress, Restic, open_restic
-from orchestr8.errors import Orchestr8Error
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.worker.agent.host.volumes.base import VolumeHost, volume_failures
 from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, reporting_failures
@@ -160,6 +159,6 @@ async def _with_progress(stream: MessageStream, work: Callable[[OnProgress], Awa
             with reporting_failures():
                 result = await work(lambda done_bytes, total: progress.update(bytes=done_bytes, total=total))
             nursery.cancel_scope.cancel()
-    except* Orchestr8Error as group:
+    except ExceptionGroup as group:
         raise group.exceptions[0] from None  # the RPC layer passes on only a plain error
     return result
