@@ -19,6 +19,8 @@ from orchestr8.master.logs.route import LogsRoute
 from orchestr8.master.sources import route as sources
 from orchestr8.master.status import masters_route, problems_route
 from orchestr8.master.volumes.route import VolumeHandler
+from orchestr8.master.volumes.trash import route as trash
+from orchestr8.master.volumes.trash.survey import survey_trash
 from orchestr8.master.whatif.route import WhatIf
 
 # These act on the whole cluster, so the caller needs an RBAC rule for the path.
@@ -26,6 +28,7 @@ ADMIN_ROUTES: Mapping[str, AdminRoute] = {
     "images": images.answer,
     "masters": lambda deps, request, rest, identity: masters_route.answer(deps, request, rest),
     "nodes": control.control,
+    "trash": trash.answer,
     "volumes": lambda deps, request, rest, identity: VolumeHandler(deps).answer(request, rest, identity),
 }
 
@@ -36,7 +39,7 @@ def route_table(
     """Return the routes that check the permissions of the caller on the objects they show (apiserver/own_routes.py)."""
     return {
         "audit": audit.answer,
-        "history": functools.partial(history_route.answer, history),
+        "history": functools.partial(history_route.answer, history, survey_trash),
         "logs": LogsRoute().answer,
         "usage": usage_history.answer,
         "session": sessions.answer,

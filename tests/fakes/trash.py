@@ -14,6 +14,8 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 class FakeTrash:
     def __init__(self) -> None:
         self.kept: dict[str, tuple[TrashEntry, bytes]] = {}
+        self.ages: dict[str, float] = {}
+        self.pinned: set[str] = set()
         self.now = dt.datetime(2030, 1, 1, tzinfo=dt.UTC)
         self._numbers = itertools.count(1)
 
@@ -33,3 +35,18 @@ class FakeTrash:
     async def purge(self, entry_id: str) -> None:
         await trio.lowlevel.checkpoint()
         self.take(entry_id)
+
+    async def age_seconds(self, entry_id: str) -> float:
+        return self.ages.get(entry_id, 0)
+
+    async def add_age(self, entry_id: str, seconds: float) -> None:
+        self.ages[entry_id] = self.ages.get(entry_id, 0) + seconds
+
+    async def is_pinned(self, entry_id: str) -> bool:
+        return entry_id in self.pinned
+
+    async def size_bytes(self, entry_id: str) -> int:
+        return len(self.kept[entry_id][1])
+
+    async def shares_file_system(self, directory: str) -> bool:
+        return directory != "/elsewhere"

@@ -95,6 +95,9 @@ class NodeSettings(ApiStruct, frozen=True, kw_only=True):
         tuple[ShutdownGracePeriodByPodPriority, ...],
         about("Grace periods by pod priority, lowest stopped first. Replaces the other two shutdown settings."),
     ] = ()
+    volume_trash_retention: Annotated[
+        str | None, about("How long a node keeps deleted and replaced volume data. Defaults to 168h (seven days).")
+    ] = None
     host_path_prefixes: Annotated[
         tuple[str, ...],
         about(
@@ -131,6 +134,7 @@ def check_node_settings(errors: FieldErrors, nodes: NodeSettings, path: str) -> 
             errors.invalid(f"{path}.systemReserved[{name}]", text, "must be a quantity such as 500m or 1Gi")
     for field, value in (
         ("evictionPressureTransitionPeriod", nodes.eviction_pressure_transition_period),
+        ("volumeTrashRetention", nodes.volume_trash_retention),
         ("shutdownGracePeriod", nodes.shutdown_grace_period),
         ("shutdownGracePeriodCriticalPods", nodes.shutdown_grace_period_critical_pods),
     ):

@@ -88,6 +88,7 @@ _IMPLICIT_DEFAULTS: dict[str, dict[str, Any]] = {
         "containerLogMaxFiles": 10,
         "shutdownGracePeriod": "30s",
         "shutdownGracePeriodCriticalPods": "10s",
+        "volumeTrashRetention": "168h",
     },
     "network": {
         "overlay": "auto",

@@ -15,12 +15,14 @@ import trio
 from orchestr8 import config
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.cli import node_control
-from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
+from orchestr8.cli.display.output import format_count
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, sudo_user, units
 from orchestr8.cli.host.local_master import local_master_settings
 from orchestr8.cli.objects.evictions import drain_for_removal
+from orchestr8.cli.volumes.data_loss import announce_node_data, hostname_of
 from orchestr8.config import MasterSettings, WorkerSettings
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.state.lock import exclusive_state
@@ -70,9 +72,30 @@ def leave(master: MasterSettings | None, worker: WorkerSettings | None, *, force
             _leave_as_worker(cluster, worker, force, seconds)
 
 
+def announce_own_data(settings: WorkerSettings, fate: str) -> None:
+    """Name the volumes on this host, with their last backups if this host is a master and can look them up."""
+    directory = Path(settings.worker.data_dir) / _CLAIMS
+    if trashed := len(list(directory.glob(".trash/[!.]*"))):
+        click.echo(f"note: the trash of deleted volume data ({format_count(trashed, 'item')}) {fate}", err=True)
+    if not (names := _volume_names(directory)):
+        return
+    click.echo(f"note: the data in {directory} ({', '.join(names)}) {fate}", err=True)
+    with contextlib.suppress(Orchestr8Error, Failure, OSError):
+        if (master := own_roles()[0]) is not None:
+            with access.as_administrator(master) as cluster:
+                node = cluster.get(ResourceRef(cluster.find("nodes"), settings.worker.name))
+                announce_node_data(cluster, hostname_of(node), fate)
+                return
+    click.echo("note: this host cannot tell whether backups exist; on a master: orchestr8 volume list", err=True)
+
+
+def _volume_names(directory: Path) -> list[str]:
+    return sorted(each.name for each in directory.glob("[!.]*") if each.is_dir())
+
+
 def _require_no_claims(settings: WorkerSettings) -> None:
     directory = Path(settings.worker.data_dir) / _CLAIMS
-    if directory.is_dir() and any(each.is_dir() for each in directory.iterdir()):
+    if _volume_names(directory):
         hint = "move them first, from a master (orchestr8 volume list, volume move), or abandon them with --force"
         raise Failure(f"node {settings.worker.name} stores the data of volume claims in {directory}", hint, 4)
 

@@ -15,6 +15,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, ComposeUp, ProjectObjects, service_of
 from orchestr8.cli.options import option_value, with_cluster_options
 from orchestr8.cli.verbs.logs import MAX_LOG_STREAMS, print_all
+from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.compose import convert as converter
 from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.objects import Object, label_value, object_name
@@ -177,7 +178,7 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
 
 @compose.command(epilog="Example: orchestr8 compose down -v")
 @_services
-@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes and their data.")
+@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes; their data goes to the trash.")
 @click.option("--remove-orphans", is_flag=True, hidden=True, help="Accepted for compatibility with Docker; always on.")
 @_dry_run
 @_timeout
@@ -192,6 +193,8 @@ def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: st
     objects = _project_objects(cluster)
     found = _filter_by_service(objects.of_kinds(*KINDS), services)
     kept = [] if volumes else [each for each in found if each["kind"] == CLAIM]
+    claims = [each["metadata"]["name"] for each in found if each["kind"] == CLAIM and volumes]
+    announce_deletion(cluster, [objects.ref(CLAIM, name) for name in claims])
     objects.delete([each for each in found if each not in kept], deadline, dry_run=dry_run)
     if kept:
         click.echo(f"volumes kept: {', '.join(each['metadata']['name'] for each in kept)} (-v deletes them)")

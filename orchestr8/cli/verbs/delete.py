@@ -13,6 +13,7 @@ from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
+from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.errors import NotFound
 
 _POLL_SECONDS = 0.2
@@ -64,6 +65,8 @@ def delete(
     if selection.sources:
         targets.reverse()  # delete in reverse order of creation
     body = _delete_options(**options)
+    is_orphaning = options["cascade"] == "orphan"
+    announce_deletion(cluster, [each for each in targets if not (is_orphaning and each.resource.kind == "StatefulSet")])
     deleted = []
     for item in targets:
         try:

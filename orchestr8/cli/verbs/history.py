@@ -171,8 +171,8 @@ def revert(
 ) -> None:
     """Restore any object from its history, even a deleted one.
 
-    The diff is shown first, and only those changes are written. The history does not contain volume data: a restored
-    claim gets its data back only if its volume was retained.
+    The diff is shown first, and only those changes are written. A restored claim gets its data back if its volume
+    was retained or is still in a node's trash. Its pods wait until the data is back.
     """
     if to_revision and before:
         raise click.UsageError("--to-revision cannot be combined with --before")

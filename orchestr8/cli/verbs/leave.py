@@ -33,5 +33,7 @@ def leave(force: bool, timeout: str) -> None:
         if master is None and worker is None:
             click.echo("this host is not part of a cluster")
             return
+        if worker is not None:
+            leaving.announce_own_data(worker, "stays on this host, out of the cluster's reach once the host has left")
         leaving.leave(master, worker, force=force, seconds=seconds)
     click.echo("Next:  join another cluster, or remove orchestr8: orchestr8 uninstall --all")

@@ -23,6 +23,7 @@ from orchestr8.cli.objects.evictions import drain_for_removal
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.cert import revoke_name
 from orchestr8.cli.verbs.completion import complete_names
+from orchestr8.cli.volumes.data_loss import announce_node_data, hostname_of
 from orchestr8.errors import BadRequest, Conflict, NotFound, OutcomeUnknown
 
 TAINT = {"key": OUT_OF_SERVICE_TAINT, "value": "nodeshutdown", "effect": "NoExecute"}
@@ -114,7 +115,7 @@ Examples:
 def remove(cluster: Cluster, name: str, force: bool, timeout: str) -> None:
     """Drain a node and remove its host from the cluster.
 
-    Volume data stays on the host's disk.
+    Volume data, including the node's trash, stays on the host's disk.
     """
     seconds, masters = duration_seconds(timeout), node_control.list_masters(cluster)
     document = _find_node(cluster, name, masters)
@@ -145,6 +146,9 @@ def _find_node(cluster: Cluster, name: str, masters: list[node_control.Document]
 def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeout_seconds: float) -> None:
     """Drain a ready node. Raises Failure or Conflict before any change if pods or data would be lost."""
     item = ResourceRef(cluster.find("nodes"), document["metadata"]["name"])
+    announce_node_data(
+        cluster, hostname_of(document), f"stays on {item.name}, out of the cluster's reach once it is removed"
+    )
     if not force and (claims := list(_claims_on(cluster, document))):
         hint = "move them first (orchestr8 volume move), or abandon them with --force"
         raise Failure(f"node {item.name} stores the data of these volume claims: {', '.join(claims)}", hint, 4)
@@ -160,8 +164,7 @@ def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeo
 
 def _claims_on(cluster: Cluster, document: node_control.Document) -> Iterator[str]:
     """Yield the claims whose volumes are pinned to this node."""
-    metadata = document["metadata"]
-    own = [(metadata.get("labels") or {}).get(HOSTNAME_LABEL, metadata["name"])]
+    own = [hostname_of(document)]
     for volume in cluster.list(cluster.find("persistentvolumes"), None):
         spec = volume["spec"]
         terms = spec.get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or ()

@@ -67,6 +67,7 @@ def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_p
     with reporting_errors(api_hints=False):
         settings = _settings()
         _require_no_mounts(settings)
+        _announce_data_loss(settings)
         if not yes:
             click.confirm(
                 "This permanently deletes orchestr8's state on this host, including volume data. Continue?", abort=True
@@ -84,6 +85,12 @@ def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_p
         click.echo("not removed: this program; to remove it: orchestr8 uninstall --all")
     elif _FROM_PACKAGE.exists():
         click.echo("not removed: Debian's package; to remove it: apt remove orchestr8")
+
+
+def _announce_data_loss(settings: WorkerSettings) -> None:
+    from orchestr8.cli.host import leaving
+
+    leaving.announce_own_data(settings, "will be deleted PERMANENTLY")
 
 
 def _leave() -> None:

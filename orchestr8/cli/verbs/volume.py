@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from orchestr8.cli.volumes import backups, listing, transfer
+from orchestr8.cli.volumes import backups, listing, transfer, trash
 
 
 @click.group(
@@ -21,5 +21,13 @@ def volume() -> None:
     """List, back up, restore and move persistent volumes."""
 
 
-for command in (listing.list_, backups.backup, backups.backups, backups.restic_env, transfer.restore, transfer.move):
+for command in (
+    listing.list_,
+    backups.backup,
+    backups.backups,
+    backups.restic_env,
+    transfer.restore,
+    transfer.move,
+    trash.purge,
+):
     volume.add_command(command)

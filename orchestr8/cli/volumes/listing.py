@@ -11,23 +11,28 @@ import click
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, VOLUMES_PATH, format_size
+from orchestr8.cli.volumes.trash import show_deleted
 
 
 @click.command("list")
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
+@click.option("--deleted", is_flag=True, help="List the deleted and replaced data in the nodes' trash.")
 @with_cluster
-def list_(cluster: Cluster, output_format: str | None) -> None:
+def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     """List all volumes and the free disk space on each node.
 
     USED is measured when you run the command. It is "?" if the node is unreachable or the storage is not local.
     """
+    if deleted:
+        show_deleted(cluster, output_format)
+        return
     response = json.loads(b"".join(cluster.api.stream(VOLUMES_PATH, silent_seconds=IDLE_TIMEOUT_SECONDS)))
     if output_format:
         output.show_object(response, output_format)
         return
     rows = [[*_row(entry)] for entry in response["volumes"]]
     if rows:
-        titles = ["Namespace", "Claim", "Node", "Size", "Used", "Status", "Class", "Policy", "Pods", "Volume"]
+        titles = ["Namespace", "Claim", "Node", "Size", "Used", "Status", "Class", "Policy", "Backup", "Pods", "Volume"]
         output.TextTable(titles).show(sorted(rows))
     else:
         click.echo("No volumes found. A claim gets its volume when its first pod is scheduled.", err=True)
@@ -63,8 +68,17 @@ def _row(entry: dict[str, Any]) -> Iterator[str]:
     yield entry["phase"] + (f" ({entry['note']})" if entry.get("note") else "")
     yield entry["storageClass"] or "-"
     yield entry["policy"]
+    yield _backup_cell(entry.get("backup"))
     yield ",".join(entry["pods"]) or "-"
     yield entry["volume"]
+
+
+def _backup_cell(health: dict[str, Any] | None) -> str:
+    """Return the age of the last backup, and its state unless all is well. Released masters send no ``health``."""
+    if not health or health["state"] == "Unmanaged":
+        return "-"
+    age = f"{output.age_of(health['last']['at'])} ago" if health.get("last") else "none"
+    return age if health["state"] in ("Ok", "NoTarget") else f"{age} ({health['state']})"
 
 
 def _free_bytes(node: dict[str, Any]) -> int:

@@ -13,17 +13,20 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
+from orchestr8.api.storage.trash_messages import UNDELETE, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import export
 from orchestr8.manifests.user_fields import Document, authored_part, with_server_part
 from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, required_permission
+from orchestr8.master.history.claim_data import replaced_claim_note, trash_note
 from orchestr8.master.history.ledger import CREATED, DELETED, HistoryEntry, Ledger
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch"}
 _DEFINITION, _CLAIM = "CustomResourceDefinition", "PersistentVolumeClaim"
+_EMPTY_TRASH = TrashSurvey()
 _DEFAULT_ACCOUNT = "ServiceAccount", "default"  # a controller creates an empty one in each new namespace
 
 
@@ -61,6 +64,7 @@ class RevertPlan:
     """The ordered steps of a revert, and notes for the user to read first. ``entry`` is the chosen revision."""
 
     entry: HistoryEntry
+    trash: TrashSurvey = _EMPTY_TRASH
     steps: list[RevertStep] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
@@ -100,9 +104,16 @@ def find_revision(entries: Sequence[HistoryEntry], label: str, number: int) -> H
     return entry
 
 
-def plan_revert(entry: HistoryEntry, json: bytes, revisions: Ledger, view: View, reader: Reader) -> RevertPlan:
+def may_restore_claims(entry: HistoryEntry) -> bool:
+    """Return whether reverting the entry depends on the contents of the nodes' trash."""
+    return entry.key.kind == _CLAIM or (entry.key.kind, entry.reason) == ("Namespace", DELETED)
+
+
+def plan_revert(
+    entry: HistoryEntry, json: bytes, revisions: Ledger, view: View, reader: Reader, trash: TrashSurvey = _EMPTY_TRASH
+) -> RevertPlan:
     """Plan how to restore ``json``, a version of the entry's object. Raises Conflict if that is impossible."""
-    plan, key, names = RevertPlan(entry), entry.key, names_of(entry.key.kind, view)
+    plan, key, names = RevertPlan(entry, trash), entry.key, names_of(entry.key.kind, view)
     earlier: Document = msgspec.json.decode(json)
     stored = view.stored(*key)
     _check_possible(key, earlier, view)
@@ -110,6 +121,7 @@ def plan_revert(entry: HistoryEntry, json: bytes, revisions: Ledger, view: View,
         _add_creation(plan, key, names, earlier, view)
     else:
         live = msgspec.json.decode(stored.json)
+        _note_replaced_claim(plan, key, earlier, live)
         body = _with_last_applied(
             with_server_part(export.with_assigned(export.as_manifest(earlier), live), live), earlier
         )
@@ -151,6 +163,8 @@ def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reade
             and stored
             and export.is_created_by_cluster(msgspec.json.decode(stored.json))
         )
+        if stored is not None and key.kind == _CLAIM and reader.sees(entry, names):
+            _note_replaced_claim(plan, key, document, msgspec.json.decode(stored.json))
         if export.is_created_by_cluster(document) or (stored is not None and not is_placeholder):
             continue
         if not reader.sees(entry, names):
@@ -196,16 +210,27 @@ def _add_creation(plan: RevertPlan, key: Key, names: KindNames, earlier: Documen
         plan.steps.append(RevertStep(key, names, "POST", None, manifest, manifest))
 
 
+def _note_replaced_claim(plan: RevertPlan, key: Key, earlier: Document, live: Document) -> None:
+    if key.kind == _CLAIM and (note := replaced_claim_note(key, earlier, live, plan.trash)):
+        plan.notes.append(note)
+
+
 def _rebind_volume(plan: RevertPlan, key: Key, claim: Document, volume_name: str | None, view: View) -> None:
-    """Rebind the claim to its volume if that was retained, and add a note about what happened to the data."""
+    """Rebind the claim to its volume if that was retained or is in a trash, and add a note about the data."""
     if not volume_name:
         return
     stored = view.stored("PersistentVolume", "", volume_name)
     if stored is None or not _is_retained_for(stored.obj, key):
+        if note := trash_note(key, claim, volume_name, view, plan.trash):
+            # Naming the volume keeps the claim Pending until the leader has restored it (volumes/trash/undelete.py).
+            claim["spec"]["volumeName"] = volume_name
+            claim["metadata"]["annotations"] = {**claim["metadata"].get("annotations", {}), UNDELETE: volume_name}
+            plan.notes.append(note)
+            return
         claim["spec"].pop("volumeName", None)
         plan.notes.append(
-            f"The claim {key.name} will be restored EMPTY: its volume was not retained. Run `orchestr8 "
-            f"volume restore {key.name} FILE` to restore its data from a backup."
+            f"The claim {key.name} will be restored EMPTY: its volume was not retained and is not in any node's trash. "
+            f"Run `orchestr8 volume restore {key.name} --from latest`, or with a FILE, to restore a backup."
         )
         return
     claim["spec"]["volumeName"] = volume_name

@@ -6,7 +6,7 @@ plan's ID applies it, through the API and with the caller's own permissions.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from itertools import islice
 from typing import Any
@@ -15,9 +15,10 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.storage.trash_messages import TrashSurvey
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.manifests import diff as differences
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import ApiDeps, Sessions
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import HttpError, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -26,18 +27,28 @@ from orchestr8.master.history import timeline
 from orchestr8.master.history.access import Reader, find_kind, names_of, required_permission
 from orchestr8.master.history.ledger import HistoryEntry, retention_cutoff_millis
 from orchestr8.master.history.recorder import History
-from orchestr8.master.history.revert import RevertPlan, RevertStep, choose, find_revision, plan_revert
+from orchestr8.master.history.revert import (
+    RevertPlan,
+    RevertStep,
+    choose,
+    find_revision,
+    may_restore_claims,
+    plan_revert,
+)
 from orchestr8.store.command import Key
+from orchestr8.store.view import View
 
+SurveyTrash = Callable[[View, Sessions], Awaitable[TrashSurvey]]
 _PAGE, _PAGE_MAX = 100, 1_000
 _SHOWN_BYTES = 1 * limits.MIB  # total size of the objects in one preview; further objects are listed by name only
 _MANAGER = "fieldManager=orchestr8-revert"
 _WORK_SECONDS = limits.HTTP_REQUEST_SECONDS * 2 / 3  # after this, a revert responds and lists the remaining steps
 _SERVED_SECONDS, _POLL_SECONDS = 5.0, 0.1  # a restored CRD is not served immediately
 _ATTEMPTS = 5
+_CLAIM = "PersistentVolumeClaim"
 
 
-async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
+async def answer(history: History, survey_trash: SurveyTrash, deps: ApiDeps, call: Call) -> Response:
     method = "GET" if call.request.method == "HEAD" else call.request.method
     if call.rest not in (["timeline"], ["revisions"], ["diff"], ["object"], ["revert"]):
         raise NotFound("unknown history endpoint: use timeline, revisions, diff, object or revert")
@@ -46,7 +57,7 @@ async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
     if not accepts_stale(call.request):
         await deps.store.read_barrier()
     await history.catch_up()
-    request = _HistoryRequest(history, deps, call)
+    request = _HistoryRequest(history, survey_trash, deps, call)
     match call.rest:
         case ["timeline"]:
             value = await request.timeline()
@@ -63,9 +74,10 @@ async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
 
 
 class _HistoryRequest:
-    def __init__(self, history: History, deps: ApiDeps, call: Call) -> None:
+    def __init__(self, history: History, survey_trash: SurveyTrash, deps: ApiDeps, call: Call) -> None:
         """Resolve the object that the query selects, if any. Raises BadRequest, NotFound and Forbidden."""
         self._history, self._deps, self._call, self._query = history, deps, call, call.request.query
+        self._survey_trash = survey_trash
         self._oldest_millis = retention_cutoff_millis(deps.clock.now())
         resource, namespace, name = map(self._query.text, ("resource", "namespace", "name"))
         self._after = self._query.number("after") or 0
@@ -146,16 +158,20 @@ class _HistoryRequest:
 
     # -- reverts --------------------------------------------------------------------------------------
 
-    def _plan(self) -> RevertPlan:
+    async def _plan(self) -> RevertPlan:
         to, before = self._query.number("to"), self._query.number("before")
         if to is not None and before is not None:
             raise BadRequest("specify either to or before, not both")
         entry, json = choose(self.revisions(), self._label, to=to, before=before)
-        return plan_revert(entry, json, self._history.revisions, self._deps.store.view(), self._reader())
+        # The view is older than the survey, so a volume that moves to the trash meanwhile appears in one of them.
+        view, trash = self._deps.store.view(), TrashSurvey()
+        if may_restore_claims(entry):
+            trash = await self._survey_trash(view, self._deps.sessions)
+        return plan_revert(entry, json, self._history.revisions, view, self._reader(), trash)
 
     async def preview(self) -> dict[str, Any]:
         """Return the plan with each step's diff and the result of its server-side dry run."""
-        plan, steps, shown_bytes = self._plan(), [], 0
+        plan, steps, shown_bytes = await self._plan(), [], 0
         for step in plan.steps:
             shown = _describe_step(step) | {"before": "", "after": "", "problem": ""}
             if not self._call.may(step.right):
@@ -176,7 +192,7 @@ class _HistoryRequest:
         """Apply the plan that the caller previewed. A failed step blocks only the steps that depend on it."""
         deadline = trio.current_time() + _WORK_SECONDS
         for _ in range(_ATTEMPTS):
-            plan = self._plan()
+            plan = await self._plan()
             if plan.id != self._query.text("plan"):
                 raise Conflict(f"{self._label} has changed since the diff was shown: review it again")
             if not plan.steps:
@@ -186,9 +202,12 @@ class _HistoryRequest:
                 break  # after a conflict, retry: only the object's status may have changed
         results = [_describe_step(plan.steps[0]) | {"problem": first_problem}]
         served_by = trio.current_time() + _SERVED_SECONDS
+        is_claim_missing = bool(first_problem) and plan.steps[0].key.kind == _CLAIM
         for step in plan.steps[1:]:
             if step.waits and first_problem:
                 problem = f"skipped because {self._label} was not restored"
+            elif is_claim_missing and step.key.kind == "StatefulSet":
+                problem = "skipped because a claim was not restored, and the StatefulSet could create an empty one"
             elif trio.current_time() > deadline:
                 problem = "skipped because the request timed out: run the revert again"
             else:
@@ -196,6 +215,7 @@ class _HistoryRequest:
                 while status == 404 and step.waits and trio.current_time() < served_by:
                     await trio.sleep(_POLL_SECONDS)
                     status, problem = await self._send(step)
+            is_claim_missing |= bool(problem) and step.key.kind == _CLAIM
             results.append(_describe_step(step) | {"problem": problem})
         return {"steps": results}
 

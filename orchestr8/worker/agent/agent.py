@@ -83,6 +83,7 @@ from orchestr8.worker.agent.volumes.persistent_volumes import VolumeDirectoryCle
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
 from orchestr8.worker.agent.volumes.snapshots import SnapshotService
 from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, VolumeTransferService
+from orchestr8.worker.agent.volumes.trash_keeper import TrashKeeper
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork
 from orchestr8.worker.runtime.base import Runtime
@@ -272,8 +273,11 @@ class _Node:
         self.image_collector = ImageGarbageCollector(context, images)
         self.loaded_images = LoadedImages(context, images, core.connection)
         self.deleted_logs = DeletedLogs(host.deleted_logs, runtime, clock, lambda: DISK in self.eviction.conditions)
+        self.trash = TrashKeeper(
+            host.volumes.trash, context.settings.node_name, context.outbox, lambda: assignments().settings().spec.nodes
+        )
         self.eviction: EvictionManager = EvictionManager(
-            context, core.allocatable, collect=self._free_disk, on_change=on_change
+            context, core.allocatable, collect=self._free_disk, on_change=on_change, evict_trash=self.trash.evict_oldest
         )
         self.newest_images = NewestImages(runtime.images, assignments, on_change=on_change)
         self.runtime_health = RuntimeHealth(runtime, clock, on_change=on_change)
@@ -394,6 +398,7 @@ class _Agent:
         service.include(VolumeTransferService(host.volumes, replacer).service)
         service.include(node.snapshots.service)
         service.include(VolumeBackupService(host.volumes, replacer).service)
+        service.include(node.trash.service)
         service.include(log_search_service(context, tasks, node.deleted_logs))
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, node.loaded_images.received))
@@ -431,6 +436,7 @@ class _Agent:
         nursery.start_soon(core.store.save_changes)
         nursery.start_soon(node.volume_cleanup.run)
         nursery.start_soon(node.snapshots.run)
+        nursery.start_soon(node.trash.run)
         nursery.start_soon(core.static_pods.follow, self.on_static_pods)
         nursery.start_soon(core.static_pods.keep_mirrors)
         nursery.start_soon(node.credentials.run, tasks)

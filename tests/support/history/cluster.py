@@ -14,6 +14,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.history import route
 from orchestr8.master.history.recorder import History
+from orchestr8.master.volumes.trash.survey import survey_trash
 from orchestr8.store.command import Delete, Key, Put, Txn
 from tests.support.apiserver.local_api import Api
 
@@ -36,7 +37,7 @@ class HistoryApi(Api):
         commit, clock = self.store._commit, self.deps.clock
         self.store._commit = lambda txn: commit(msgspec.structs.replace(txn, unix_millis=clock.unix_millis()))
         self.history = History(self.store, clock, None)
-        self.serve(history=functools.partial(route.answer, self.history))
+        self.serve(history=functools.partial(route.answer, self.history, survey_trash))
 
     def serve(self, **routes):
         self.deps = dataclasses.replace(self.deps, routes={**self.deps.routes, **routes})

@@ -1,8 +1,9 @@
 """Node-pressure eviction: measures the host, sets the pressure conditions, and evicts pods when necessary.
 
-Each measurement shows the effect of the previous action. Under disk pressure, unused images are removed first. Pods are
-then evicted one at a time, each only after the previous one is gone. thresholds.py decides which resource is low, and
-ranking.py picks the pod. Source: Kubernetes, "Node-pressure Eviction".
+Each measurement shows the effect of the previous action. Under disk pressure, unused images are removed first, and then
+the oldest entries of the volume trash. Pods are then evicted one at a time, each only after the previous one is gone.
+thresholds.py decides which resource is low, and ranking.py picks the pod.
+Source: Kubernetes, "Node-pressure Eviction".
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ class EvictionManager:
 
     ``allocatable()`` returns the node's allocatable resources. ``collect(missing_bytes)`` removes unused images and
     returns the bytes freed. ``on_change`` is called when the node's pressure conditions change.
+    ``evict_trash(directory)`` deletes one trash entry on that directory's file system and returns whether it did.
     """
 
     def __init__(
@@ -59,11 +61,13 @@ class EvictionManager:
         allocatable: Callable[[], Mapping[str, str]],
         collect: Callable[[int], Awaitable[int]],
         on_change: Callable[[], None],
+        evict_trash: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
         self._context = context
         self._allocatable = allocatable
         self._collect_images = collect
         self._on_change = on_change
+        self._evict_trash = evict_trash
         self._pressure: Pressure = NO_PRESSURE
         self._image_dir = ""
         self._collected_at = -COLLECT_SECONDS
@@ -128,7 +132,7 @@ class EvictionManager:
         first = short[0]
         message = f"Attempting to reclaim {first.threshold.resource}"
         self._context.outbox.node_warning(self._context.settings.node_name, "EvictionThresholdMet", message)
-        if first.threshold.condition == DISK and await self._free_image_space(first):
+        if first.threshold.condition == DISK and (await self._free_image_space(first) or await self._free_trash(first)):
             return
         for candidate in ranking.ranked(first.threshold.condition, await self._candidates(first, tasks)):
             task = tasks.get(candidate.uid)
@@ -150,6 +154,10 @@ class EvictionManager:
         if not freed_bytes:
             self._collected_at = now
         return bool(freed_bytes)
+
+    async def _free_trash(self, short: Shortage) -> bool:
+        directory = self._image_dir if short.threshold.signal.startswith("imagefs.") else ""
+        return self._evict_trash is not None and await self._evict_trash(directory)
 
     async def _evict(self, short: Shortage, candidate: Candidate, task: PodTask) -> bool:
         """Evict a pod and wait, with a timeout, until it is gone. Return False if it was already terminating."""

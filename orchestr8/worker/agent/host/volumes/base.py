@@ -101,6 +101,22 @@ class VolumeTrash(Protocol):
         """Delete an entry permanently. Raises VolumeFailed."""
         ...
 
+    async def age_seconds(self, entry_id: str) -> float:
+        """Return the total that ``add_age`` has recorded for the entry."""
+        ...
+
+    async def add_age(self, entry_id: str, seconds: float) -> None: ...
+
+    async def is_pinned(self, entry_id: str) -> bool:
+        """Return whether the entry holds a snapshot that is not automatic."""
+        ...
+
+    async def size_bytes(self, entry_id: str) -> int: ...
+
+    async def shares_file_system(self, directory: str) -> bool:
+        """Return whether the trash is on the file system of ``directory``, or of the worker's state if it is ""."""
+        ...
+
 
 class DiskHost(Protocol):
     """Growth, snapshots and clones. Every method may be repeated safely, and raises VolumeFailed."""

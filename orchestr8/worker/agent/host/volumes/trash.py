@@ -2,6 +2,7 @@
 
     VOLUMES/.trash/ID/entry.json   a TrashEntry
     VOLUMES/.trash/ID/files-N      the generation, under the name that it had in its volume (or disk-N)
+    VOLUMES/.trash/ID/age          the seconds for which a worker has kept the entry
 
 The description is written first, so a crash never leaves data without one. An entry without a generation is empty.
 """
@@ -14,18 +15,22 @@ import os
 import re
 import secrets
 import threading
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any, TypeVar
 
 import msgspec
 import trio
 
+from orchestr8.api.storage.snapshot_messages import SnapshotInfo
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.disks.disk import remove_generation, unmount_below
 from orchestr8.worker.agent.host.volumes.durable import sync_directory
-from orchestr8.worker.disk import remove_tree
+from orchestr8.worker.disk import disk_bytes, remove_tree
 
-_DESCRIPTION, _PURGING = "entry.json", "purging-"
+T = TypeVar("T")
+_DESCRIPTION, _PURGING, _AGE = "entry.json", "purging-", "age"
 _ID = re.compile(r"trash-[0-9a-f]{8}")
 
 
@@ -87,6 +92,43 @@ class TrashDirectory:
             sync_directory(generation.parent)
         _remove_entry(generation.parent)
 
+    def age_seconds(self, entry_id: str) -> int:
+        """Return an entry's age. A missing or damaged record counts as new, which keeps the data longer."""
+        try:
+            return int((self.generation(entry_id).parent / _AGE).read_bytes())
+        except (OSError, ValueError, VolumeFailed):
+            return 0
+
+    def add_age(self, entry_id: str, seconds: float) -> None:
+        """Overwrite the record in place, which also works on a full disk."""
+        with self._lock:
+            descriptor = os.open(self.generation(entry_id).parent / _AGE, os.O_WRONLY | os.O_CREAT, 0o600)
+            try:
+                os.write(descriptor, b"%012d" % (self.age_seconds(entry_id) + int(seconds)))
+            finally:
+                os.close(descriptor)
+
+    def is_pinned(self, entry_id: str) -> bool:
+        """Return whether the entry holds a snapshot that a user made. An unreadable marker counts as one."""
+        try:
+            generation = self.generation(entry_id)
+            # The contents of files-N belong to the user, who must not be able to pin an entry.
+            markers = generation.glob("snapshots/[!.]*") if generation.name.startswith("disk-") else ()
+            return any(not msgspec.json.decode(each.read_bytes(), type=SnapshotInfo).automatic for each in markers)
+        except VolumeFailed:
+            return False
+        except (OSError, msgspec.DecodeError):
+            return True
+
+    def size_bytes(self, entry_id: str) -> int:
+        try:
+            return disk_bytes(str(self.generation(entry_id)))
+        except VolumeFailed:  # it was purged or restored meanwhile
+            return 0
+
+    def shares_file_system(self, directory: str) -> bool:
+        return self.root.is_dir() and self.root.stat().st_dev == Path(directory or self.root.parents[1]).stat().st_dev
+
     def _directories(self) -> list[Path]:
         return [each for each in self.root.iterdir() if _ID.fullmatch(each.name)] if self.root.is_dir() else []
 
@@ -98,12 +140,30 @@ class LinuxTrash:
         self._directory = directory
 
     async def entries(self) -> list[TrashEntry]:
-        with volume_failures():
-            return await trio.to_thread.run_sync(self._directory.entries)
+        return await _in_thread(self._directory.entries)
 
     async def purge(self, entry_id: str) -> None:
-        with volume_failures():
-            await trio.to_thread.run_sync(self._directory.purge, entry_id)
+        await _in_thread(self._directory.purge, entry_id)
+
+    async def age_seconds(self, entry_id: str) -> float:
+        return await _in_thread(self._directory.age_seconds, entry_id)
+
+    async def add_age(self, entry_id: str, seconds: float) -> None:
+        await _in_thread(self._directory.add_age, entry_id, seconds)
+
+    async def is_pinned(self, entry_id: str) -> bool:
+        return await _in_thread(self._directory.is_pinned, entry_id)
+
+    async def size_bytes(self, entry_id: str) -> int:
+        return await _in_thread(self._directory.size_bytes, entry_id)
+
+    async def shares_file_system(self, directory: str) -> bool:
+        return await _in_thread(self._directory.shares_file_system, directory)
+
+
+async def _in_thread(function: Callable[..., T], *arguments: Any) -> T:
+    with volume_failures():
+        return await trio.to_thread.run_sync(function, *arguments)
 
 
 def _remove_entry(directory: Path) -> None:
@@ -114,5 +174,7 @@ def _remove_entry(directory: Path) -> None:
 
 def _generation_in(directory: Path) -> Path | None:
     with contextlib.suppress(FileNotFoundError):
-        return next((each for each in directory.iterdir() if not each.name.startswith((_DESCRIPTION, _PURGING))), None)
+        return next(
+            (each for each in directory.iterdir() if not each.name.startswith((_DESCRIPTION, _PURGING, _AGE))), None
+        )
     return None

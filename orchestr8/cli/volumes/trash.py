@@ -1,0 +1,126 @@
+"""`volume list --deleted` and `volume purge`, which show and empty the nodes' trash."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Any
+from urllib.parse import quote
+
+import click
+import msgspec
+
+from orchestr8.api.storage.trash_messages import TrashItem
+from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.display import output
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, format_size
+from orchestr8.cli.volumes.data_loss import describe_backup
+from orchestr8.errors import NotFound, Unavailable
+from orchestr8.util.terminal_text import sanitized
+
+_PATH = "/orchestr8/v1/trash"
+
+
+def show_deleted(cluster: Cluster, output_format: str | None) -> None:
+    response = _fetch(cluster)
+    if output_format:
+        output.show_object(response, output_format)
+        return
+    if items := msgspec.convert(response["items"], list[TrashItem]):
+        titles = ["ID", "Namespace", "Claim", "Node", "Reason", "Age", "Used", "Expires", "Backup"]
+        output.TextTable(titles).show([_row(item) for item in items])
+    else:
+        click.echo("No deleted volume data found.", err=True)
+    output.print_warnings(
+        f"node {node} has no trash and deletes volume data at once: upgrade it"
+        for node in response["nodesWithoutTrash"]
+    )
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 volume purge data-db-0        # Delete all of this claim's data in the trash
+  orchestr8 volume purge --all --node w2  # Empty the trash of one node
+"""
+)
+@click.argument("names", nargs=-1, metavar="[ID | CLAIM]...")
+@click.option("--all", "everything", is_flag=True, help="Purge every entry, in all namespaces.")
+@click.option("--node", metavar="NODE", help="Purge only entries on this node.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@with_cluster
+def purge(cluster: Cluster, names: tuple[str, ...], everything: bool, node: str | None, yes: bool) -> None:
+    """Permanently delete volume data from the trash.
+
+    `volume list --deleted` shows the entries. Existing volumes and backups are not affected.
+    """
+    if bool(names) == everything:
+        raise click.UsageError("specify either trash IDs or claims, or --all")
+    if node is not None:
+        cluster.get(cluster.items(["node", node])[0])
+    response = _fetch(cluster)
+    items = [each for each in msgspec.convert(response["items"], list[TrashItem]) if node in (None, each.node)]
+    if names:
+        items = select_items(items, names, cluster.namespace)
+    for item in items:
+        click.echo(sanitized(_describe(item)), err=True)
+    if not items:
+        click.echo("No deleted volume data found.", err=True)
+    elif not yes:
+        click.confirm("This permanently deletes the data listed above. Continue?", abort=True)
+    for item in items:
+        cluster.api.request("DELETE", f"{_PATH}/{quote(item.node, safe='')}/{quote(item.entry.id, safe='')}")
+        click.echo(sanitized(f"purged {item.entry.id}"))
+    if everything and (skipped := [each for each in response["problems"] if node in (None, each)]):
+        raise Unavailable(f"the trash of {', '.join(skipped)} was not purged: try again when the node responds")
+
+
+def select_items(items: Sequence[TrashItem], names: Sequence[str], namespace: str) -> list[TrashItem]:
+    """Return the entries with these IDs, or of these claims in ``namespace``. Raises NotFound for an unknown name."""
+
+    def matches(item: TrashItem, name: str) -> bool:
+        origin = item.entry.origin
+        return item.entry.id == name or (origin.namespace, origin.claim) == (namespace, name)
+
+    for name in names:
+        if not any(matches(item, name) for item in items):
+            raise NotFound(
+                f'"{name}" is neither a trash ID nor a claim of namespace "{namespace}" with data in the trash: see '
+                "`orchestr8 volume list --deleted`"
+            )
+    return [item for item in items if any(matches(item, name) for name in names)]
+
+
+def _fetch(cluster: Cluster) -> Any:
+    try:
+        response = json.loads(b"".join(cluster.api.stream(_PATH, silent_seconds=IDLE_TIMEOUT_SECONDS)))
+    except NotFound as error:
+        raise Failure("this master is too old to know the trash", "upgrade the cluster: orchestr8 upgrade") from error
+    output.print_warnings(f"cannot read the trash of node {node}: {why}" for node, why in response["problems"].items())
+    return response
+
+
+def _row(item: TrashItem) -> list[str]:
+    entry, origin = item.entry, item.entry.origin
+    return [
+        entry.id,
+        origin.namespace or "-",
+        origin.claim or "-",
+        item.node,
+        origin.reason,
+        output.age_of(entry.trashed_at.isoformat()),
+        "?" if item.size_bytes is None else format_size(item.size_bytes),
+        "never (snapshots)" if item.is_pinned else f"in {output.format_age(max(item.remaining_seconds, 0))}",
+        f"{output.age_of(origin.last_backup_at.isoformat())} ago" if origin.last_backup_at else "none",
+    ]
+
+
+def _describe(item: TrashItem) -> str:
+    origin = item.entry.origin
+    owner = f"{origin.namespace}/{origin.claim}" if origin.claim else f"pv/{origin.volume}"
+    snapshots = ", with its snapshots" if item.is_pinned else ""
+    return (
+        f"{item.entry.id}: {format_size(item.size_bytes or 0)} of {origin.reason} data of {owner} on {item.node}"
+        f"{snapshots}; {describe_backup(origin.last_backup_at)}"
+    )

@@ -1,0 +1,1 @@
+"""The masters' side of the trash in which nodes keep deleted and replaced volume data."""

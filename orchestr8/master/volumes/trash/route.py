@@ -1,0 +1,44 @@
+"""Serve /orchestr8/v1/trash to administrators.
+
+GET     trash           {items, problems, nodesWithoutTrash}
+DELETE  trash/NODE/ID   permanently delete one entry
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage.trash_messages import TrashPurgeRequest, has_trash
+from orchestr8.errors import BadRequest, Forbidden, NotFound
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import AnyResponse, Request, Send, StreamResponse, json_response
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.volumes.streams import call_node
+from orchestr8.master.volumes.trash.survey import survey_trash
+
+
+async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> AnyResponse:
+    view = deps.store.view()
+    if not is_admin(identity, view):
+        raise Forbidden(f'User "{identity.user}" may not access deleted volume data: only administrators may')
+
+    async def send_list(send: Send) -> None:
+        survey = await survey_trash(view, deps.sessions, measure=True)
+        too_old = [node.metadata.name for node in view.list(Node) if not has_trash(node)]
+        await send(msgspec.json.encode(msgspec.structs.asdict(survey) | {"nodesWithoutTrash": too_old}))
+
+    match request.method, rest:
+        case "GET", []:
+            return StreamResponse(send_list)
+        case "DELETE", [name, entry]:
+            node = view.get(Node, "", name)
+            if node is None:
+                raise NotFound(f'node "{name}" not found')
+            if not has_trash(node):
+                raise BadRequest(f"node {name} has no trash because its version is too old: upgrade it")
+            await call_node(deps.sessions, name, "trash.purge", TrashPurgeRequest(entry=entry))
+            return json_response({})
+    raise NotFound(NO_SUCH_RESOURCE)

@@ -1,0 +1,164 @@
+"""The leader's task that gives a reverted claim the data of its deleted volume.
+
+``revert`` creates the claim with the deleted volume's name, so the claim stays Pending and no pod starts. Once the node
+has moved the data to its trash, this task creates the volume again and has the node move the data back. The volume is
+marked as created from the start: if the leader dies between the two steps, the node refuses to create an empty
+directory, and the next leader continues from the volume's annotation.
+"""
+
+from __future__ import annotations
+
+import contextlib
+
+import msgspec
+import trio
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.meta import Object, with_metadata
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import layout_of
+from orchestr8.api.storage.transfer_messages import UndeleteRequest
+from orchestr8.api.storage.trash_entry import REPLACED, origin_of
+from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashSurvey
+from orchestr8.api.storage.volume import PersistentVolume, StorageClass
+from orchestr8.errors import Orchestr8Error
+from orchestr8.logs import get_logger
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.controllers.storage.volume_binding import bound_volume, provision_local_volume
+from orchestr8.master.scheduler.volume_matching import node_holding
+from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
+from orchestr8.master.state.events import record_events
+from orchestr8.master.volumes.streams import call_node
+from orchestr8.master.volumes.trash.survey import survey_trash
+from orchestr8.store.plan import PlannedEvent
+from orchestr8.store.view import View
+
+_CHECK_SECONDS = 1.0
+_IDLE_SECONDS = 5.0  # between surveys that found nothing to do
+_UNDELETE_SECONDS = 60.0
+_COMPONENT = "volume-trash"
+
+
+def waiting_claims(view: View) -> list[PersistentVolumeClaim]:
+    """Return the reverted claims whose old volume is gone, which means that its node has moved it to the trash."""
+    return [
+        claim
+        for claim in view.list(PersistentVolumeClaim)
+        if claim.spec.volume_name
+        and claim.metadata.annotations.get(UNDELETE) == claim.spec.volume_name
+        and claim.metadata.deletion_timestamp is None
+        and claim.status.phase not in ("Bound", "Lost")
+        and view.get(PersistentVolume, "", claim.spec.volume_name) is None
+    ]
+
+
+def recreated_volume(view: View, claim: PersistentVolumeClaim, item: TrashItem, node: Node) -> PersistentVolume:
+    """Return the volume for the entry's data. The entry decides the layout, as the class may have changed since."""
+    origin, class_name = item.entry.origin, storage.class_of(claim) or ""
+    storage_class = view.get(StorageClass, "", class_name) or with_metadata(StorageClass(), name=class_name)
+    volume = provision_local_volume(claim, storage_class, node)
+    annotations = {
+        storage.PROVISIONED_BY: storage.DISK_PROVISIONER if origin.layout.fs_type else storage.PROVISIONER,
+        storage.DIRECTORY_CREATED: "yes",
+        UNDELETE_ENTRY: item.entry.id,
+    }
+    local = storage.LocalVolumeSource(
+        path=f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{origin.volume}/data",
+        fs_type=origin.layout.fs_type or None,
+    )
+    volume = msgspec.structs.replace(volume, spec=msgspec.structs.replace(volume.spec, local=local))
+    return with_metadata(volume, name=origin.volume, annotations=annotations)
+
+
+class Undeleter:
+    def __init__(self, deps: ApiDeps) -> None:
+        self._deps = deps
+        self._reported: dict[str, str] = {}  # the last warning about each waiting object, by UID
+
+    async def run(self) -> None:
+        while True:
+            is_stalled = False
+            try:
+                is_stalled = await self.reconcile()
+            except Orchestr8Error as error:
+                get_logger().warning("cannot restore a volume from the trash", why=error.message)
+            await trio.sleep(_IDLE_SECONDS if is_stalled else _CHECK_SECONDS)
+
+    async def reconcile(self) -> bool:
+        """Advance every reverted claim, and return whether one of them has to wait."""
+        view = self._deps.store.view()
+        claims, volumes = waiting_claims(view), self._unfinished_volumes()
+        uids = {each.metadata.uid for each in (*claims, *volumes)}
+        self._reported = {uid: message for uid, message in self._reported.items() if uid in uids}
+        if not uids:
+            return False
+        survey = await survey_trash(view, self._deps.sessions)
+        for claim in claims:
+            await self._create_volume(claim, survey)
+        for volume in self._unfinished_volumes():
+            await self._fill_volume(volume, survey)
+        return bool(self._reported)
+
+    def _unfinished_volumes(self) -> list[PersistentVolume]:
+        volumes = self._deps.store.view().list(PersistentVolume)
+        return [
+            each
+            for each in volumes
+            if UNDELETE_ENTRY in each.metadata.annotations and each.metadata.deletion_timestamp is None
+        ]
+
+    async def _create_volume(self, claim: PersistentVolumeClaim, survey: TrashSurvey) -> None:
+        view, meta, now = self._deps.store.view(), claim.metadata, self._deps.clock.now()
+        item = survey.find_deleted(claim.spec.volume_name or "", meta.namespace, meta.name)
+        node = view.get(Node, "", item.node) if item is not None else None
+        if item is None or node is None or storage.VOLUMES_PATH not in node.metadata.annotations:
+            why = "the deleted data is not in the trash of any node"
+            if survey.problems:
+                why = f"the deleted data may be on a node that does not respond ({', '.join(survey.problems)})"
+            await self._warn(claim, f"{why}; to start with an empty volume, delete the claim and create it again")
+            return
+        volume = with_metadata(
+            bound_volume(recreated_volume(view, claim, item, node), claim, now),
+            uid=self._deps.names.uid(),
+            creation_timestamp=now.replace(microsecond=0),
+        )
+        await self._propose(TransactionStep((unchanged(claim), unchanged(volume)), (put(volume),)))
+        self._reported.pop(meta.uid, None)
+
+    async def _fill_volume(self, volume: PersistentVolume, survey: TrashSurvey) -> None:
+        meta, view = volume.metadata, self._deps.store.view()
+        node, entry = node_holding(volume, view.list(Node)), meta.annotations[UNDELETE_ENTRY]
+        if node is None or node.metadata.name in survey.problems:
+            await self._warn(volume, f"waiting for node {storage.node_of(volume)}, which has the deleted data")
+            return
+        origin = origin_of(volume, REPLACED)
+        item = survey.find_deleted(meta.name, origin.namespace, origin.claim)
+        if item is not None and item.entry.id == entry:  # otherwise an earlier attempt has already moved the data
+            request = UndeleteRequest(name=meta.name, layout=layout_of(volume), origin=origin, entry=entry)
+            try:
+                with trio.fail_after(_UNDELETE_SECONDS):
+                    await call_node(self._deps.sessions, node.metadata.name, "volume.undelete", request)
+            except (Orchestr8Error, trio.TooSlowError) as error:
+                why = error.message if isinstance(error, Orchestr8Error) else "the request timed out"
+                await self._warn(volume, f"node {node.metadata.name} cannot restore the deleted data: {why}")
+                return
+        current = self._deps.store.view().get(PersistentVolume, "", meta.name)
+        if current is not None and current.metadata.uid == meta.uid:
+            annotations = {key: value for key, value in current.metadata.annotations.items() if key != UNDELETE_ENTRY}
+            finished = with_metadata(current, annotations=annotations)
+            await self._propose(TransactionStep((unchanged(current),), (put(finished),)))
+        self._reported.pop(meta.uid, None)
+
+    async def _propose(self, step: TransactionStep) -> None:
+        await self._deps.store.propose(transaction(self._deps.names.uid(), [step]))
+
+    async def _warn(self, obj: Object, message: str) -> None:
+        if self._reported.get(obj.metadata.uid) == message:
+            return
+        deps, event = self._deps, PlannedEvent(obj, "Warning", "UndeleteWaiting", message)
+        with contextlib.suppress(Orchestr8Error):  # the next pass reports it again
+            await deps.store.propose(
+                record_events(deps.store.view(), [(_COMPONENT, event)], deps.clock.now(), deps.names)
+            )
+            self._reported[obj.metadata.uid] = message

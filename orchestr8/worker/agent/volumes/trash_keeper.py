@@ -1,0 +1,134 @@
+"""Expires and evicts the entries of this node's trash, and serves it to the masters.
+
+    trash.list   {measure}   the node responds once with {items}
+    trash.purge  {entry}     the node deletes the entry permanently and responds with {}
+
+An entry ages only by the monotonic time during which a worker runs. A wrong or jumping wall clock therefore never
+expires data, and neither does a node's return after a long outage.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.machinery import durations
+from orchestr8.api.storage.trash_entry import TrashEntry
+from orchestr8.api.storage.trash_messages import TrashItem, TrashListRequest, TrashListResponse, TrashPurgeRequest
+from orchestr8.errors import BadRequest, NotFound
+from orchestr8.logs import get_logger
+from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeTrash
+from orchestr8.worker.agent.outbox import Outbox
+
+DEFAULT_RETENTION_SECONDS = 7 * 86_400.0
+CHECK_SECONDS = 600.0
+_LISTED_MAX = 1_000
+
+
+class TrashKeeper:
+    def __init__(self, trash: VolumeTrash, node: str, outbox: Outbox, settings: Callable[[], NodeSettings]) -> None:
+        self._trash = trash
+        self._node = node
+        self._outbox = outbox
+        self._settings = settings
+        self.service = RpcService({}, {"trash.list": self._list, "trash.purge": self._purge}, roles=(MASTERS,))
+
+    async def run(self) -> None:
+        """Age and expire the entries until cancelled. An entry ages only for intervals that it has spent here fully."""
+        present: set[str] = set()
+        while True:
+            try:
+                present = await self._expire(present)
+            except VolumeFailed as error:
+                get_logger().error("failed to read the volume trash", why=error.message)
+            await trio.sleep(CHECK_SECONDS)
+
+    async def evict_oldest(self, directory: str) -> bool:
+        """Delete the oldest entry that is not pinned, and return whether there was one.
+
+        ``directory`` is on the file system that is full, or "" for the node's own. A trash elsewhere is left alone.
+        """
+        try:
+            items = await self._items() if await self._trash.shares_file_system(directory) else []
+        except VolumeFailed as error:
+            get_logger().error("failed to read the volume trash", why=error.message)
+            return False
+        for item in items:
+            if not item.is_pinned and await self._delete(item.entry):
+                self._outbox.node_warning(self._node, "VolumeTrashEvicted", _eviction_message(item.entry))
+                return True
+        return False
+
+    async def _expire(self, present: set[str]) -> set[str]:
+        items = await self._items()
+        for item in items:
+            if item.entry.id not in present:
+                continue
+            if item.remaining_seconds <= CHECK_SECONDS and not item.is_pinned:
+                await self._delete(item.entry)
+            else:
+                await self._trash.add_age(item.entry.id, CHECK_SECONDS)
+        return {item.entry.id for item in items}
+
+    async def _items(self) -> list[TrashItem]:
+        """Return the entries, oldest first."""
+        setting = self._settings().volume_trash_retention
+        retention = DEFAULT_RETENTION_SECONDS if setting is None else durations.parse_seconds(setting)
+        items = [
+            TrashItem(
+                node=self._node,
+                entry=entry,
+                remaining_seconds=retention - await self._trash.age_seconds(entry.id),
+                is_pinned=await self._trash.is_pinned(entry.id),
+            )
+            for entry in await self._trash.entries()
+        ]
+        return sorted(items, key=lambda item: (item.remaining_seconds, item.entry.trashed_at))
+
+    async def _delete(self, entry: TrashEntry) -> bool:
+        try:
+            await self._trash.purge(entry.id)
+        except VolumeFailed as error:
+            get_logger().error("failed to delete a trash entry", entry=entry.id, why=error.message)
+            return False
+        get_logger().info("deleted a trash entry", entry=entry.id, volume=entry.origin.volume)
+        return True
+
+    async def _list(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        try:
+            items = (await self._items())[-_LISTED_MAX:]
+            if msgspec.convert(params, TrashListRequest).measure:
+                items = [
+                    msgspec.structs.replace(item, size_bytes=await self._trash.size_bytes(item.entry.id))
+                    for item in items
+                ]
+        except VolumeFailed as error:
+            raise BadRequest(error.message) from error
+        await stream.send(msgspec.to_builtins(TrashListResponse(items=tuple(items))))
+
+    async def _purge(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        entry = msgspec.convert(params, TrashPurgeRequest).entry
+        try:
+            if all(each.id != entry for each in await self._trash.entries()):
+                raise NotFound(
+                    f"the trash of node {self._node} has no such entry: see `orchestr8 volume list --deleted`"
+                )
+            await self._trash.purge(entry)
+        except VolumeFailed as error:
+            raise BadRequest(error.message) from error
+        get_logger().info("purged a trash entry", entry=entry)
+        await stream.send({})
+
+
+def _eviction_message(entry: TrashEntry) -> str:
+    origin = entry.origin
+    owner = f"claim {origin.namespace}/{origin.claim}" if origin.claim else f"volume {origin.volume}"
+    backup = "it had no backup"
+    if origin.last_backup_at is not None:
+        backup = f"its last backup is from {origin.last_backup_at.isoformat(timespec='minutes')}"
+    return f"The disk is low on space, so the {origin.reason} data of {owner} was removed from the trash; {backup}"

@@ -1,0 +1,93 @@
+"""Deleted volume data stays in the node's trash, comes back with `revert`, and is freed by a purge or by pressure."""
+
+from __future__ import annotations
+
+import json
+
+from tests.cluster.api import until
+from tests.cluster.cluster import Cluster
+from tests.cluster.manifests import FOR_EVER
+from tests.cluster.space import Object, Space
+from tests.cluster.volumes.objects import claim, ended, event_when, gone, inside, node_of, runs, user, volume_of
+
+SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
+CLAIM = "PersistentVolumeClaim"
+COUNTS_STARTS = f"echo start >> /data/starts; {FOR_EVER}"
+
+
+def trashed(cluster: Cluster, space: Space) -> list[Object]:
+    items = json.loads(cluster.cli("volume", "list", "--deleted", "-o", "json"))["items"]
+    return [each for each in items if each["entry"]["origin"]["namespace"] == space.name]
+
+
+def starts_when(cluster: Cluster, space: Space, count: int) -> None:
+    """Wait for the pod's start. It finds the earlier starts only if it never ran on an empty volume."""
+    runs(space, "db")
+    until(
+        f"the volume has seen {count} starts",
+        lambda: inside(cluster, space, "db", "cat /data/starts", check=False).split(),
+        holds=lambda lines: len(lines) == count,
+    )
+
+
+def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, space: Space) -> None:
+    pod = user("db", "data", COUNTS_STARTS, terminationGracePeriodSeconds=1)
+    space.create(claim("data"), pod)
+    starts_when(cluster, space, 1)
+    volume = volume_of(space, "data")
+    node, name = node_of(volume), volume["metadata"]["name"]
+    ended(space, "db")
+
+    cluster.kill(node, "worker")
+    try:
+        cluster.cli("delete", "pvc", "data", "-n", space.name)
+        assert f"as soon as node {node} responds" in cluster.cli("revert", "pvc/data", "-n", space.name, "--yes")
+        space.create(pod)
+        assert space.get(CLAIM, "data")["status"]["phase"] == "Pending"
+    finally:
+        cluster.start_worker(node)
+    cluster.wait_nodes()
+    starts_when(cluster, space, 2)
+    assert trashed(cluster, space) == []
+
+    cluster.cli("delete", "namespace", space.name)
+    (item,) = until("the data is in the trash", lambda: trashed(cluster, space), holds=bool)
+    assert (item["node"], item["entry"]["origin"]["claim"]) == (node, "data")
+    assert item["entry"]["id"] in cluster.cli("volume", "list", "--deleted")
+    assert "gets its data back" in cluster.cli("revert", f"namespace/{space.name}", "--yes")
+    if not space.objects("Pod"):
+        space.create(pod)
+    starts_when(cluster, space, 3)
+
+    ended(space, "db")
+    cluster.cli("delete", "pvc", "data", "-n", space.name)
+    (item,) = until("the data is in the trash", lambda: trashed(cluster, space), holds=bool)
+    other = claim("other", volumeName=name)
+    other["metadata"]["annotations"] = {"orchestr8.io/undelete": name}
+    space.create(other)
+    event_when(space, "other", "UndeleteWaiting", "not in the trash")
+    assert cluster.cli("volume", "purge", "data", "-n", space.name, "--yes").split() == ["purged", item["entry"]["id"]]
+    assert "EMPTY" in cluster.cli("revert", "pvc/data", "-n", space.name, "--dry-run")
+
+
+def test_disk_pressure_empties_the_trash_with_an_event(cluster: Cluster, space: Space) -> None:
+    space.create(claim("data"), user("db", "data", COUNTS_STARTS))
+    starts_when(cluster, space, 1)
+    ended(space, "db")
+    space.delete(CLAIM, "data")
+    gone(space, CLAIM, "data")
+    until("the data is in the trash", lambda: trashed(cluster, space), holds=bool)
+
+    nodes = {"evictionHard": {"nodefs.available": "1Ei"}, "evictionPressureTransitionPeriod": "1s"}
+    settings = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
+    cluster.api.request("POST", SETTINGS, settings | {"spec": {"nodes": nodes}})
+    try:
+        until(
+            "the eviction is reported",
+            lambda: [each["message"] for each in cluster.api.items("/api/v1/events")],
+            holds=lambda messages: any(f"{space.name}/data was removed from the trash" in each for each in messages),
+        )
+    finally:
+        cluster.api.request("DELETE", f"{SETTINGS}/cluster")
+    assert trashed(cluster, space) == []
+    cluster.wait_nodes()
