@@ -17,6 +17,7 @@ from orchestr8.cli.objects.selection import (
 )
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.completion import complete_names
+from orchestr8.cli.volumes.data_loss import announce_scale_down
 from orchestr8.errors import BadRequest, Conflict
 
 _MAX_ATTEMPTS = 10
@@ -60,6 +61,7 @@ def scale(
     require_objects(what, selection.sources)
     items = selection.items(cluster, what)
     for item in items:
+        announce_scale_down(cluster, item, replicas)
         sender.show(item, _scale(cluster, sender, item, replicas, current), f"scaled to {replicas}")
     if wait and not sender.is_dry:
         from orchestr8.cli.objects import rollouts

@@ -64,6 +64,25 @@ def announce_deletion(cluster: Cluster, items: Collection[ResourceRef]) -> None:
         _say(f"the data of {_label(volume)} {describe_deletion(volume, features)}{when}; {_backup_of(volume)}")
 
 
+def announce_scale_down(cluster: Cluster, item: ResourceRef, replicas: int) -> None:
+    """Say which claims a StatefulSet's retention policy deletes when it is scaled to ``replicas``."""
+    if item.resource.kind != "StatefulSet":
+        return
+    try:
+        spec, claims = cluster.get(item)["spec"], cluster.find("persistentvolumeclaims")
+    except Orchestr8Error:
+        return
+    if (spec.get("persistentVolumeClaimRetentionPolicy") or {}).get("whenScaled") != "Delete":
+        return
+    first = (spec.get("ordinals") or {}).get("start", 0)
+    names = [
+        f"{template['metadata']['name']}-{item.name}-{first + number}"
+        for template in spec.get("volumeClaimTemplates") or ()
+        for number in range(replicas, spec.get("replicas", 0))
+    ]
+    announce_deletion(cluster, [ResourceRef(claims, name, item.namespace) for name in names])
+
+
 def announce_node_data(cluster: Cluster, hostname: str, fate: str) -> None:
     """Name each volume on a node with its last backup. ``fate`` completes the sentence "the data of CLAIM ..."."""
     try:

@@ -37,6 +37,7 @@ def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, sp
     volume = volume_of(space, "data")
     node, name = node_of(volume), volume["metadata"]["name"]
     ended(space, "db")
+    assert "BACKUP" in cluster.cli("volume", "list")
 
     cluster.kill(node, "worker")
     try:
@@ -55,8 +56,6 @@ def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, sp
     assert (item["node"], item["entry"]["origin"]["claim"]) == (node, "data")
     assert item["entry"]["id"] in cluster.cli("volume", "list", "--deleted")
     assert "gets its data back" in cluster.cli("revert", f"namespace/{space.name}", "--yes")
-    if not space.objects("Pod"):
-        space.create(pod)
     starts_when(cluster, space, 3)
 
     ended(space, "db")

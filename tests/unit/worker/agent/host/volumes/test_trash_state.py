@@ -1,0 +1,38 @@
+import datetime as dt
+
+import msgspec
+import pytest
+
+from orchestr8.api.storage.snapshot_messages import SnapshotInfo
+from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
+from orchestr8.worker.agent.host.volumes.trash import TrashDirectory
+
+
+def trash_with(tmp_path, generation, *, automatic=True):
+    markers = tmp_path / generation / "snapshots"
+    markers.mkdir(parents=True)
+    snapshot = SnapshotInfo(volume="v", id="s", automatic=automatic, created_at=dt.datetime(2026, 1, 1, tzinfo=dt.UTC))
+    (markers / "s").write_bytes(msgspec.json.encode(snapshot))
+    trash = TrashDirectory(tmp_path / ".trash")
+    trash.add(markers.parent, TrashOrigin(volume="v", reason=DELETED))
+    return trash, trash.entries()[0].id
+
+
+def test_the_age_survives_a_restart_and_a_damaged_record_counts_as_new(tmp_path):
+    trash, entry = trash_with(tmp_path, "files-1")
+    trash.add_age(entry, 600)
+    trash.add_age(entry, 600)
+    restarted = TrashDirectory(trash.root)
+    restarted.prepare()
+    assert (restarted.age_seconds(entry), restarted.generation(entry).name) == (1200, "files-1")
+    (trash.root / entry / "age").write_bytes(b"\xff")
+    assert restarted.age_seconds(entry) == 0
+
+
+@pytest.mark.parametrize(
+    ("generation", "automatic", "is_pinned"),
+    [("disk-1", False, True), ("disk-1", True, False), ("files-1", False, False)],
+)
+def test_only_a_snapshot_that_a_user_made_pins_an_entry(tmp_path, generation, automatic, is_pinned):
+    trash, entry = trash_with(tmp_path, generation, automatic=automatic)
+    assert trash.is_pinned(entry) == is_pinned
