@@ -48,5 +48,5 @@ class FakeTrash:
     async def size_bytes(self, entry_id: str) -> int:
         return len(self.kept[entry_id][1])
 
-    async def shares_file_system(self, directory: str) -> bool:
+    async def occupies(self, entry_id: str, directory: str) -> bool:
         return directory != "/elsewhere"

@@ -51,17 +51,16 @@ class TrashKeeper:
     async def evict_oldest(self, directory: str) -> bool:
         """Delete the oldest entry that is not pinned, and return whether there was one.
 
-        ``directory`` is on the file system that is full, or "" for the node's own. A trash elsewhere is left alone.
+        ``directory`` is on the file system that is full, or "" for the node's own. Entries elsewhere are left alone.
         """
         try:
-            items = await self._items() if await self._trash.shares_file_system(directory) else []
+            for item in await self._items():
+                is_eligible = not item.is_pinned and await self._trash.occupies(item.entry.id, directory)
+                if is_eligible and await self._delete(item.entry):
+                    self._outbox.node_warning(self._node, "VolumeTrashEvicted", _eviction_message(item.entry))
+                    return True
         except VolumeFailed as error:
             get_logger().error("failed to read the volume trash", why=error.message)
-            return False
-        for item in items:
-            if not item.is_pinned and await self._delete(item.entry):
-                self._outbox.node_warning(self._node, "VolumeTrashEvicted", _eviction_message(item.entry))
-                return True
         return False
 
     async def _expire(self, present: set[str]) -> set[str]:

@@ -113,8 +113,8 @@ class VolumeTrash(Protocol):
 
     async def size_bytes(self, entry_id: str) -> int: ...
 
-    async def shares_file_system(self, directory: str) -> bool:
-        """Return whether the trash is on the file system of ``directory``, or of the worker's state if it is ""."""
+    async def occupies(self, entry_id: str, directory: str) -> bool:
+        """Return whether the entry uses the file system of ``directory``, or of the worker's state if it is ""."""
         ...
 
 

@@ -25,7 +25,7 @@ import trio
 from orchestr8.api.storage.snapshot_messages import SnapshotInfo
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
-from orchestr8.worker.agent.host.volumes.disks.disk import remove_generation, unmount_below
+from orchestr8.worker.agent.host.volumes.disks.disk import is_disk, remove_generation, unmount_below
 from orchestr8.worker.agent.host.volumes.durable import sync_directory
 from orchestr8.worker.disk import disk_bytes, remove_tree
 
@@ -113,7 +113,7 @@ class TrashDirectory:
         try:
             generation = self.generation(entry_id)
             # The contents of files-N belong to the user, who must not be able to pin an entry.
-            markers = generation.glob("snapshots/[!.]*") if generation.name.startswith("disk-") else ()
+            markers = generation.glob("snapshots/[!.]*") if is_disk(generation) else ()
             return any(not msgspec.json.decode(each.read_bytes(), type=SnapshotInfo).automatic for each in markers)
         except VolumeFailed:
             return False
@@ -126,8 +126,11 @@ class TrashDirectory:
         except VolumeFailed:  # it was purged or restored meanwhile
             return 0
 
-    def shares_file_system(self, directory: str) -> bool:
-        return self.root.is_dir() and self.root.stat().st_dev == Path(directory or self.root.parents[1]).stat().st_dev
+    def occupies(self, entry_id: str, directory: str) -> bool:
+        generation = self.generation(entry_id)
+        if is_disk(generation) and not any(generation.glob("*.img")):  # it is on a logical volume
+            return False
+        return self.root.stat().st_dev == Path(directory or self.root.parents[1]).stat().st_dev
 
     def _directories(self) -> list[Path]:
         return [each for each in self.root.iterdir() if _ID.fullmatch(each.name)] if self.root.is_dir() else []
@@ -157,8 +160,8 @@ class LinuxTrash:
     async def size_bytes(self, entry_id: str) -> int:
         return await _in_thread(self._directory.size_bytes, entry_id)
 
-    async def shares_file_system(self, directory: str) -> bool:
-        return await _in_thread(self._directory.shares_file_system, directory)
+    async def occupies(self, entry_id: str, directory: str) -> bool:
+        return await _in_thread(self._directory.occupies, entry_id, directory)
 
 
 async def _in_thread(function: Callable[..., T], *arguments: Any) -> T:

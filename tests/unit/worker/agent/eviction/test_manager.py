@@ -10,6 +10,7 @@ from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.settings import NAME, ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import ResourceRequirements
+from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
 from orchestr8.worker.agent.images.garbage_collection import ImageGarbageCollector
 from tests.fakes.host import GIB
 from tests.support.agent.world import World, container, pod, world
@@ -223,6 +224,22 @@ async def test_unused_images_are_removed_before_pods_are_evicted(
         await w.cluster.until(lambda: w.cluster.condition("DiskPressure") == "True")
         await trio.sleep(60)
         assert w.cluster.phase("uid-writer") == "Running" and sum(freed) == 15 * GIB - 3 * GIB
+
+
+async def test_the_trash_is_emptied_before_pods_are_evicted(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        w.cluster.put(pod("writer"))
+        await running(w, "writer")
+        trash = w.host.volumes.trash
+        for name in ("older", "newer"):
+            trash.add(b"", TrashOrigin(volume=name, reason=DELETED))
+        plenty, w.host.storage_available_bytes = w.host.storage_available_bytes, 3 * GIB
+        await w.cluster.until(lambda: len(trash.kept) < 2)
+        w.host.storage_available_bytes = plenty
+        await trio.sleep(60)
+        assert [entry.origin.volume for entry in await trash.entries()] == ["newer"]
+        assert w.cluster.phase("uid-writer") == "Running"
+        assert "VolumeTrashEvicted" in [reason for reason, _ in w.cluster.events]
 
 
 async def test_eviction_waits_for_an_unavailable_runtime(autojump_clock: MockClock) -> None:

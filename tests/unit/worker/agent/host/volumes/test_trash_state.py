@@ -36,3 +36,10 @@ def test_the_age_survives_a_restart_and_a_damaged_record_counts_as_new(tmp_path)
 def test_only_a_snapshot_that_a_user_made_pins_an_entry(tmp_path, generation, automatic, is_pinned):
     trash, entry = trash_with(tmp_path, generation, automatic=automatic)
     assert trash.is_pinned(entry) == is_pinned
+
+
+def test_an_entry_on_a_logical_volume_does_not_occupy_the_disk(tmp_path):
+    trash, entry = trash_with(tmp_path, "disk-1")
+    assert not trash.occupies(entry, str(tmp_path))
+    (trash.generation(entry) / "1.img").touch()
+    assert trash.occupies(entry, str(tmp_path))
