@@ -23,7 +23,10 @@ RECORD_KINDS = frozenset(
 )
 # Objects that every cluster creates and maintains itself, as NAMESPACE/NAME or NAME by kind.
 _SYSTEM_OBJECTS = {
-    "ClusterRole": {f"orchestr8:gateway-api-{role}" for role in ("admin", "edit", "view")},
+    "ClusterRole": {
+        *(f"orchestr8:gateway-api-{role}" for role in ("admin", "edit", "view")),
+        *(f"orchestr8:volume-snapshots-{role}" for role in ("edit", "view")),
+    },
     "ConfigMap": {"kube-system/extension-apiserver-authentication"},
     "Endpoints": {"default/kubernetes", "kube-system/kube-dns"},
     "EndpointSlice": {"default/kubernetes"},
@@ -41,7 +44,8 @@ _SYSTEM_OBJECTS = {
     },
     "Service": {"default/kubernetes", "kube-system/kube-dns"},
     "ServiceCIDR": {"kubernetes"},
-    "StorageClass": {"local"},
+    "StorageClass": {"disk", "local"},
+    "VolumeSnapshotClass": {"disk"},
 }
 _SYSTEM_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 # Labels and annotations that controllers put on objects they create, with their values; () matches any value.

@@ -16,6 +16,7 @@ from orchestr8.api.pods.volume_validation import check_host_path, check_nfs
 from orchestr8.api.storage import claim as claims
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimSpec, storage_of
+from orchestr8.api.storage.layout import BTRFS, EXT4
 from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeSpec, StorageClass
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
@@ -179,6 +180,12 @@ def check_class(errors: FieldErrors, storage_class: StorageClass) -> None:
         errors.required("provisioner")
     elif problem := syntax.qualified_name(storage_class.provisioner):
         errors.invalid("provisioner", storage_class.provisioner, problem)
+    if storage_class.provisioner == storage.DISK_PROVISIONER:
+        errors.one_of(
+            "parameters[fsType]", storage_class.parameters.get("fsType", BTRFS), (BTRFS, EXT4), optional=False
+        )
+        for name in sorted(storage_class.parameters.keys() - {"fsType"}):
+            errors.forbidden(f"parameters[{name}]", f"{storage.DISK_PROVISIONER} has only the parameter fsType")
     errors.one_of("reclaimPolicy", storage_class.reclaim_policy, ("Delete", "Retain"), optional=False)
     errors.one_of(
         "volumeBindingMode", storage_class.volume_binding_mode, ("Immediate", "WaitForFirstConsumer"), optional=False

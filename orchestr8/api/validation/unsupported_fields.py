@@ -144,8 +144,7 @@ _CLAIM = (
     UnsupportedField(
         "volumeMode", "refuse", "volumes are directories, not raw block devices", _other_than("Filesystem")
     ),
-    UnsupportedField("dataSource", "refuse", "volumes cannot be cloned; see `orchestr8 volume restore`"),
-    UnsupportedField("dataSourceRef", "refuse", "volumes cannot be cloned; see `orchestr8 volume restore`"),
+    UnsupportedField("dataSourceRef.namespace", "refuse", "a data source must be in the claim's own namespace"),
     UnsupportedField("volumeAttributesClassName", "warn", "volumes have no modifiable attributes"),
 )
 _PERSISTENT_VOLUME = (

@@ -368,6 +368,7 @@ def _node_change_events(old: NodeInfo, new: NodeInfo) -> ClusterEvent:
     if (
         grew
         or new.runs_claims > old.runs_claims
+        or not new.features <= old.features
         or any(amount > old.extended.get(name, 0) for name, amount in new.extended.items())
     ):
         events |= ClusterEvent.NODE_CAPACITY

@@ -42,6 +42,7 @@ class UnboundClaim(msgspec.Struct, frozen=True):
     ``new_volume_bytes`` is the size of a new local volume, subject to ``topologies``, or 0 if none can be provisioned.
     ``is_provisioned_externally`` means that an external provisioner creates the volume, which does not use the node's
     disk. ``nodes_with_capacity`` holds the nodes for which that provisioner has capacity, if it publishes this.
+    ``features`` holds the features that a node must declare to create the new local volume.
     """
 
     existing_volumes: tuple[tuple[NodeSelectorTerm, ...] | None, ...] = ()
@@ -49,6 +50,7 @@ class UnboundClaim(msgspec.Struct, frozen=True):
     is_provisioned_externally: bool = False
     topologies: tuple[TopologySelectorTerm, ...] = ()
     nodes_with_capacity: tuple[Selector, ...] | None = None
+    features: frozenset[str] = frozenset()
 
 
 class VolumeRequirements(msgspec.Struct, frozen=True):
@@ -194,6 +196,7 @@ class NodeInfo(msgspec.Struct, frozen=True, eq=False):
     disk_bytes: int = 0
     free_volume_bytes: int = 0
     runs_claims: bool = False
+    features: frozenset[str] = frozenset()
     volume_limits: dict[str, int | None] = {}
 
 
@@ -293,4 +296,5 @@ def node_info(node: Node, promised_bytes: int = 0, claimed: Mapping[str, int] | 
         disk_bytes=disk_bytes,
         free_volume_bytes=disk_bytes - promised_bytes,
         runs_claims=runs_claims(node),
+        features=frozenset(node.status.declared_features),
     )

@@ -1,7 +1,7 @@
 """Match claims, volumes and nodes, for the volume controllers, the scheduler and the API. Pure.
 
-A volume from the built-in provisioner is a directory on a node. Its capacity is subtracted from the node's available
-disk space, so the disk is never overcommitted.
+A volume from a built-in provisioner is a directory or a file system on a node. The space that it reserves is
+subtracted from the node's available disk space, so the disk is never overcommitted.
 
 Sources: Kubernetes, "Persistent Volumes", "Storage Classes".
 """
@@ -17,11 +17,13 @@ from orchestr8.api.pods.matching import term_matches
 from orchestr8.api.pods.pod import NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
+from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.scheduler.info import node_info
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
+GROW_TO = "orchestr8.io/grow-to"  # annotation of a disk volume: the size to which its node must still grow it
 
 
 def default_class(classes: Iterable[StorageClass]) -> StorageClass | None:
@@ -36,6 +38,24 @@ def requested_bytes(claim: PersistentVolumeClaim) -> int:
 
 def capacity_bytes(volume: PersistentVolume) -> int:
     return _bytes(volume.spec.capacity.get("storage", "0"))
+
+
+def requested_layout(claim: PersistentVolumeClaim, storage_class: StorageClass | None) -> VolumeLayout:
+    """Return how a node would store a new volume of the class for the claim."""
+    if storage_class is None or storage_class.provisioner != storage.DISK_PROVISIONER:
+        return VolumeLayout(size_bytes=requested_bytes(claim))
+    return VolumeLayout(fs_type=storage_class.parameters.get("fsType", BTRFS), size_bytes=requested_bytes(claim))
+
+
+def target_layout(volume: PersistentVolume) -> VolumeLayout:
+    """Return the layout that the volume will have after any pending growth."""
+    layout = layout_of(volume)
+    size_bytes = max(layout.size_bytes, _bytes(volume.metadata.annotations.get(GROW_TO, "0")))
+    return VolumeLayout(fs_type=layout.fs_type, size_bytes=size_bytes)
+
+
+def has_data_source(claim: PersistentVolumeClaim) -> bool:
+    return claim.spec.data_source is not None or claim.spec.data_source_ref is not None
 
 
 def claim_reference(claim: PersistentVolumeClaim) -> ObjectReference:
@@ -128,12 +148,13 @@ def selected_node(claim: PersistentVolumeClaim) -> str:
 
 
 def is_local(storage_class: StorageClass | None) -> bool:
-    return storage_class is not None and storage_class.provisioner == storage.PROVISIONER
+    """Return whether a built-in provisioner creates the class's volumes on a node's own disk."""
+    return storage_class is not None and storage_class.provisioner in (storage.PROVISIONER, storage.DISK_PROVISIONER)
 
 
 def has_external_provisioner(storage_class: StorageClass | None) -> bool:
     """Return whether an external provisioner creates the class's volumes."""
-    return storage_class is not None and storage_class.provisioner not in (storage.PROVISIONER, NO_PROVISIONER)
+    return storage_class is not None and not is_local(storage_class) and storage_class.provisioner != NO_PROVISIONER
 
 
 def waits_for_pod(storage_class: StorageClass | None) -> bool:

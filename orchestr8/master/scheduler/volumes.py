@@ -52,6 +52,7 @@ class VolumeIndex:
         self._users: dict[_Name, dict[_Name, None]] = {}  # claim -> pods that reference it
         self._on_disk: Counter[str] = Counter()  # hostname -> bytes of its volumes
         self._awaiting_provisioning: Counter[str] = Counter()  # node -> bytes of claims awaiting provisioning there
+        self._awaited_bytes: dict[_Name, int] = {}  # claim -> its share of those bytes
 
     def promised_bytes(self, node: str, hostname: str) -> int:
         return self._on_disk[hostname] + self._awaiting_provisioning[node]
@@ -136,6 +137,8 @@ class VolumeIndex:
         if claim.spec.volume_name:
             return self._bound_requirement(claim, claim.spec.volume_name)
         storage_class = self._classes.get(class_of(claim) or "")
+        if rules.is_local(storage_class) and rules.has_data_source(claim):  # the source decides the node
+            return f'persistentvolumeclaim "{use.claim}" is waiting for the data of its dataSource'
         if not rules.waits_for_pod(storage_class):
             return "pod has unbound immediate PersistentVolumeClaims"
         if node := rules.selected_node(claim):
@@ -157,9 +160,11 @@ class VolumeIndex:
         free = [volume for volume in self._volumes.values() if rules.satisfies(volume, claim)]
         free.sort(key=lambda volume: (rules.capacity_bytes(volume), volume.metadata.name))
         can_provision = storage_class is not None and rules.is_local(storage_class) and claim.spec.selector is None
+        layout = rules.requested_layout(claim, storage_class)
         return UnboundClaim(
             existing_volumes=tuple(map(rules.node_terms, free)),
-            new_volume_bytes=rules.requested_bytes(claim) if can_provision else 0,
+            new_volume_bytes=layout.reserved_bytes if can_provision else 0,
+            features=layout.features,
             is_provisioned_externally=rules.has_external_provisioner(storage_class),
             topologies=storage_class.allowed_topologies if storage_class is not None else (),
             nodes_with_capacity=self._csi.nodes_with_capacity(storage_class, rules.requested_bytes(claim)),
@@ -228,9 +233,16 @@ class VolumeIndex:
     def _count(self, obj: PersistentVolumeClaim | PersistentVolume | None, sign: int) -> None:
         if isinstance(obj, PersistentVolume):
             if storage.is_locally_provisioned(obj):
-                self._on_disk[storage.node_of(obj)] += sign * rules.capacity_bytes(obj)
+                self._on_disk[storage.node_of(obj)] += sign * rules.target_layout(obj).reserved_bytes
         elif obj is not None and not obj.spec.volume_name and (node := rules.selected_node(obj)):
-            self._awaiting_provisioning[node] += sign * rules.requested_bytes(obj)
+            if sign > 0:  # remember the amount, because the class may change before it is subtracted
+                layout = rules.requested_layout(obj, self._classes.get(class_of(obj) or ""))
+                self._awaited_bytes[obj.metadata.namespace, obj.metadata.name] = layout.reserved_bytes
+                self._awaiting_provisioning[node] += layout.reserved_bytes
+            else:
+                self._awaiting_provisioning[node] -= self._awaited_bytes.pop(
+                    (obj.metadata.namespace, obj.metadata.name)
+                )
 
 
 def _is_running(pod: Pod) -> bool:
@@ -263,7 +275,7 @@ class VolumeClaimsFilter:
 class VolumeNodeAffinityFilter:
     """Filter that requires the node to have access to every bound volume, and a volume for every unbound claim."""
 
-    retry_events = ClusterEvent.VOLUMES | ClusterEvent.NODE_LABELS
+    retry_events = ClusterEvent.VOLUMES | ClusterEvent.NODE_LABELS | ClusterEvent.NODE_CAPACITY
     passes_unrestricted = False
 
     def relevant(self, requirements: NodeRequirements) -> bool:
@@ -286,6 +298,11 @@ class VolumeNodeAffinityFilter:
         if all(_has_existing(each, node) or _can_provision(each, node) for each in requirements.volumes.unbound_claims):
             remedy = f"the storage class had capacity for {node.name} (kubectl get csistoragecapacities -A)"
             return (FilterResult("volumes", False, "no capacity", _INSUFFICIENT_STORAGE, remedy),)
+        unbound = (each for each in requirements.volumes.unbound_claims if not _has_existing(each, node))
+        if any(not each.features <= node.features for each in unbound):
+            summary = "node(s) cannot create disk volumes"
+            remedy = f"{node.name} ran a current worker and had loop devices and the file system's tools"
+            return (FilterResult("volumes", False, "no disk volumes", summary, remedy),)
         summary = "node(s) didn't find available persistent volumes to bind"
         return (FilterResult("volumes", False, "none to bind", summary, f"a matching volume existed on {node.name}"),)
 
@@ -336,6 +353,8 @@ def _has_existing(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
 
 
 def _can_provision(unbound_claim: UnboundClaim, node: NodeInfo) -> bool:
+    if not unbound_claim.features <= node.features:
+        return False
     return (unbound_claim.new_volume_bytes > 0 or unbound_claim.is_provisioned_externally) and (
         not unbound_claim.topologies or any(_matches_topology(term, node) for term in unbound_claim.topologies)
     )

@@ -28,7 +28,7 @@ from orchestr8.store.view import Change, View
 
 NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 _ALL_NAMESPACES = Key("Namespace", "", "")
-_LOCAL_CLASS = Key("StorageClass", "", storage.LOCAL_CLASS)
+_STORAGE_CLASSES = {storage.LOCAL_CLASS: storage.PROVISIONER, storage.DISK_CLASS: storage.DISK_PROVISIONER}
 
 
 class InitialObjects:
@@ -96,32 +96,34 @@ class RootCertificate:
 
 
 class LocalStorageClass:
-    """Controller for the StorageClass ``local``, which provisions directories on the nodes' own disks.
+    """Controller for the StorageClasses ``local`` (directories) and ``disk`` (file systems) on the nodes' own disks.
 
-    The class always exists and starts as the default. To choose another default, remove its annotation. A volume is
-    provisioned when the claim's first pod is scheduled, because a directory is usable on only one node.
+    Both classes always exist, and an existing class of either name is never changed. ``local`` starts as the default;
+    to choose another default, remove its annotation. A volume is provisioned when the claim's first pod is scheduled,
+    because it is usable on only one node.
     """
 
     @staticmethod
     def decide(view: View, key: Key, now: Moment) -> Plan:
-        """Reconcile the StorageClass; ``key`` is constant."""
-        if view.get(StorageClass, "", storage.LOCAL_CLASS) is not None:
+        """Reconcile one built-in StorageClass."""
+        if view.get(StorageClass, "", key.name) is not None:
             return NOTHING
         if (wake_at := new_kinds_at(view, now.wall)) is not None:
             return Plan(wake_at=wake_at)
-        local_class = StorageClass(
-            metadata=ObjectMeta(name=storage.LOCAL_CLASS, annotations={storage.DEFAULT_CLASS: "true"}),
-            provisioner=storage.PROVISIONER,
+        annotations = {storage.DEFAULT_CLASS: "true"} if key.name == storage.LOCAL_CLASS else {}
+        storage_class = StorageClass(
+            metadata=ObjectMeta(name=key.name, annotations=annotations),
+            provisioner=_STORAGE_CLASSES[key.name],
             volume_binding_mode="WaitForFirstConsumer",
             allow_volume_expansion=True,
         )
-        return Plan((Create(apply_defaults(local_class)),))
+        return Plan((Create(apply_defaults(storage_class)),))
 
     @staticmethod
     def affected(change: Change, view: View) -> Iterator[Key]:
-        if change.key == _LOCAL_CLASS and change.after is None:
-            yield _LOCAL_CLASS
+        if change.key.name in _STORAGE_CLASSES and change.after is None:
+            yield change.key
 
     @staticmethod
     def all_keys(view: View) -> Iterable[Key]:
-        return (_LOCAL_CLASS,)
+        return [Key("StorageClass", "", name) for name in _STORAGE_CLASSES]

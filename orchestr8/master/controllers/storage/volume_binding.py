@@ -1,4 +1,4 @@
-"""Bind each claim to a volume: an existing one, a new directory on a node, or one from an external provisioner."""
+"""Bind each claim to a volume: an existing one, a new one on a node's disk, or one from an external provisioner."""
 
 from __future__ import annotations
 
@@ -9,13 +9,16 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.events import Event
+from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.fields import change
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod
 from orchestr8.api.pods.volume_claims import claims_of, uses_claim
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
+from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimCondition, storage_of
+from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout, layout_of
 from orchestr8.api.storage.volume import (
     LocalVolumeSource,
     PersistentVolume,
@@ -28,6 +31,8 @@ from orchestr8.api.storage.volume import (
 from orchestr8.api.validation.unsupported_fields import find_unsupported
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.storage.snapshots import objects as snapshots
+from orchestr8.master.controllers.storage.snapshots.sources import CLONE_FROM, find_data_source
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.events import EventReport, EventSubject, event_name
 from orchestr8.store.command import Key
@@ -40,24 +45,31 @@ _BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 # External provisioners handle only the claims that name them in these annotations. Older ones read the second.
 _PROVISIONER_ANNOTATIONS = ("volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
 NAME = "persistentvolume-controller"
+WATCHED_KINDS = (
+    *("PersistentVolumeClaim", "PersistentVolume", "StorageClass", "Pod", "Node"),
+    *(snapshots.SNAPSHOT_KIND, snapshots.CONTENT_KIND),
+)
 _ALL = Key("PersistentVolumeClaim", "", "")
 
 
 def provision_local_volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> PersistentVolume:
-    """Return a local volume for the claim. ``node`` creates the directory when the first pod starts."""
+    """Return a local volume for the claim. ``node`` creates it when the first pod starts."""
+    fs_type = rules.requested_layout(claim, storage_class).fs_type
     name = f"pvc-{claim.metadata.uid}"
     on_node = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(node),))
     term = NodeSelectorTerm(match_expressions=(on_node,))
     volume = PersistentVolume(
         metadata=ObjectMeta(
             name=name,
-            annotations={storage.PROVISIONED_BY: storage.PROVISIONER},
+            annotations={storage.PROVISIONED_BY: storage_class.provisioner},
             finalizers=(storage.NODE_FINALIZER,),
         ),
         spec=PersistentVolumeSpec(
             access_modes=claim.spec.access_modes,
             capacity={"storage": storage_of(claim)},
-            local=LocalVolumeSource(path=f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{name}/data"),
+            local=LocalVolumeSource(
+                path=f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{name}/data", fs_type=fs_type or None
+            ),
             mount_options=storage_class.mount_options,
             node_affinity=VolumeNodeAffinity(required=NodeSelector(node_selector_terms=(term,))),
             persistent_volume_reclaim_policy=storage_class.reclaim_policy or "Delete",
@@ -102,17 +114,17 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     return _Binder(view, now.wall).plan()
 
 
-def affected(change: Change, view: View) -> Iterator[Key]:
-    sides = [side.obj for side in (change.before, change.after) if side is not None]
+def affected(changed: Change, view: View) -> Iterator[Key]:
+    sides = [side.obj for side in (changed.before, changed.after) if side is not None]
     newest = sides[-1]
-    if isinstance(newest, PersistentVolumeClaim | PersistentVolume | StorageClass):
+    if isinstance(newest, PersistentVolumeClaim | PersistentVolume | StorageClass | CustomObject):
         yield _ALL
     elif isinstance(newest, Pod):
-        before = change.before.obj if change.before is not None else None
+        before = changed.before.obj if changed.before is not None else None
         if newest.spec.node_name and not _node_of(before) and claims_of(newest):
             yield _ALL
     elif isinstance(newest, Node) and (
-        change.before is None or change.after is None or _distinct_disk_states(sides) > 1
+        changed.before is None or changed.after is None or _distinct_disk_states(sides) > 1
     ):
         yield _ALL
 
@@ -163,7 +175,7 @@ class _Binder:
             )
             return claim
         if rules.is_reserved_for(volume, claim):
-            return self._expand(self._bind(claim, volume), volume)
+            return self._expand(self._bind(claim, volume), self._volumes[volume.metadata.name])
         if volume.spec.claim_ref is not None:
             message = f'volume "{volume.metadata.name}" already bound to a different claim.'
             self._record_event(claim, "Warning", "FailedBinding", message)
@@ -185,6 +197,8 @@ class _Binder:
         if reserved is not None and reserved.metadata.deletion_timestamp is None:
             return self._bind(claim, reserved)
         storage_class = self._classes.get(class_of(claim) or "")
+        if storage_class is not None and rules.is_local(storage_class) and rules.has_data_source(claim):
+            return self._provision_copy(claim, storage_class) if reserved is None else claim
         node: Node | None = None
         if rules.waits_for_pod(storage_class):
             node = self._node_for(claim)
@@ -233,14 +247,41 @@ class _Binder:
             )
         return next((node for node in self._nodes if node.metadata.name == name), None)
 
+    def _provision_copy(self, claim: PersistentVolumeClaim, storage_class: StorageClass) -> PersistentVolumeClaim:
+        """Provision a volume on the node of the claim's data source. The node is known, so no pod is awaited."""
+        source = _local_provisioning_problem(claim) or find_data_source(self._view, claim)
+        if isinstance(source, str):
+            problem = source
+        elif source.size_bytes > rules.requested_bytes(claim):
+            problem = (
+                f"the data source has a size of {quantity.format_bytes(source.size_bytes)}, but the claim requests "
+                f"{storage_of(claim)}: create the claim again with a larger request"
+            )
+        elif TRASH_FEATURE not in source.node.status.declared_features:  # introduced together with cloning
+            problem = f"the worker on node {source.node.metadata.name} is too old to clone volumes: upgrade it"
+        else:
+            return self._provision_local(claim, storage_class, source.node, source.location)
+        self._record_event(claim, "Warning", "ProvisioningFailed", problem)
+        return claim
+
     def _provision_local(
-        self, claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node | None
+        self, claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node | None, clone_from: str = ""
     ) -> PersistentVolumeClaim:
-        size_bytes = rules.requested_bytes(claim)
+        layout = rules.requested_layout(claim, storage_class)
+        size_bytes = layout.reserved_bytes
         allowed = [
             each for each in ([node] if node is not None else self._nodes) if rules.allows_node(storage_class, each)
         ]
-        fitting = [each for each in allowed if self._free_bytes(each) >= size_bytes]
+        capable = [each for each in allowed if layout.features <= set(each.status.declared_features)]
+        if allowed and not capable:
+            subject = f"node {node.metadata.name} cannot" if node is not None else "no node can"
+            message = (
+                f"{subject} create {layout.fs_type} volumes: that needs a current worker, loop devices and the file "
+                "system's tools; see `orchestr8 doctor`"
+            )
+            self._record_event(claim, "Warning", "ProvisioningFailed", message)
+            return claim
+        fitting = [each for each in capable if self._free_bytes(each) >= size_bytes]
         if not fitting:
             subject = f"node {node.metadata.name} does not have" if node is not None else "no node has"
             message = f"{subject} {quantity.format_bytes(size_bytes)} free for volumes: see `orchestr8 volume list`"
@@ -248,12 +289,18 @@ class _Binder:
             return claim
         emptiest = max(fitting, key=lambda each: (self._free_bytes(each), each.metadata.name))
         volume = bound_volume(provision_local_volume(claim, storage_class, emptiest), claim, self._now)
+        if clone_from:
+            # An older leader binds the claim before the copy is complete. DIRECTORY_CREATED then stops the node from
+            # starting pods on an empty volume.
+            marks = {CLONE_FROM: clone_from, storage.DIRECTORY_CREATED: "yes"}
+            volume = with_metadata(volume, annotations={**volume.metadata.annotations, **marks})
+            self._record_event(claim, "Normal", "Provisioning", f"copying the data on node {emptiest.metadata.name}")
+        else:
+            message = f"Successfully provisioned volume {volume.metadata.name}"
+            self._record_event(claim, "Normal", "ProvisioningSucceeded", message)
         self._volumes[volume.metadata.name] = volume
-        self._record_event(
-            claim, "Normal", "ProvisioningSucceeded", f"Successfully provisioned volume {volume.metadata.name}"
-        )
         self._writes.append(Create(volume))
-        return bound_claim(claim, volume)
+        return claim if clone_from else bound_claim(claim, volume)
 
     def _free_bytes(self, node: Node) -> int:
         hostname = rules.hostname_of(node)
@@ -262,11 +309,13 @@ class _Binder:
             for each in self._volumes.values()
             if storage.is_locally_provisioned(each) and storage.node_of(each) == hostname
         )
-        return rules.disk_bytes(node) - sum(map(rules.capacity_bytes, ours))
+        return rules.disk_bytes(node) - sum(rules.target_layout(each).reserved_bytes for each in ours)
 
     # -- Shared steps --
 
     def _bind(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
+        if CLONE_FROM in volume.metadata.annotations:
+            return claim
         bound = bound_volume(volume, claim, self._now)
         if bound != volume:
             self._volumes[volume.metadata.name] = bound
@@ -274,32 +323,49 @@ class _Binder:
         return bound_claim(claim, bound)
 
     def _expand(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
-        """Expand the volume to the claim's request, if the class and disk allow it. A directory has no fixed size."""
-        extra_bytes = rules.requested_bytes(claim) - rules.capacity_bytes(volume)
+        """Expand the volume to the claim's request, if the class and disk allow it.
+
+        A directory has no fixed size, so its capacity changes at once. A file system is only marked, which reserves the
+        space, and its capacity changes after the node has grown it (master/volumes/snapshots/).
+        """
+        if not storage.is_locally_provisioned(volume):
+            return claim
+        annotations = {key: value for key, value in volume.metadata.annotations.items() if key != rules.GROW_TO}
+        updated = with_metadata(volume, annotations=annotations)
+        if self._may_expand(claim, volume):
+            if layout_of(volume).fs_type:
+                updated = with_metadata(volume, annotations={**annotations, rules.GROW_TO: storage_of(claim)})
+                self._record_event(claim, "Normal", "Resizing", f"the volume is being resized to {storage_of(claim)}")
+            else:
+                capacity = {**volume.spec.capacity, "storage": storage_of(claim)}
+                updated = change(updated, spec=change(volume.spec, capacity=capacity))
+                message = f"the volume was resized to {storage_of(claim)}"
+                self._record_event(claim, "Normal", "FileSystemResizeSuccessful", message)
+                claim = bound_claim(claim, updated)
+        if updated != volume:
+            self._volumes[volume.metadata.name] = updated
+            self._writes.append(Update(updated))
+        return _with_resizing(claim, rules.GROW_TO in updated.metadata.annotations, self._now)
+
+    def _may_expand(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> bool:
         storage_class = self._classes.get(class_of(claim) or "")
+        requested = VolumeLayout(fs_type=layout_of(volume).fs_type, size_bytes=rules.requested_bytes(claim))
         if (
-            extra_bytes <= 0
-            or not storage.is_locally_provisioned(volume)
+            requested.size_bytes <= rules.capacity_bytes(volume)
             or storage_class is None
             or not storage_class.allow_volume_expansion
         ):
-            return claim
+            return False
+        extra_bytes = requested.reserved_bytes - rules.target_layout(volume).reserved_bytes
         node = rules.node_holding(volume, self._nodes)
-        if node is None or self._free_bytes(node) < extra_bytes:
+        if extra_bytes > 0 and (node is None or self._free_bytes(node) < extra_bytes):
             message = (
                 f"node {storage.node_of(volume)} does not have another {quantity.format_bytes(extra_bytes)} free for "
                 "volumes"
             )
             self._record_event(claim, "Warning", "VolumeResizeFailed", message)
-            return claim
-        spec = msgspec.structs.replace(volume.spec, capacity={**volume.spec.capacity, "storage": storage_of(claim)})
-        larger = msgspec.structs.replace(volume, spec=spec)
-        self._volumes[volume.metadata.name] = larger
-        self._writes.append(Update(larger))
-        self._record_event(
-            claim, "Normal", "FileSystemResizeSuccessful", f"the volume was resized to {storage_of(claim)}"
-        )
-        return bound_claim(claim, larger)
+            return False
+        return True
 
     def _record_event(self, claim: PersistentVolumeClaim, type_: str, reason: str, message: str) -> None:
         """Record an event unless it already exists, because every change to any claim reconciles all claims."""
@@ -307,6 +373,17 @@ class _Binder:
         report = EventReport(EventSubject(claim.kind, meta.name, meta.namespace, meta.uid), type_, reason, message)
         if self._view.get(Event, meta.namespace, event_name(report, NAME, "")) is None:
             self._events.append(PlannedEvent(claim, type_, reason, message))
+
+
+def _with_resizing(claim: PersistentVolumeClaim, is_resizing: bool, now: datetime) -> PersistentVolumeClaim:
+    """Return the claim with or without the condition Resizing."""
+    conditions = tuple(each for each in claim.status.conditions if each.type != "Resizing")
+    if is_resizing == (conditions != claim.status.conditions):
+        return claim
+    if is_resizing:
+        since = to_seconds(now)
+        conditions += (PersistentVolumeClaimCondition(type="Resizing", status="True", last_transition_time=since),)
+    return change(claim, status=change(claim.status, conditions=conditions))
 
 
 def _no_volume_event(claim: PersistentVolumeClaim, storage_class: StorageClass | None) -> tuple[str, str, str]:
@@ -323,7 +400,7 @@ def _no_volume_event(claim: PersistentVolumeClaim, storage_class: StorageClass |
 
 
 def _local_provisioning_problem(claim: PersistentVolumeClaim) -> str:
-    """Return why an empty local directory cannot satisfy the claim, or ""."""
+    """Return why a new local volume cannot satisfy the claim, or ""."""
     if claim.spec.selector is not None:
         return "a claim with a selector can only bind to an existing volume"
     return next((f"{cause.field}: {cause.message}" for cause in find_unsupported(claim)[1]), "")
@@ -354,5 +431,6 @@ def _node_of(side: Object | None) -> str:
 
 
 def _distinct_disk_states(sides: list[Object]) -> int:
-    """Return the number of distinct (disk size, hostname) pairs before and after a node change."""
-    return len({(rules.disk_bytes(side), rules.hostname_of(side)) for side in sides if isinstance(side, Node)})
+    """Return the number of distinct (disk size, hostname, features) states before and after a node change."""
+    nodes = (side for side in sides if isinstance(side, Node))
+    return len({(rules.disk_bytes(each), rules.hostname_of(each), each.status.declared_features) for each in nodes})

@@ -120,7 +120,7 @@ def test_every_rule_names_a_field_that_exists() -> None:
         (
             "PersistentVolumeClaim",
             {"dataSourceRef": {"kind": "A", "name": "s", "namespace": "n"}},
-            "spec.dataSourceRef",
+            "spec.dataSourceRef.namespace",
         ),
         ("PersistentVolume", {"volumeMode": "Block"}, "spec.volumeMode"),
         ("PersistentVolume", {"persistentVolumeReclaimPolicy": "Recycle"}, "spec.persistentVolumeReclaimPolicy"),
