@@ -9,9 +9,9 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import node_of
 from orchestr8.errors import NotFound
 from orchestr8.master.state.volume_backups import NO_TARGET, backup_health
-from orchestr8.master.volume_health.backups import backup_problem, claimed_volumes, describe_backup
-from orchestr8.master.volume_health.availability import unavailable_data
 from orchestr8.master.status.problems.workloads import pending_claims
+from orchestr8.master.volume_health.availability import unavailable_data
+from orchestr8.master.volume_health.backups import backup_problem, claimed_volumes, describe_backup
 from orchestr8.problems import ProblemSubject, problem_json
 from orchestr8.store.view import View
 

@@ -6,8 +6,8 @@ import datetime as dt
 
 from orchestr8.api.storage.volume import node_of
 from orchestr8.master.state.volume_backups import backup_health
-from orchestr8.master.volume_health.backups import ClaimedVolume
 from orchestr8.master.volume_health.availability import unavailable_data
+from orchestr8.master.volume_health.backups import ClaimedVolume
 from orchestr8.store.view import View
 from orchestr8.util.exposition import Exposition
 

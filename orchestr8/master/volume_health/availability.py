@@ -20,8 +20,8 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.volume_backups import backup_health
-from orchestr8.master.volume_health.restore_nodes import NodeSpace, choose_restore_node
 from orchestr8.master.volume_health.backups import ClaimedVolume, claimed_volumes, describe_backup
+from orchestr8.master.volume_health.restore_nodes import NodeSpace, choose_restore_node
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 

@@ -10,7 +10,7 @@ from tests.cluster.api import until
 from tests.cluster.dashboard.workload_pages import check_commands, row
 from tests.cluster.data.servers import garage  # noqa: F401 - a fixture
 from tests.cluster.space import space
-from tests.cluster.volumes.objects import claim, ended, gone, runs, secret, user, volume_of
+from tests.cluster.volumes.objects import claim, ended, runs, secret, user, volume_of
 
 
 def test_pages_show_backups_the_trash_and_restore_commands(cluster, visit, garage):  # noqa: F811
