@@ -1,0 +1,75 @@
+"""A node's backup service on real directories, driven without RPC."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.backup.restic.messages import (
+    BackupRecord,
+    BackupRequest,
+    ListRequest,
+    PruneRequest,
+    Repository,
+    RestoreRequest,
+    Retention,
+    VerifyRequest,
+)
+from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
+from orchestr8.worker.agent.volumes.backups import VolumeBackupService
+from orchestr8.worker.agent.volumes.transfer import VolumeReplacer
+
+VOLUME = "pvc-1"
+
+
+class _Stream:
+    def __init__(self) -> None:
+        self.last: Any = None
+
+    async def send(self, value: Any) -> None:
+        self.last = value
+        await trio.lowlevel.checkpoint()
+
+    async def receive(self) -> Any:
+        await trio.lowlevel.checkpoint()
+        return {"commit": True}
+
+
+class BackupNode:
+    def __init__(self, directory: Path, repository: Repository) -> None:
+        self.repository = repository
+        self.volumes = LinuxVolumes(directory / "state", directory / "run")
+        self.root = Path(self.volumes.root)
+        self.root.mkdir(parents=True, exist_ok=True)
+        (self.root / ".trash").mkdir(exist_ok=True)
+        self._service = VolumeBackupService(self.volumes, VolumeReplacer(self.volumes, Assignments, "w1")).service
+
+    async def files(self) -> Path:
+        return Path(await self.volumes.ensure_directory(VOLUME, make=True))
+
+    async def back_up(self) -> BackupRecord:
+        request = BackupRequest(repository=self.repository, name=VOLUME, volume_uid="uid")
+        return msgspec.convert(await self._call("backup.create", request), BackupRecord)
+
+    async def backups(self) -> list[BackupRecord]:
+        listed = await self._call("backup.list", ListRequest(repository=self.repository))
+        return msgspec.convert(listed, list[BackupRecord])
+
+    async def prune(self, *, last: int) -> None:
+        keep = Retention(last=last, daily=0, weekly=0, monthly=0)
+        await self._call("backup.prune", PruneRequest(repository=self.repository, volume_uid="uid", keep=keep))
+
+    async def verify(self, backup: BackupRecord) -> None:
+        await self._call("backup.verify", VerifyRequest(repository=self.repository, backup=backup))
+
+    async def restore(self, backup: BackupRecord) -> None:
+        await self._call("backup.restore", RestoreRequest(name=VOLUME, repository=self.repository, backup=backup))
+
+    async def _call(self, method: str, request: msgspec.Struct) -> Any:
+        stream = _Stream()
+        await self._service.streams[method](None, msgspec.to_builtins(request), stream)
+        return stream.last.get("result")
