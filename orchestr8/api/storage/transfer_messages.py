@@ -9,11 +9,15 @@ from orchestr8.api.storage.trash_entry import TrashOrigin
 
 
 class ReplaceRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The volume to replace. ``origin`` labels its present data in the trash; a released master sends only ``name``."""
+    """The volume to replace. A released master sends only ``name``.
+
+    ``origin`` labels the present data in the trash. If ``data_is_missing``, pods need not be stopped first.
+    """
 
     name: str
     layout: VolumeLayout = VolumeLayout()
     origin: TrashOrigin | None = None
+    data_is_missing: bool = False
 
 
 class UndeleteRequest(ReplaceRequest, frozen=True, kw_only=True):

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
 
 import click
 
@@ -14,22 +17,64 @@ from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.common import claim_path, format_size, run_with_progress
 from orchestr8.client.failures import from_status
-from orchestr8.errors import Unavailable
+from orchestr8.errors import NotFound, Unavailable
 
 _CHUNK_BYTES = 256 * 1024
+_DATA_IS_LOST = "The current data will be lost."
+_CLAIM = click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
 
 
-@click.command()
-@click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
-@click.argument("file", metavar="FILE", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 volume restore data-db-0 --from latest          # From the newest backup in the target
+  orchestr8 volume restore data-db-0 --from latest --to w2  # On another node, even if its own is gone
+  orchestr8 volume restore data-db-0 db.tar                 # From a file written by `volume backup -o`
+"""
+)
+@_CLAIM
+@click.argument("file", metavar="[FILE]", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.option("--from", "source", metavar="ID", help="`latest`, or the ID of a backup or of a trash entry.")
+@click.option("--to", "node", default="", metavar="NODE", help="Node to restore on; default: its own, if it is ready.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @with_cluster
-def restore(cluster: Cluster, claim: str, file: Path, yes: bool) -> None:
-    """Replace a claim's data with a file from `volume backup`.
+def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None, node: str, yes: bool) -> None:
+    """Replace a claim's data with a backup, a trash entry or a file.
 
-    The claim's pods must be stopped. The restore is atomic: nothing changes until the whole archive has arrived with
-    the correct checksum.
+    The claim's pods keep running until all data has arrived, and are then restarted. If anything fails before that,
+    nothing changes. The replaced data stays in the trash: see `orchestr8 volume list --deleted`.
     """
+    if (file is None) == (not source):
+        raise click.UsageError("give either FILE or --from, for example `--from latest`")
+    if file is not None:
+        _restore_file(cluster, claim, file, node, yes)
+        return
+    path = claim_path(cluster, claim, "restore")
+    plan = run_with_progress(cluster, path, {"source": source, "node": node, "dryRun": True}, "restored")
+    kind = "trash entry" if plan["source"].startswith("trash-") else "backup"
+    described = f"{kind} {plan['source']} of {dt.datetime.fromisoformat(plan['at']).astimezone(dt.UTC):%F %R} UTC"
+    if plan["isOfEarlierVolume"]:
+        described += " (from an earlier claim of this name)"
+    if not yes:
+        click.confirm(
+            f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?", abort=True
+        )
+    done = run_with_progress(cluster, path, {"source": plan["source"], "node": plan["node"]}, "restored")
+    click.echo(f"restored {claim} on {done['node']} from {described}")
+
+
+def _consequences(plan: dict[str, Any]) -> str:
+    sentences = []
+    if plan["previousNode"] not in ("", plan["node"]):
+        sentences.append(f"The volume moves from {plan['previousNode']} to {plan['node']}.")
+    if plan["pods"]:
+        sentences.append(f"These pods are restarted: {', '.join(plan['pods'])}.")
+    if plan["previousNode"]:
+        sentences.append("The current data goes to the trash." if plan["keepsData"] else _DATA_IS_LOST)
+    return " ".join(sentences)
+
+
+def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool) -> None:
     from orchestr8.cli.transport.websocket import STATUS, STDIN, Channels
     from orchestr8.worker.agent.host.volumes.archive import ArchiveCheck
 
@@ -38,15 +83,22 @@ def restore(cluster: Cluster, claim: str, file: Path, yes: bool) -> None:
         check.feed(chunk)
     if problem := check.problem():
         raise Failure(f"{file}: {problem}", "use a file that was written by `orchestr8 volume backup`", 4)
+    path, consequences = claim_path(cluster, claim, "restore"), _DATA_IS_LOST
+    try:
+        plan = run_with_progress(cluster, path, {"node": node, "dryRun": True}, "restored")
+        node, consequences = plan["node"], _consequences(plan)
+    except NotFound:  # a released master has no dry run, and it would ignore --to
+        if node:
+            raise
     if not yes:
         click.confirm(
-            f"This replaces the data of {claim} with the contents of {file}. The current data will be lost. Continue?",
-            abort=True,
+            f"This replaces the data of {claim} with the contents of {file}. {consequences} Continue?", abort=True
         )
+    path += f"?{urlencode({'node': node, 'stopPods': 'true'})}"
     statuses: list[bytes] = []
     size, sent = file.stat().st_size, 0
 
-    with Channels(cluster.api, claim_path(cluster, claim, "restore")) as channels, output.ProgressLine() as progress:
+    with Channels(cluster.api, path) as channels, output.ProgressLine() as progress:
 
         def receive() -> None:
             statuses.extend(data for channel, data in channels.received() if channel == STATUS)
@@ -69,18 +121,32 @@ def restore(cluster: Cluster, claim: str, file: Path, yes: bool) -> None:
     click.echo(f"restored {claim} from {file}")
 
 
-@click.command()
-@click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
-@click.option("--to", "node", required=True, metavar="NODE", help="Node to move the data to.")
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 volume move data-db-0 --to w2 --stop-pods       # Move the data, and its pods, to another node
+  orchestr8 volume move data-db-0 --class disk --stop-pods  # Give the volume a size limit and snapshots
+"""
+)
+@_CLAIM
+@click.option("--to", "node", metavar="NODE", help="Node to move the data to.")
+@click.option("--class", "storage_class", metavar="NAME", help="Storage class to convert the volume to.")
+@click.option("--stop-pods", is_flag=True, help="Stop the claim's pods for the move, and let them start again.")
 @with_cluster
-def move(cluster: Cluster, claim: str, node: str) -> None:
-    """Move a claim's data to another node.
+def move(cluster: Cluster, claim: str, node: str | None, storage_class: str | None, stop_pods: bool) -> None:
+    """Move a claim's data to another node or storage class.
 
-    The claim's pods must be stopped, and they restart on the new node. If anything fails before the copy is complete,
-    nothing changes.
+    The claim's pods must not run during the move. If anything fails before the copy is complete, nothing changes. The
+    old copy stays in the trash.
     """
-    result = run_with_progress(cluster, claim_path(cluster, claim, "move"), {"node": node}, "copied")
-    click.echo(f"moved {claim} to {node}, {format_size(result['bytes'])}")
+    if not node and not storage_class:
+        raise click.UsageError("give --to, --class or both")
+    # A released master rejects fields that it does not know, so send only those that are set.
+    options = {"node": node, "storageClass": storage_class, "stopPods": stop_pods}
+    body = {key: value for key, value in options.items() if value}
+    result = run_with_progress(cluster, claim_path(cluster, claim, "move"), body, "copied")
+    in_class = f" in class {storage_class}" if storage_class else ""
+    click.echo(f"moved {claim} to {node or result['node']}{in_class}, {format_size(result['bytes'])}")
 
 
 def _read_chunks(file: Path) -> Iterator[bytes]:

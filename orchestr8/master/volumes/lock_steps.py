@@ -100,12 +100,14 @@ def check_unused(view: View, volumes: Sequence[PersistentVolume]) -> None:
             )
 
 
-def check_replaceable(pods: Sequence[Pod]) -> None:
-    """Raise Conflict if deleting one of the pods would lose it, or would count as a failure of its Job."""
+def check_replaceable(view: View, volumes: Sequence[PersistentVolume]) -> None:
+    """Raise Conflict if deleting a running pod of the volumes would lose it, or count as a failure of its Job."""
     lost = [
         pod
-        for pod in pods
-        if pod.metadata.deletion_timestamp is None and ((owner := controller_of(pod)) is None or owner.kind == "Job")
+        for pod in pods_using(view, volumes)
+        if pod.metadata.deletion_timestamp is None
+        and _is_on_ready_node(view, pod)
+        and ((owner := controller_of(pod)) is None or owner.kind == "Job")
     ]
     if lost:
         raise Conflict(
@@ -128,8 +130,7 @@ def stop_step(view: View, volumes: Sequence[PersistentVolume], now: dt.datetime)
     stopped: list[Pod] = []
     writes: list[Put | Delete] = []
     for pod in pods_using(view, volumes):
-        node = view.get(Node, "", pod.spec.node_name or "")
-        options = DeleteOptions(grace_period_seconds=None if node is not None and node.is_ready else 0)
+        options = DeleteOptions(grace_period_seconds=None if _is_on_ready_node(view, pod) else 0)
         outcome = deletion.delete(pod, options, now)
         if isinstance(outcome, deletion.RemoveNow) or outcome.obj != pod:
             stopped.append(pod)
@@ -137,6 +138,11 @@ def stop_step(view: View, volumes: Sequence[PersistentVolume], now: dt.datetime)
     if not writes:
         return None
     return TransactionStep(tuple(map(unchanged, stopped[:_PODS_PER_STEP])), tuple(writes[:_PODS_PER_STEP]))
+
+
+def _is_on_ready_node(view: View, pod: Pod) -> bool:
+    node = view.get(Node, "", pod.spec.node_name or "")
+    return node is not None and node.is_ready
 
 
 def _names(pods: Iterable[Pod]) -> str:

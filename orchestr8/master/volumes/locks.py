@@ -81,7 +81,7 @@ class VolumeLocks:
         anything, if a pod would not be created again. When this returns, the lock has just been renewed.
         """
         pods = lock_steps.pods_using(self._store.view(), volumes)
-        lock_steps.check_replaceable(pods)
+        lock_steps.check_replaceable(self._store.view(), volumes)
         seconds = max(map(lock_steps.grace_seconds, pods), default=0) + _STOP_MARGIN_SECONDS
         with trio.move_on_after(seconds):
             while lock_steps.pods_using(self._store.view(), volumes):

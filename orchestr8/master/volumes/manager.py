@@ -1,9 +1,8 @@
-"""Back up, restore and move the data of claims.
+"""Read, restore and move the data of claims.
 
-This module does the I/O, and listing.py makes the decisions. A restore or move locks the volume: pods that use it are
-not scheduled, and a pod that is bound anyway waits on its node. If the master stops renewing the lock, it expires and
-nothing has changed. A node replaces its directory only after all data has arrived, and a single transaction then
-assigns the volume to its new node.
+This module does the I/O, and placement.py makes the decisions. The new data is first copied next to the old, with the
+volume locked. Only then are the pods stopped and the data switched, and a single transaction assigns the volume to its
+new node and releases the lock. If anything fails earlier, the volume is unchanged.
 """
 
 from __future__ import annotations
@@ -12,38 +11,45 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
+import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest
+from orchestr8.api.storage.trash_entry import REPLACED, origin_of
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.backup.restic.messages import BackupRecord, Repository, RestoreRequest
+from orchestr8.errors import Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.master.apiserver.deps import ApiStore, Sessions, WorkerStream
-from orchestr8.master.state.batches import TransactionStep, transaction
-from orchestr8.master.volumes import listing
+from orchestr8.master.apiserver.deps import ApiStore, Sessions
+from orchestr8.master.volumes import listing, lock_steps, placement
 from orchestr8.master.volumes.listing import BoundClaim
-from orchestr8.store.view import View
+from orchestr8.master.volumes.locks import VolumeLocks
+from orchestr8.master.volumes.placement import Destination
+from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.streams import call_node, receive_response
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
 T = TypeVar("T")
 ReadChunk = Callable[[], Awaitable[bytes | None]]
-ReportProgress = Callable[[int], Awaitable[None]]
+FreeVolume = Callable[[], Awaitable[None]]
 
 _USAGE_SECONDS = 10.0
-_RENEW_SECONDS = listing.HOLD_SECONDS / 3
 _CLEANUP_SECONDS = 10.0
-_ATTEMPTS = 10
-_END = {"end": True}
 
 
 class VolumeDataManager:
-    """Operations on the data of claims, over streams to their nodes."""
+    """Operations on the data of claims, over streams to their nodes.
+
+    With ``stop_pods``, an operation stops the pods that use the volume. Otherwise it raises Conflict if there are any.
+    """
 
     def __init__(self, store: ApiStore, sessions: Sessions, clock: Clock, names: NameGenerator) -> None:
         self._store = store
         self._sessions = sessions
         self._clock = clock
-        self._names = names
+        self._locks = VolumeLocks(store, clock, names)
 
     async def list_volumes(self) -> dict[str, Any]:
         """Return ``{volumes, nodes}``. A node that does not respond in time is listed with an error."""
@@ -64,15 +70,16 @@ class VolumeDataManager:
             for node in self._store.view().list(Node):
                 nursery.start_soon(fetch_usage, node.metadata.name)
         view = self._store.view()
-        return {"volumes": listing.volume_rows(view, used), "nodes": listing.node_disk_rows(view, used)}
-
-    def find(self, namespace: str, claim: str) -> BoundClaim:
-        return listing.find(self._store.view(), namespace, claim)
+        return {
+            "volumes": listing.volume_rows(view, used, self._clock.now()),
+            "nodes": listing.node_disk_rows(view, used),
+        }
 
     @asynccontextmanager
     async def read(self, bound: BoundClaim) -> AsyncIterator[ReadChunk]:
         """Stream a claim's current data as an archive, even while pods use it."""
-        async with self._sessions.open_stream(*_stream_arguments(bound.node, "volume.read", bound)) as stream:
+        params = {"name": bound.volume.metadata.name}
+        async with self._sessions.open_stream(bound.node.metadata.name, "volume.read", params) as stream:
 
             async def read_chunk() -> bytes | None:
                 try:
@@ -82,135 +89,155 @@ class VolumeDataManager:
 
             yield read_chunk
 
-    async def restore(self, bound: BoundClaim, read_chunk: ReadChunk) -> int:
-        """Replace the data with the archive, and return its size. Raises Conflict if the claim is in use."""
-        return await self._with_lock(
-            bound, "restore", lambda _mark: self._write(bound, bound.node, read_chunk, _ignore_progress)
-        )
+    async def restore_archive(
+        self, volume: PersistentVolume, to: Destination, read_chunk: ReadChunk, *, stop_pods: bool
+    ) -> int:
+        """Replace the data with the archive, and return its size."""
+        progress = Progress()
 
-    async def move(self, bound: BoundClaim, node_name: str, report_progress: ReportProgress) -> int:
-        """Move the data to that node, or change nothing. ``report_progress`` is called with the bytes sent so far."""
-        to = listing.check_target(self._store.view(), bound, node_name)
+        async def fill(free_volume: FreeVolume) -> int:
+            return await self._write(volume, to, read_chunk, progress, free_volume)
 
-        async def work(mark: str) -> int:
+        return await self._replace(volume, to, "restore", fill, progress, stop_pods=stop_pods)
+
+    async def move(self, bound: BoundClaim, to: Destination, progress: Progress, *, stop_pods: bool) -> int:
+        """Move the data to another node or class, and return its size."""
+
+        async def fill(free_volume: FreeVolume) -> int:
+            await free_volume()  # before reading, or the copy would miss the last writes
+            async with self.read(bound) as read_chunk:
+                return await self._write(bound.volume, to, read_chunk, progress, free_volume)
+
+        operation = f"move-to-{to.node.metadata.name}"
+        return await self._replace(bound.volume, to, operation, fill, progress, stop_pods=stop_pods)
+
+    async def restore_backup(
+        self,
+        volume: PersistentVolume,
+        to: Destination,
+        source: tuple[Repository, BackupRecord],
+        progress: Progress,
+        *,
+        data_is_missing: bool = False,
+    ) -> None:
+        """Replace the data with a backup. If the node has no data for the volume, its pods are just waiting for it."""
+        node, (repository, backup) = to.node.metadata.name, source
+        fields = msgspec.structs.asdict(_replace_request(volume, to)) | {"data_is_missing": data_is_missing}
+        request = msgspec.to_builtins(RestoreRequest(**fields, repository=repository, backup=backup))
+
+        async def fill(free_volume: FreeVolume) -> None:
+            async with self._sessions.open_stream(node, "backup.restore", request) as stream:
+                await receive_response(stream, node, progress.report)
+                if not data_is_missing:
+                    await free_volume()
+                try:
+                    await stream.send({"commit": True})
+                except trio.BrokenResourceError as error:
+                    raise Unavailable(f"node {node} abandoned the restore; the volume was not changed") from error
+                await receive_response(stream, node)
+
+        await self._replace(volume, to, "restore", fill, progress, stop_pods=None if data_is_missing else True)
+
+    async def restore_trash(self, volume: PersistentVolume, to: Destination, entry: str, progress: Progress) -> None:
+        """Replace the data with an entry in the trash of the destination node."""
+        request = UndeleteRequest(**msgspec.structs.asdict(_replace_request(volume, to)), entry=entry)
+
+        async def fill(free_volume: FreeVolume) -> None:
+            await free_volume()
+            await call_node(self._sessions, to.node.metadata.name, "volume.undelete", request)
+
+        await self._replace(volume, to, "restore", fill, progress, stop_pods=True)
+
+    async def _replace(
+        self,
+        volume: PersistentVolume,
+        to: Destination,
+        operation: str,
+        fill: Callable[[FreeVolume], Awaitable[T]],
+        progress: Progress,
+        *,
+        stop_pods: bool | None,
+    ) -> T:
+        """Lock the volume, let ``fill`` replace its data on the destination node, and record the result.
+
+        ``fill`` must call its argument before the node switches to the new data. If ``stop_pods`` is None, pods are
+        ignored.
+        """
+
+        def check_pods() -> None:
+            if stop_pods:
+                lock_steps.check_replaceable(self._store.view(), (volume,))
+            elif stop_pods is not None:
+                lock_steps.check_unused(self._store.view(), (volume,))
+
+        async def work(mark: str) -> T:
+            async def free_volume() -> None:
+                check_pods()
+                progress.step("stopping the pods")
+                await self._locks.stop_pods((volume,), mark)
+                progress.step("switching to the new data")
+
+            check_pods()  # a pod may have been scheduled before the lock was written
             try:
-                async with self.read(bound) as read_chunk:
-                    length_bytes = await self._write(bound, to, read_chunk, report_progress)
-                await self._commit_move(bound, to, mark)
+                result = await fill(free_volume)
+                with trio.move_on_after(_CLEANUP_SECONDS, shield=True) as commit:  # even if the client has left
+                    await self._commit(volume, to, mark)
+                if commit.cancelled_caught:
+                    raise OutcomeUnknown("the masters did not record the change in time: see `orchestr8 volume list`")
+            except OutcomeUnknown:
+                raise  # the volume may yet be assigned to the new copy, so that copy must stay
             except BaseException:
-                await self._delete_partial_copy(bound, to)
+                await self._discard_copy(volume, to)
                 raise
-            return length_bytes
+            return result
 
-        return await self._with_lock(bound, f"move-to-{node_name}", work)
-
-    # -- Helpers --
+        check_pods()
+        return await self._locks.held((volume,), operation, work)
 
     async def _write(
-        self, bound: BoundClaim, node: Node, read_chunk: ReadChunk, report_progress: ReportProgress
+        self,
+        volume: PersistentVolume,
+        to: Destination,
+        read_chunk: ReadChunk,
+        progress: Progress,
+        free_volume: FreeVolume,
     ) -> int:
-        async with self._sessions.open_stream(*_stream_arguments(node, "volume.write", bound)) as stream:
+        node, request = to.node.metadata.name, msgspec.to_builtins(_replace_request(volume, to))
+        async with self._sessions.open_stream(node, "volume.write", request) as stream:
             sent = 0
             try:
                 while (data := await read_chunk()) is not None:
                     await stream.send(data)
                     sent += len(data)
-                    await report_progress(sent)
-                await stream.send(_END)
+                    await progress.report(sent, 0)
+                await free_volume()
+                await stream.send({"end": True})
             except trio.BrokenResourceError:
                 pass  # the node's response contains the error
-            response = await _receive_response(stream, node)
-            return int(response["bytes"])
+            return int((await receive_response(stream, node))["bytes"])
 
-    async def _commit_move(self, bound: BoundClaim, to: Node, mark: str) -> None:
-        """Record the volume's new node in one transaction. If the outcome is unknown, read the state to find out."""
-
-        def step(view: View) -> TransactionStep:
-            return listing.move_step(view, bound.volume, bound.claim, mark, bound.node, to)
-
+    async def _commit(self, volume: PersistentVolume, to: Destination, mark: str) -> None:
+        """Record the new data in one transaction. If the outcome is unknown, read the state to find out."""
         try:
-            await self._propose(step)
+            await self._locks.propose(lambda view: placement.commit_step(view, volume, mark, to))
         except (OutcomeUnknown, Unavailable):
             await self._store.read_barrier()
-            if not listing.is_on(self._store.view(), bound.volume, to):
+            current = lock_steps.current_volume(self._store.view(), volume)
+            if lock_steps.holder_of(current) == mark or not placement.is_on(self._store.view(), volume, to.node):
                 raise
 
-    async def _delete_partial_copy(self, bound: BoundClaim, to: Node) -> None:
-        """Delete a failed move's copy on the target. An unreachable node keeps it until the next move."""
-        if listing.is_on(self._store.view(), bound.volume, to):
+    async def _discard_copy(self, volume: PersistentVolume, to: Destination) -> None:
+        """Move a failed operation's copy on another node to the trash. An unreachable node keeps it."""
+        if placement.is_on(self._store.view(), volume, to.node):
             return
         with trio.move_on_after(_CLEANUP_SECONDS, shield=True):
             try:
-                async with self._sessions.open_stream(*_stream_arguments(to, "volume.remove", bound)) as stream:
-                    await _receive_response(stream, to)
+                await call_node(self._sessions, to.node.metadata.name, "volume.remove", _replace_request(volume, to))
             except Orchestr8Error as error:
                 get_logger().warning(
-                    "cannot delete the copy from a failed move", volume=bound.volume.metadata.name, why=error.message
+                    "cannot discard the copy from a failed move", volume=volume.metadata.name, why=error.message
                 )
 
-    async def _with_lock(self, bound: BoundClaim, operation: str, work: Callable[[str], Awaitable[T]]) -> T:
-        mark = f"{operation}-{self._names.suffix()}"
-        listing.check_unused(self._store.view(), bound)
-        await self._propose(lambda view: listing.hold_step(view, bound.volume, mark, self._clock.now()))
-        results: list[T] = []
-        failures: list[Orchestr8Error] = []
-        try:
-            listing.check_unused(self._store.view(), bound)  # a pod may have been scheduled before the lock was written
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._renew, bound, mark)
-                try:
-                    results.append(await work(mark))
-                except Orchestr8Error as error:
-                    failures.append(error)
-                nursery.cancel_scope.cancel()
-        finally:
-            with trio.move_on_after(_CLEANUP_SECONDS, shield=True):
-                await self._release(bound, mark)
-        if failures:
-            raise failures[0]
-        return results[0]
 
-    async def _renew(self, bound: BoundClaim, mark: str) -> None:
-        while True:
-            await trio.sleep(_RENEW_SECONDS)
-            try:
-                await self._propose(lambda view: listing.hold_step(view, bound.volume, mark, self._clock.now()))
-            except Orchestr8Error as error:
-                get_logger().warning("cannot renew a volume lock", why=error.message)
-
-    async def _release(self, bound: BoundClaim, mark: str) -> None:
-        try:
-            await self._propose(lambda view: listing.release_step(view, bound.volume, mark))
-        except Orchestr8Error as error:  # the lock expires anyway
-            get_logger().warning("cannot release a volume lock", why=error.message)
-
-    async def _propose(self, step: Callable[[View], TransactionStep | None]) -> None:
-        """Propose a step, recomputing it after each conflict. Raises Conflict if every attempt fails."""
-        for attempt in range(_ATTEMPTS):
-            decided = step(self._store.view())
-            if decided is None:
-                return
-            try:
-                await self._store.propose(transaction(self._names.uid(), [decided]))
-                return
-            except (Conflict, NotFound, AlreadyExists):
-                if attempt == _ATTEMPTS - 1:
-                    raise
-
-
-def _stream_arguments(node: Node, method: str, bound: BoundClaim) -> tuple[str, str, dict[str, Any]]:
-    return node.metadata.name, method, {"name": bound.volume.metadata.name}
-
-
-async def _receive_response(stream: WorkerStream, node: Node) -> Mapping[str, Any]:
-    try:
-        response: Mapping[str, Any] = await stream.receive()
-    except trio.EndOfChannel as error:
-        raise Unavailable(
-            f"node {node.metadata.name} closed the stream without a response; nothing was changed"
-        ) from error
-    return response
-
-
-async def _ignore_progress(sent_bytes: int) -> None:
-    await trio.lowlevel.checkpoint()
+def _replace_request(volume: PersistentVolume, to: Destination) -> ReplaceRequest:
+    return ReplaceRequest(name=volume.metadata.name, layout=to.layout, origin=origin_of(volume, REPLACED))

@@ -4,7 +4,9 @@
     GET  volumes/NS/CLAIM/backup            the data as an archive (worker/agent/host/volumes/archive.py)
     GET  volumes/NS/CLAIM/restore           a WebSocket: the client sends an archive on channel 0 and closes it;
                                             the server responds with a Status on channel 3
-    POST volumes/NS/CLAIM/move  {node}      one JSON object per line: {"bytes": ...}, then {"result"} or {"error"}
+                                            (query: node=NAME, stopPods=true)
+    POST volumes/NS/CLAIM/restore           restore from the target or the trash (restore.py), with progress.py's lines
+    POST volumes/NS/CLAIM/move              {node, storageClass, stopPods}; the response is like that of a restore
 
 Everything except the list is limited to administrators, because a client that can read or replace the data of every
 claim can do almost anything.
@@ -12,14 +14,14 @@ claim can do almost anything.
 
 from __future__ import annotations
 
+import functools
 from typing import Any
 
 import msgspec
-import trio
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status
-from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -34,18 +36,22 @@ from orchestr8.master.apiserver.messages import (
 )
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
+from orchestr8.master.volumes import listing, placement
 from orchestr8.master.volumes.backups.route import answer_backups
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.manager import VolumeDataManager
+from orchestr8.master.volumes.progress import Progress, progress_response
+from orchestr8.master.volumes.restore import ClaimRestore, RestoreParams
 
 SUBPROTOCOL = "v5.channel.k8s.io"
 _OCTETS = "application/octet-stream"
 _DATA, _STATUS, _CLOSE = 0, 3, 255
-_PROGRESS_SECONDS = 1.0
 
 
-class _MoveParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    node: str
+class _MoveParams(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    node: str = ""
+    storage_class: str = ""
+    stop_pods: bool = False
 
 
 class VolumeHandler:
@@ -68,14 +74,18 @@ class VolumeHandler:
                 await self._store.read_barrier()
                 if verb in ("backups", "repository"):
                     return answer_backups(self._deps, request.method, namespace, claim, verb)
-                bound = self._manager.find(namespace, claim)
+                restore = ClaimRestore(self._deps, namespace, claim)
+                match request.method, verb:
+                    case "GET", "restore":
+                        return self._restore_archive(request, restore)
+                    case "POST", "restore":
+                        return progress_response(functools.partial(restore.run, request.json(RestoreParams)))
+                bound = listing.find(self._store.view(), namespace, claim)
                 match request.method, verb:
                     case "GET", "backup":
                         return self._backup(bound)
-                    case "GET", "restore":
-                        return self._restore(request, bound)
                     case "POST", "move":
-                        return self._move(bound, request.json(_MoveParams).node)
+                        return self._move(bound, request.json(_MoveParams))
         raise NotFound(NO_SUCH_RESOURCE)
 
     async def _list(self, send: Send) -> None:
@@ -89,7 +99,9 @@ class VolumeHandler:
 
         return StreamResponse(run, content_type=_OCTETS)
 
-    def _restore(self, request: Request, bound: BoundClaim) -> SocketResponse:
+    def _restore_archive(self, request: Request, restore: ClaimRestore) -> SocketResponse:
+        to = restore.destination(request.query.text("node"))
+        stop_pods = request.query.flag("stopPods")
         if not request.upgrade or SUBPROTOCOL not in request.subprotocols:
             raise BadRequest(f"a restore requires a WebSocket with {SUBPROTOCOL}")
 
@@ -108,7 +120,8 @@ class VolumeHandler:
                 raise BadRequest(f"channel {message[0]} is unknown: only channel 0 carries data")
 
             try:
-                length_bytes = await self._manager.restore(bound, next_chunk)
+                volume = await restore.provisioned(to)
+                length_bytes = await self._manager.restore_archive(volume, to, next_chunk, stop_pods=stop_pods)
                 status = Status(status="Success", message=str(length_bytes))
             except Orchestr8Error as error:
                 status = status_of(error)
@@ -116,26 +129,10 @@ class VolumeHandler:
 
         return SocketResponse(run, SUBPROTOCOL)
 
-    def _move(self, bound: BoundClaim, node: str) -> StreamResponse:
-        async def run(send: Send) -> None:
-            reported_at = trio.current_time()
+    def _move(self, bound: BoundClaim, params: _MoveParams) -> StreamResponse:
+        async def move(progress: Progress) -> dict[str, Any]:
+            to = placement.move_destination(self._store.view(), bound, params.node, params.storage_class)
+            length_bytes = await self._manager.move(bound, to, progress, stop_pods=params.stop_pods)
+            return {"bytes": length_bytes, "node": to.node.metadata.name}
 
-            async def write_line(value: Any) -> None:
-                await send(msgspec.json.encode(value) + b"\n")
-
-            async def report(sent_bytes: int) -> None:
-                nonlocal reported_at
-                if trio.current_time() - reported_at >= _PROGRESS_SECONDS:
-                    reported_at = trio.current_time()
-                    try:
-                        await write_line({"bytes": sent_bytes})
-                    except ClientGone as error:
-                        raise Unavailable("the client disconnected; nothing was changed") from error
-
-            try:
-                last_line: Any = {"result": {"bytes": await self._manager.move(bound, node, report)}}
-            except Orchestr8Error as error:
-                last_line = {"error": status_of(error)}
-            await write_line(last_line)
-
-        return StreamResponse(run)
+        return progress_response(move)

@@ -72,7 +72,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
     until(
         "the old directory is removed from the source",
         lambda: (directory_on(host(cluster, source), before), volume_of(here, "data")["metadata"]["annotations"]),
-        holds=lambda state: not state[0] and "orchestr8.io/left-on" not in state[1],
+        holds=lambda state: not state[0] and "orchestr8.io/stale-on" not in state[1],
     )
     here.create(user("moved", "data", "cat /data/f; stat -c '%u %g %a' /data/d", restartPolicy="Never"))
     assert output(cluster, here, "moved") == ["one", "7 8 2750"]

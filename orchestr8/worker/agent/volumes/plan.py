@@ -227,7 +227,7 @@ def _plan_claim(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Co
     reference = volume.spec.claim_ref
     if reference is None or reference.uid != claim.metadata.uid:
         raise VolumePending(f'persistentvolume "{volume.metadata.name}" is not bound to claim "{name}"')
-    if storage.BUSY in volume.metadata.annotations:
+    if {storage.BUSY, storage.RESTORE_PENDING} & volume.metadata.annotations.keys():
         raise VolumePending(f'the data of persistentvolumeclaim "{name}" is being moved or restored')
     if "ReadWriteOncePod" in claim.spec.access_modes and (other := _competing_pod(pod, name, assignments, prepared)):
         raise VolumeFailed(

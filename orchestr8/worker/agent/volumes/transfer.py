@@ -64,7 +64,8 @@ class VolumeReplacer:
                     await stream.receive()
                 except trio.EndOfChannel:
                     raise BadRequest("the master did not confirm the restore; the volume was not changed") from None
-                await self.wait_until_replaceable(request.name)
+                if not request.data_is_missing:
+                    await self.wait_until_replaceable(request.name)
                 await staging.publish(self.origin(request))
         await stream.send({})
 

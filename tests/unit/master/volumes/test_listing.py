@@ -12,10 +12,12 @@ from orchestr8.api.cluster.node import Node, NodeCondition
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.controllers.storage import volume_binding
 from orchestr8.master.state.batches import TransactionStep
-from orchestr8.master.volumes import listing
+from orchestr8.master.volumes import listing, lock_steps, placement
+from orchestr8.master.volumes.placement import Destination
 from orchestr8.store.command import Key, Txn
 from tests.support.controllers.cluster import World
 from tests.support.volumes.objects import claim, local_class, node, pod, volume
@@ -50,14 +52,14 @@ def busy(made: World) -> str:
 def test_hold_is_exclusive_and_only_its_owner_can_release_it() -> None:
     made = world()
     bound = bound_claim(made)
-    write(made, listing.hold_step(made.view, bound.volume, "move-1", NOON))
+    write(made, lock_steps.hold_step(made.view, [bound.volume], "move-1", NOON))
     assert busy(made) == "2026-01-01T12:00:30+00:00 move-1"
-    write(made, listing.hold_step(made.view, bound.volume, "move-1", NOON + dt.timedelta(seconds=10)))
+    write(made, lock_steps.hold_step(made.view, [bound.volume], "move-1", NOON + dt.timedelta(seconds=10)))
     assert busy(made).startswith("2026-01-01T12:00:40")
     with pytest.raises(Conflict, match="busy: move-1"):
-        listing.hold_step(made.view, bound.volume, "restore-2", NOON)
-    assert listing.release_step(made.view, bound.volume, "restore-2") is None
-    write(made, listing.release_step(made.view, bound.volume, "move-1"))
+        lock_steps.hold_step(made.view, [bound.volume], "restore-2", NOON)
+    assert lock_steps.release_step(made.view, [bound.volume], "restore-2") is None
+    write(made, lock_steps.release_step(made.view, [bound.volume], "move-1"))
     assert busy(made) == ""
 
 
@@ -65,55 +67,55 @@ def test_a_moved_volume_changes_its_node_path_and_hold_in_one_write() -> None:
     made = world()
     bound, to = bound_claim(made), made.view.get(Node, "", "w2")
     assert to is not None
-    write(made, listing.hold_step(made.view, bound.volume, "move-1", NOON))
-    write(made, listing.move_step(made.view, bound.volume, bound.claim, "move-1", bound.node, to))
+    write(made, lock_steps.hold_step(made.view, [bound.volume], "move-1", NOON))
+    write(made, placement.commit_step(made.view, bound.volume, "move-1", Destination(to, VolumeLayout())))
     now = bound_claim(made)
     assert now.node.metadata.name == "w2" and busy(made) == ""
     assert (
-        now.volume.metadata.annotations[storage.LEFT_ON] == "w1"
+        now.volume.metadata.annotations[storage.STALE_ON] == "w1"
         and storage.DIRECTORY_CREATED in now.volume.metadata.annotations
     )
     assert now.claim.metadata.annotations[storage.SELECTED_NODE] == "w2"
-    assert listing.is_on(made.view, bound.volume, to)
+    assert placement.is_on(made.view, bound.volume, to)
 
 
 def test_move_fails_if_its_hold_was_lost() -> None:
     made = world()
     bound, to = bound_claim(made), made.view.get(Node, "", "w2")
     assert to is not None
-    with pytest.raises(Conflict, match="was lost before the move finished"):
-        listing.move_step(made.view, bound.volume, bound.claim, "move-1", bound.node, to)
+    with pytest.raises(Conflict, match="was lost before the operation finished"):
+        placement.commit_step(made.view, bound.volume, "move-1", Destination(to, VolumeLayout()))
 
 
 def test_claim_in_use_is_rejected() -> None:
     made = world(pod("user", "data", on="w1", phase="Running"), pod("done", "data", on="w1", phase="Succeeded"))
     with pytest.raises(Conflict, match="in use by user: stop the workload first"):
-        listing.check_unused(made.view, bound_claim(made))
+        lock_steps.check_unused(made.view, [bound_claim(made).volume])
     made.put(pod("user", "data", on="w1", phase="Failed"))
-    listing.check_unused(made.view, bound_claim(made))
+    lock_steps.check_unused(made.view, [bound_claim(made).volume])
 
 
 def test_target_must_be_another_ready_node_with_free_space() -> None:
     made = world()
     bound = bound_claim(made)
-    assert listing.check_target(made.view, bound, "w2").metadata.name == "w2"
+    assert placement.move_destination(made.view, bound, "w2", "").node.metadata.name == "w2"
     with pytest.raises(BadRequest, match="is already on node w1"):
-        listing.check_target(made.view, bound, "w1")
+        placement.move_destination(made.view, bound, "w1", "")
     with pytest.raises(NotFound):
-        listing.check_target(made.view, bound, "w3")
+        placement.move_destination(made.view, bound, "w3", "")
     made.put(node("w2", "3Gi"))
     with pytest.raises(BadRequest, match="not have enough free space"):
-        listing.check_target(made.view, bound, "w2")
+        placement.move_destination(made.view, bound, "w2", "")
     made.put(with_metadata(node("w2"), annotations={}))
     with pytest.raises(BadRequest, match="does not support volumes"):
-        listing.check_target(made.view, bound, "w2")
+        placement.move_destination(made.view, bound, "w2", "")
     silent = NodeCondition(type="Ready", status="Unknown")
     unready = msgspec.structs.replace(
         node("w2"), status=msgspec.structs.replace(node("w2").status, conditions=(silent,))
     )
     made.put(unready)
     with pytest.raises(BadRequest, match="not ready"):
-        listing.check_target(made.view, bound, "w2")
+        placement.move_destination(made.view, bound, "w2", "")
 
 
 def test_only_claims_with_local_volumes_can_be_used() -> None:
@@ -135,7 +137,7 @@ def test_list_shows_nodes_usage_and_stray_directories() -> None:
     made = world(pod("user", "data", on="w1", phase="Running"), volume("theirs"))
     name = bound_claim(made).volume.metadata.name
     used: dict[str, Any] = {"w1": {name: 4096, "old": 7}, "w2": "no answer"}
-    listed = {entry.volume: entry for entry in listing.volume_rows(made.view, used)}
+    listed = {entry.volume: entry for entry in listing.volume_rows(made.view, used, NOON)}
     assert (listed[name].node, listed[name].used_bytes, listed[name].pods) == ("w1", 4096, ("user",))
     assert listed[name].capacity_bytes == 4 << 30
     assert listed["theirs"].used_bytes is None

@@ -9,17 +9,20 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
+import msgspec
 import pytest
 import trio
 
-from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.node import Node, NodeStatus
 from orchestr8.api.core.namespace import Namespace
-from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.meta import ObjectMeta, OwnerReference, with_metadata
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.controllers.storage import volume_binding
-from orchestr8.master.volumes import listing
+from orchestr8.master.volumes import listing, lock_steps, placement
 from orchestr8.master.volumes.manager import VolumeDataManager
+from orchestr8.master.volumes.progress import Progress
 from orchestr8.store.command import Key, Result, Txn
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import system_name_generator
@@ -96,7 +99,30 @@ class Ground:
         return listing.find(self.store.view(), "default", "data")
 
     async def move(self, tell: Callable[[int], Awaitable[None]] | None = None) -> int:
-        return await self.work.move(self.bound, "w2", tell or quietly)
+        class Reported(Progress):
+            async def report(self, done_bytes: int, total_bytes: int) -> None:
+                await (tell or quietly)(done_bytes)
+
+        return await self.work.move(self.bound, self.to("w2"), Reported(), stop_pods=False)
+
+    def to(self, name: str = "") -> placement.Destination:
+        return placement.destination(self.store.view(), self.bound.volume, name)
+
+    async def restore(self, *chunks: bytes, stop_pods: bool = False) -> int:
+        remaining = list(chunks)
+
+        async def read_chunk() -> bytes | None:
+            await trio.lowlevel.checkpoint()
+            return remaining.pop(0) if remaining else None
+
+        return await self.work.restore_archive(self.bound.volume, self.to(), read_chunk, stop_pods=stop_pods)
+
+    def add_pod(self, owner: str) -> None:
+        owners = (OwnerReference(api_version="apps/v1", kind=owner, name="db", uid="1", controller=True),)
+        self.store.put(with_metadata(pod("db-0", "data", on="w1", phase="Running"), owner_references=owners))
+
+    def power_off(self, name: str) -> None:
+        self.store.put(msgspec.structs.replace(node(name, "9Gi"), status=NodeStatus()))
 
     def is_as_it_was(self) -> bool:
         bound = self.bound
@@ -114,7 +140,7 @@ async def test_move_copies_the_data_and_repins_the_volume(autojump_clock: trio.a
     assert await ground.move() == 9
     bound = ground.bound
     assert bound.node.metadata.name == "w2" and ground.nodes.data["w2"] == {ground.name: b"some data"}
-    assert bound.volume.metadata.annotations[storage.LEFT_ON] == "w1"
+    assert bound.volume.metadata.annotations[storage.STALE_ON] == "w1"
     assert storage.BUSY not in bound.volume.metadata.annotations
 
 
@@ -190,18 +216,66 @@ async def test_pod_scheduled_just_before_the_hold_aborts_the_move(autojump_clock
 
 
 async def test_restore_replaces_the_data_or_reports_the_error(autojump_clock: trio.abc.Clock) -> None:
-    async def two() -> bytes | None:
-        await trio.lowlevel.checkpoint()
-        return pieces.pop(0) if pieces else None
-
-    ground, pieces = Ground(), [b"new", b"er"]
-    assert await ground.work.restore(ground.bound, two) == 5
+    ground = Ground()
+    assert await ground.restore(b"new", b"er") == 5
     assert ground.nodes.data["w1"] == {ground.name: b"newer"}
     ground.nodes.broken[("w1", "volume.write")] = BadRequest("the checksum does not match")
-    pieces = [b"bad"]
     with pytest.raises(BadRequest, match="checksum"):
-        await ground.work.restore(ground.bound, two)
+        await ground.restore(b"bad")
     assert storage.BUSY not in ground.bound.volume.metadata.annotations
+
+
+async def test_restore_switches_only_after_the_pods_have_stopped(autojump_clock: trio.abc.Clock) -> None:
+    ground = Ground()
+    ground.add_pod("StatefulSet")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(lambda: ground.restore(b"new", stop_pods=True))
+        await trio.sleep(25)
+        (stopping,) = ground.store.view().list(Pod)
+        assert stopping.metadata.deletion_grace_period_seconds == 30
+        assert ground.nodes.data["w1"] == {ground.name: b"some data"}
+        ground.store.put(msgspec.structs.replace(stopping, status=pod("db-0", phase="Succeeded").status))
+    assert ground.nodes.data["w1"] == {ground.name: b"new"}
+    assert storage.BUSY not in ground.bound.volume.metadata.annotations
+
+
+async def test_pod_that_never_stops_fails_the_restore(autojump_clock: trio.abc.Clock) -> None:
+    ground = Ground()
+    ground.add_pod("StatefulSet")
+    with pytest.raises(Conflict, match="in use by db-0"):
+        await ground.restore(b"new", stop_pods=True)
+    assert ground.is_as_it_was()
+
+
+async def test_restore_does_not_delete_the_pod_of_a_job(autojump_clock: trio.abc.Clock) -> None:
+    ground = Ground()
+    ground.add_pod("Job")
+    with pytest.raises(Conflict, match="db-0, which no workload would start again"):
+        await ground.restore(b"new", stop_pods=True)
+    assert ground.is_as_it_was() and ground.store.view().list(Pod)[0].metadata.deletion_timestamp is None
+
+
+async def test_restore_leaves_a_dead_node_and_its_pod_behind(autojump_clock: trio.abc.Clock) -> None:
+    ground = Ground()
+    ground.add_pod("StatefulSet")
+    ground.power_off("w1")
+    with pytest.raises(BadRequest, match="orchestr8 volume restore data -n default --from latest"):
+        placement.move_destination(ground.store.view(), ground.bound, "w2", "")
+    await ground.restore(b"new", stop_pods=True)
+    assert ground.bound.node.metadata.name == "w2" and not ground.store.view().list(Pod)
+    assert ground.nodes.data == {"w1": {ground.name: b"some data"}, "w2": {ground.name: b"new"}}
+    assert storage.stale_nodes(ground.bound.volume) == {"w1"}
+
+
+async def test_lost_lock_cancels_the_move(autojump_clock: trio.abc.Clock) -> None:
+    async def expire(sent_bytes: int) -> None:
+        ground.store.put(lock_steps.without_lock(ground.bound.volume))
+        await trio.sleep_forever()
+
+    ground = Ground()
+    with pytest.raises(Conflict, match="was lost"):
+        await ground.move(expire)
+    assert ground.is_as_it_was()
 
 
 async def test_list_reports_usage_and_unavailable_nodes(autojump_clock: trio.abc.Clock) -> None:

@@ -15,6 +15,8 @@ from pathlib import Path
 import pytest
 import trio
 
+from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
 from orchestr8.worker.agent.host.volumes import archive
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, NfsShare, VolumeFailed
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
@@ -36,8 +38,8 @@ async def test_directory_is_created_once_and_accessible_only_to_root(volumes: Li
     assert await volumes.ensure_directory("pv", make=False) == str(path)
     assert await volumes.directories() == {"pv"} and await volumes.directory_bytes("pv") > 0
     assert Path(volumes.root).stat().st_mode & 0o777 == 0o700
-    await volumes.remove("pv")
-    await volumes.remove("pv")
+    await volumes.remove(TrashOrigin(volume="pv", reason=DELETED))
+    await volumes.remove(TrashOrigin(volume="pv", reason=DELETED))
     assert await volumes.directories() == frozenset()
 
 
@@ -48,7 +50,7 @@ async def test_lost_directory_is_not_silently_recreated(volumes: LinuxVolumes) -
 
 @pytest.mark.parametrize("name", ["", "..", "../x", "a/b", "/etc", "A", "x" * 300])
 async def test_volume_name_cannot_escape_the_volumes_directory(name: str, volumes: LinuxVolumes) -> None:
-    for verb in (volumes.ensure_directory(name, make=True), volumes.remove(name)):
+    for verb in (volumes.ensure_directory(name, make=True), volumes.remove(TrashOrigin(volume=name, reason=DELETED))):
         with pytest.raises(VolumeFailed, match="not a valid volume name"):
             await verb
 
@@ -155,10 +157,10 @@ async def archived(volumes: LinuxVolumes, name: str) -> bytes:
 
 
 async def restore(volumes: LinuxVolumes, name: str, data: bytes) -> None:
-    async with volumes.write(name) as receiver:
+    async with volumes.write(name, VolumeLayout()) as receiver:
         for start in range(0, len(data), 700):
             await receiver.send(data[start : start + 700])
-        await receiver.finish()
+        await receiver.finish(TrashOrigin(volume="pv", reason=REPLACED))
 
 
 async def test_archive_round_trip_preserves_all_attributes(volumes: LinuxVolumes) -> None:
@@ -201,7 +203,7 @@ async def test_interrupted_restore_leaves_nothing_behind(volumes: LinuxVolumes) 
     root = Path(await volumes.ensure_directory("pv", make=True))
     data = await archived(volumes, "pv")
     with trio.CancelScope() as scope:
-        async with volumes.write("pv") as receiver:
+        async with volumes.write("pv", VolumeLayout()) as receiver:
             await receiver.send(data[:700])
             scope.relative_deadline = 0.2  # starts only once the restore is under way
             await trio.sleep_forever()

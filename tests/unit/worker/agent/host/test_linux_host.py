@@ -14,6 +14,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.worker.agent.host import linux
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed, VolumeFile
@@ -63,7 +64,7 @@ async def test_volume_with_deeply_nested_directories_is_removed(host: LinuxHost)
         await host.volumes.apply_fs_group(
             "uid", "data", await host.volumes.ensure_directory("data", make=False), FsGroupOwnership(gid=1000)
         )
-    await host.volumes.remove("data")
+    await host.volumes.remove(TrashOrigin(volume="data", reason=DELETED))
     assert await host.volumes.directories() == frozenset()
 
 

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from tests.fakes.volumes import FakeVolumes
@@ -35,17 +37,17 @@ async def test_directory_is_created_only_on_request(volumes: VolumeHost) -> None
 
 async def test_remove_is_idempotent(volumes: VolumeHost) -> None:
     await volumes.ensure_directory("pv", make=True)
-    await volumes.remove("pv")
-    await volumes.remove("pv")
+    await volumes.remove(TrashOrigin(volume="pv", reason=DELETED))
+    await volumes.remove(TrashOrigin(volume="pv", reason=DELETED))
     assert await volumes.directories() == frozenset() and await volumes.directory_bytes("pv") == 0
 
 
 async def test_archive_restores_into_another_volume(volumes: VolumeHost) -> None:
     await volumes.ensure_directory("pv", make=True)
-    async with volumes.write("copy") as receiver:
+    async with volumes.write("copy", VolumeLayout()) as receiver:
         for piece in await archived(volumes, "pv"):
             await receiver.send(piece)
-        await receiver.finish()
+        await receiver.finish(TrashOrigin(volume="pv", reason=REPLACED))
     assert await volumes.directories() == {"pv", "copy"}
 
 
@@ -53,9 +55,9 @@ async def test_truncated_archive_changes_nothing(volumes: VolumeHost) -> None:
     await volumes.ensure_directory("pv", make=True)
     whole = b"".join(await archived(volumes, "pv"))
     with pytest.raises(VolumeFailed):
-        async with volumes.write("copy") as receiver:
+        async with volumes.write("copy", VolumeLayout()) as receiver:
             await receiver.send(whole[:-1])
-            await receiver.finish()
+            await receiver.finish(TrashOrigin(volume="pv", reason=REPLACED))
     assert await volumes.directories() == {"pv"}
 
 

@@ -1,0 +1,107 @@
+"""The leader's task that restores the volumes which `master init --restore --with-volumes` has marked.
+
+A marked volume keeps its pods waiting. If its node still has the data, that data is newer than any backup and is kept.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import trio
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.meta import with_metadata
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.backup.restic.address import volume_repository
+from orchestr8.errors import Conflict, Expired, Orchestr8Error
+from orchestr8.logs import get_logger
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.scheduler.volume_matching import node_holding
+from orchestr8.master.state.backup_target import target_repository
+from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.events import record_events
+from orchestr8.master.volumes import lock_steps, placement
+from orchestr8.master.volumes.backups.catalog import list_backups
+from orchestr8.master.volumes.locks import VolumeLocks
+from orchestr8.master.volumes.manager import VolumeDataManager
+from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.restore import LATEST, choose_backup
+from orchestr8.master.volumes.streams import receive_response
+from orchestr8.store.command import Key
+from orchestr8.store.plan import PlannedEvent
+from orchestr8.store.view import View
+
+OWN_NODE_SECONDS = 120.0  # how long a volume waits for its own node once another one is ready
+_POLL_SECONDS, _RETRY_SECONDS = 1.0, 30.0
+_TOPIC = Key("PersistentVolume", "", "")
+
+
+async def run_pending_restores(deps: ApiDeps) -> None:
+    """Restore marked volumes, one at a time, until cancelled."""
+    retry_at: dict[str, float] = {}
+    ready_since: float | None = None
+    while True:
+        view = deps.store.view()
+        pending = [each for each in view.list(PersistentVolume) if storage.RESTORE_PENDING in each.metadata.annotations]
+        if not pending:
+            retry_at, ready_since = {}, None
+            with suppress(Expired):
+                async with deps.store.watch(view.revision, _TOPIC) as changes:
+                    await anext(changes)
+            continue
+        if ready_since is None and any(node.is_ready for node in view.list(Node)):
+            ready_since = trio.current_time()
+        for volume in pending:
+            own = node_holding(volume, deps.store.view().list(Node))
+            own = own if own is not None and own.is_ready else None
+            has_waited = ready_since is not None and trio.current_time() - ready_since >= OWN_NODE_SECONDS
+            if (own is None and not has_waited) or trio.current_time() < retry_at.get(volume.metadata.name, 0):
+                continue
+            try:
+                await _record(deps, volume, "Normal", "VolumeRestored", await _restore(deps, volume, own))
+            except Orchestr8Error as error:
+                retry_at[volume.metadata.name] = trio.current_time() + _RETRY_SECONDS
+                await _record(deps, volume, "Warning", "VolumeRestoreFailed", error.message)
+        await trio.sleep(_POLL_SECONDS)
+
+
+async def _restore(deps: ApiDeps, volume: PersistentVolume, own: Node | None) -> str:
+    """Restore one volume, or just remove its mark if there is nothing to restore. Return what was done."""
+
+    def unmark(view: View) -> TransactionStep:
+        current = lock_steps.current_volume(view, volume)
+        kept = {key: value for key, value in current.metadata.annotations.items() if key != storage.RESTORE_PENDING}
+        return lock_steps.put_step([with_metadata(current, annotations=kept)])
+
+    locks, claim = VolumeLocks(deps.store, deps.clock, deps.names), volume.spec.claim_ref
+    if claim is None or (own is not None and await _has_data(deps, own, volume)):
+        await locks.propose(unmark)
+        return "nothing was restored, because the node still has the data or the volume has no claim"
+    view, namespace, name = deps.store.view(), claim.namespace or "", claim.name or ""
+    repository = target_repository(view, volume_repository(namespace, name))
+    to = placement.destination(view, volume, needs_restic=True)
+    backups = await list_backups(view, deps.sessions, to.node.metadata.name, namespace, name)
+    if not backups and storage.DIRECTORY_CREATED not in volume.metadata.annotations:
+        await locks.propose(unmark)
+        return "nothing was restored, because the volume has never held data"
+    backup = choose_backup(backups, LATEST, volume)
+    current = lock_steps.current_volume(deps.store.view(), volume)
+    is_own = placement.is_on(view, volume, to.node)
+    if storage.RESTORE_PENDING not in current.metadata.annotations or is_own != (own is not None):
+        raise Conflict("the volume or its node changed while the restore was being prepared")
+    manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
+    await manager.restore_backup(volume, to, (repository, backup), Progress(), data_is_missing=is_own)
+    return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}"
+
+
+async def _has_data(deps: ApiDeps, node: Node, volume: PersistentVolume) -> bool:
+    async with deps.sessions.open_stream(node.metadata.name, "volume.usage", {}) as stream:
+        return volume.metadata.name in await receive_response(stream, node.metadata.name)
+
+
+async def _record(deps: ApiDeps, volume: PersistentVolume, kind: str, reason: str, message: str) -> None:
+    get_logger().info("pending restore of a volume", volume=volume.metadata.name, outcome=reason, detail=message)
+    note = ("volume-restore", PlannedEvent(volume, kind, reason, message))
+    with suppress(Orchestr8Error):
+        await deps.store.propose(record_events(deps.store.view(), [note], deps.clock.now(), deps.names))

@@ -1,0 +1,208 @@
+"""Chooses and checks the node and class that a restore or move writes to, and records the result. Pure."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+import msgspec
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.meta import Object, ObjectMeta, with_metadata
+from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod
+from orchestr8.api.pods.volume_claims import claims_of, uses_claim
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import BTRFS, RESTIC_FEATURE, VolumeLayout, layout_of
+from orchestr8.api.storage.volume import (
+    LocalVolumeSource,
+    PersistentVolume,
+    PersistentVolumeSpec,
+    StorageClass,
+    VolumeNodeAffinity,
+)
+from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.errors import BadRequest, NotFound
+from orchestr8.master.scheduler import volume_matching as rules
+from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.volumes import lock_steps
+from orchestr8.master.volumes.listing import BoundClaim
+from orchestr8.store.view import View
+
+_Stored = TypeVar("_Stored", PersistentVolume, PersistentVolumeClaim)
+
+
+class Destination(msgspec.Struct, frozen=True):
+    """Where a volume's data will be. ``storage_class`` is set if the volume changes its class."""
+
+    node: Node
+    layout: VolumeLayout
+    storage_class: StorageClass | None = None
+
+
+def destination(
+    view: View, volume: PersistentVolume, node_name: str = "", class_name: str = "", *, needs_restic: bool = False
+) -> Destination:
+    """Return the named node, else the volume's own if it is ready, else the best other. Raises NotFound, BadRequest."""
+    layout, storage_class = _layout_in_class(view, volume, class_name)
+    features = layout.features | ({RESTIC_FEATURE} if needs_restic else set())
+    own = rules.node_holding(volume, view.list(Node))
+    node = view.get(Node, "", node_name) if node_name else own if own is not None and own.is_ready else None
+    if node is None and node_name:
+        raise NotFound(f'node "{node_name}" not found')
+    if node is None:
+        node = _best_node(view, volume, layout, features)
+    elif problem := _node_problem(view, volume, node, layout, features):
+        raise BadRequest(problem)
+    return Destination(node, layout, storage_class)
+
+
+def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: str) -> Destination:
+    """Return the destination of a move, which must differ from the present one. Raises NotFound and BadRequest."""
+    claim, source = bound.claim.metadata, bound.node.metadata.name
+    if not bound.node.is_ready:
+        raise BadRequest(
+            f'node {source}, which has the data of "{claim.name}", is not ready: wait for it, or use a backup with '
+            f"`orchestr8 volume restore {claim.name} -n {claim.namespace} --from latest`"
+        )
+    to = destination(view, bound.volume, node_name, class_name)
+    if to.node.metadata.name == source and to.storage_class is None:
+        in_class = f" in class {class_name}" if class_name else ""
+        raise BadRequest(f'the data of "{claim.name}" is already on node {source}{in_class}')
+    return to
+
+
+def _best_node(view: View, volume: PersistentVolume, layout: VolumeLayout, features: frozenset[str]) -> Node:
+    """Return a suitable node, preferably one with the other volumes of the claim's pods. Raises BadRequest."""
+    suitable = [
+        node
+        for node in view.list(Node)
+        if not node.spec.unschedulable and not _node_problem(view, volume, node, layout, features)
+    ]
+    if not suitable:
+        raise BadRequest(
+            "no node is ready, schedulable and able to hold the volume: name one with --to to see what it lacks"
+        )
+    pods = _pods_of(view, volume)
+    siblings = {_hostname_of_claim(view, pod, use.claim) for pod in pods for use in claims_of(pod)}
+
+    def rank(node: Node) -> tuple[bool, bool, bool, int]:
+        is_selected = all(pod.spec.node_selector.items() <= node.metadata.labels.items() for pod in pods)
+        return is_selected, rules.hostname_of(node) in siblings, not node.spec.taints, _free_bytes(view, volume, node)
+
+    return max(suitable, key=rank)
+
+
+def _node_problem(
+    view: View, volume: PersistentVolume, node: Node, layout: VolumeLayout, features: frozenset[str]
+) -> str:
+    """Return why the node cannot hold the volume, or ""."""
+    name = node.metadata.name
+    missing = features - set(node.status.declared_features)
+    if not node.is_ready:
+        return f"node {name} is not ready"
+    if not rules.disk_bytes(node):
+        return f"node {name} does not support volumes because its version is too old: upgrade it"
+    if RESTIC_FEATURE in missing:
+        return f"node {name} cannot read backups: upgrade it, or install restic 0.17 or newer on it"
+    if missing:
+        return f"node {name} cannot create {layout.fs_type} volumes: see `orchestr8 doctor`"
+    is_unchanged = is_on(view, volume, node) and layout == layout_of(volume)
+    if not is_unchanged and _free_bytes(view, volume, node) < layout.reserved_bytes:
+        return f"node {name} does not have enough free space for the volume: see `orchestr8 volume list`"
+    return ""
+
+
+def future_volume(claim: PersistentVolumeClaim, storage_class: StorageClass) -> PersistentVolume:
+    """Return a stand-in for the volume that an unbound claim will get, with the same layout."""
+    spec = PersistentVolumeSpec(
+        capacity={"storage": claim.spec.resources.requests.get("storage", "0")},
+        claim_ref=rules.claim_reference(claim),
+        local=LocalVolumeSource(fs_type=storage_class.parameters.get("fsType")),
+    )
+    metadata = ObjectMeta(annotations={storage.PROVISIONED_BY: storage_class.provisioner})
+    return PersistentVolume(metadata=metadata, spec=spec)
+
+
+def is_on(view: View, volume: PersistentVolume, node: Node) -> bool:
+    current = view.get(PersistentVolume, "", volume.metadata.name)
+    return current is not None and storage.node_of(current) == rules.hostname_of(node)
+
+
+def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination) -> TransactionStep:
+    """Return the step that records the volume's new data and releases its lock. Raises Conflict if the lock is lost."""
+    lock_steps.check_held(view, (volume,), mark)
+    changed = _placed(view, lock_steps.without_lock(lock_steps.current_volume(view, volume)), to)
+    objects: list[Object] = [changed]
+    reference = changed.spec.claim_ref
+    claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "") if reference else None
+    if claim is not None:
+        annotations = {**claim.metadata.annotations, storage.SELECTED_NODE: to.node.metadata.name}
+        objects.append(_in_class(with_metadata(claim, annotations=annotations), to.storage_class))
+    return lock_steps.put_step(objects)
+
+
+def _placed(view: View, volume: PersistentVolume, to: Destination) -> PersistentVolume:
+    source = rules.node_holding(volume, view.list(Node))
+    # A node that was removed from the cluster may join again under the same name, with its old copy.
+    stale = storage.stale_nodes(volume) | {source.metadata.name if source is not None else storage.node_of(volume)}
+    on_node = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(to.node),))
+    path = f"{to.node.metadata.annotations[storage.VOLUMES_PATH]}/{volume.metadata.name}/data"
+    spec = msgspec.structs.replace(
+        volume.spec,
+        local=LocalVolumeSource(path=path, fs_type=to.layout.fs_type or None),
+        node_affinity=VolumeNodeAffinity(
+            required=NodeSelector(node_selector_terms=(NodeSelectorTerm(match_expressions=(on_node,)),))
+        ),
+    )
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key != storage.RESTORE_PENDING}
+    annotations[storage.DIRECTORY_CREATED] = "yes"
+    annotations[storage.PROVISIONED_BY] = storage.DISK_PROVISIONER if to.layout.fs_type else storage.PROVISIONER
+    placed = with_metadata(msgspec.structs.replace(volume, spec=spec), annotations=annotations)
+    return _in_class(storage.with_stale_nodes(placed, stale - {to.node.metadata.name, ""}), to.storage_class)
+
+
+def _in_class(obj: _Stored, storage_class: StorageClass | None) -> _Stored:
+    if storage_class is None:
+        return obj
+    spec = msgspec.structs.replace(obj.spec, storage_class_name=storage_class.metadata.name)
+    annotations = {key: value for key, value in obj.metadata.annotations.items() if key != storage.OLD_CLASS}
+    return with_metadata(msgspec.structs.replace(obj, spec=spec), annotations=annotations)
+
+
+def _layout_in_class(view: View, volume: PersistentVolume, class_name: str) -> tuple[VolumeLayout, StorageClass | None]:
+    layout = layout_of(volume)
+    if class_name in ("", storage.class_of(volume)):
+        return layout, None
+    storage_class = view.get(StorageClass, "", class_name)
+    if storage_class is None:
+        raise NotFound(f'storageclass "{class_name}" not found: see `orchestr8 get storageclasses`')
+    if storage_class.provisioner not in (storage.PROVISIONER, storage.DISK_PROVISIONER):
+        raise BadRequest(f'storageclass "{class_name}" is not provisioned by orchestr8: use `local` or `disk`')
+    is_disk = storage_class.provisioner == storage.DISK_PROVISIONER
+    fs_type = storage_class.parameters.get("fsType", BTRFS) if is_disk else ""
+    return VolumeLayout(fs_type=fs_type, size_bytes=layout.size_bytes), storage_class
+
+
+def _free_bytes(view: View, volume: PersistentVolume, node: Node) -> int:
+    """Return the node's unreserved space, not counting the volume itself."""
+    hostname = rules.hostname_of(node)
+    return rules.disk_bytes(node) - sum(
+        layout_of(each).reserved_bytes
+        for each in view.list(PersistentVolume)
+        if storage.is_locally_provisioned(each)
+        and storage.node_of(each) == hostname
+        and each.metadata.name != volume.metadata.name
+    )
+
+
+def _pods_of(view: View, volume: PersistentVolume) -> list[Pod]:
+    claim = volume.spec.claim_ref
+    if claim is None or not claim.namespace:
+        return []
+    return [pod for pod in view.list(Pod, claim.namespace) if uses_claim(pod, claim.name or "")]
+
+
+def _hostname_of_claim(view: View, pod: Pod, name: str) -> str:
+    claim = view.get(PersistentVolumeClaim, pod.metadata.namespace, name)
+    volume = view.get(PersistentVolume, "", claim.spec.volume_name or "") if claim is not None else None
+    return storage.node_of(volume) if volume is not None else ""

@@ -1,0 +1,160 @@
+"""Resolves what `orchestr8 volume restore` asks for into a source and a destination, and carries it out."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Sequence
+
+import msgspec
+import trio
+
+from orchestr8.api.meta import with_metadata
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import TRASH_FEATURE, layout_of
+from orchestr8.api.storage.volume import PersistentVolume, StorageClass
+from orchestr8.backup.restic.address import volume_repository
+from orchestr8.backup.restic.messages import BackupRecord
+from orchestr8.errors import BadRequest, NotFound
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.scheduler import volume_matching as rules
+from orchestr8.master.state.backup_target import target_repository
+from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.volumes import listing, lock_steps, placement
+from orchestr8.master.volumes.backups.catalog import list_backups
+from orchestr8.master.volumes.locks import VolumeLocks
+from orchestr8.master.volumes.manager import VolumeDataManager
+from orchestr8.master.volumes.placement import Destination
+from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.trash.survey import survey_trash
+from orchestr8.store.view import View
+
+LATEST = "latest"
+_TRASH_PREFIX = "trash-"
+_BIND_SECONDS, _POLL_SECONDS = 15.0, 0.1
+
+
+class RestoreParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    """``source`` is "latest", a backup's ID or a trash entry's ID. A dry run for an archive leaves it empty."""
+
+    source: str = ""
+    node: str = ""
+    dry_run: bool = False
+
+
+class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What a restore does. ``pods`` are restarted, and ``keeps_data`` is false if the node is too old for a trash."""
+
+    node: str
+    previous_node: str
+    pods: list[str]
+    keeps_data: bool
+    source: str = ""
+    at: dt.datetime | None = None
+    is_of_earlier_volume: bool = False
+
+
+def choose_backup(backups: Sequence[BackupRecord], source: str, volume: PersistentVolume) -> BackupRecord:
+    """Return the named backup. The latest is the volume's own, or else that of an earlier claim of the same name."""
+    if source == LATEST:
+        matches = [each for each in backups if each.volume_uid == volume.metadata.uid] or backups
+    else:
+        matches = [each for each in backups if each.id == source]
+    if not matches:
+        what = "no backups" if source == LATEST else f'no backup "{source}"'
+        raise NotFound(f"the claim has {what} in the target: see `orchestr8 volume backups`")
+    return matches[-1]
+
+
+class ClaimRestore:
+    """One restore of one claim."""
+
+    def __init__(self, deps: ApiDeps, namespace: str, claim: str) -> None:
+        self._deps = deps
+        self._namespace = namespace
+        self._claim = claim
+        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
+
+    async def run(self, params: RestoreParams, progress: Progress) -> RestorePlan:
+        """Restore from the target or the trash, unless this is a dry run. Raises NotFound, BadRequest or Conflict."""
+        if params.source.startswith(_TRASH_PREFIX):
+            return await self._from_trash(params, progress)
+        if not params.source and not params.dry_run:
+            raise BadRequest(f'source: give "{LATEST}", the ID of a backup, or the ID of a trash entry')
+        view, volume = self._deps.store.view(), self._volume()
+        if not params.source:
+            return self._plan(volume, placement.destination(view, volume, params.node))
+        repository = target_repository(view, volume_repository(self._namespace, self._claim))
+        to = placement.destination(view, volume, params.node, needs_restic=True)
+        progress.step("reading the list of backups")
+        backups = await list_backups(view, self._deps.sessions, to.node.metadata.name, self._namespace, self._claim)
+        backup = choose_backup(backups, params.source, volume)
+        plan = self._plan(volume, to)
+        if not params.dry_run:
+            await self._manager.restore_backup(await self.provisioned(to), to, (repository, backup), progress)
+        is_earlier = backup.volume_uid != volume.metadata.uid
+        return msgspec.structs.replace(plan, source=backup.id, at=backup.at, is_of_earlier_volume=is_earlier)
+
+    def destination(self, node: str) -> Destination:
+        return placement.destination(self._deps.store.view(), self._volume(), node)
+
+    async def provisioned(self, to: Destination) -> PersistentVolume:
+        """Return the claim's volume. If no pod has used the claim yet, have one provisioned on the destination."""
+
+        def select_node(view: View) -> TransactionStep | None:
+            claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
+            if claim is None or claim.spec.volume_name or rules.selected_node(claim):
+                return None
+            annotations = {**claim.metadata.annotations, storage.SELECTED_NODE: to.node.metadata.name}
+            return lock_steps.put_step([with_metadata(claim, annotations=annotations)])
+
+        await VolumeLocks(self._deps.store, self._deps.clock, self._deps.names).propose(select_node)
+        deadline = trio.current_time() + _BIND_SECONDS
+        while True:
+            try:
+                return listing.find_volume(self._deps.store.view(), self._namespace, self._claim)[1]
+            except BadRequest:
+                if trio.current_time() >= deadline:
+                    raise
+            await trio.sleep(_POLL_SECONDS)
+
+    async def _from_trash(self, params: RestoreParams, progress: Progress) -> RestorePlan:
+        view, volume = self._deps.store.view(), self._volume()
+        survey = await survey_trash(view, self._deps.sessions)
+        item = next((each for each in survey.items if each.entry.id == params.source), None)
+        if item is None:
+            silent = f" ({', '.join(sorted(survey.problems))} did not respond)" if survey.problems else ""
+            raise NotFound(f'"{params.source}" is not in the trash{silent}: see `orchestr8 volume list --deleted`')
+        if params.node not in ("", item.node):
+            raise BadRequest(f"the entry is on node {item.node}: restore it without --to, and then move the volume")
+        kept = item.entry.origin.layout
+        if kept.size_bytes and kept.fs_type != layout_of(volume).fs_type:
+            raise BadRequest(
+                f"the entry is from a volume of class `{storage.DISK_CLASS if kept.fs_type else storage.LOCAL_CLASS}`: "
+                "restore it to a claim of that class, or first convert this one with `orchestr8 volume move --class`"
+            )
+        to = placement.destination(view, volume, item.node)
+        plan = self._plan(volume, to)
+        if not params.dry_run:
+            await self._manager.restore_trash(await self.provisioned(to), to, item.entry.id, progress)
+        return msgspec.structs.replace(plan, source=item.entry.id, at=item.entry.trashed_at)
+
+    def _volume(self) -> PersistentVolume:
+        """Return the claim's volume or, if it has none yet, the volume that it would get."""
+        view = self._deps.store.view()
+        claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
+        if claim is not None and not claim.spec.volume_name and claim.spec.data_source_ref is None:
+            storage_class = view.get(StorageClass, "", storage.class_of(claim) or "")
+            if storage_class is not None and rules.is_local(storage_class):
+                return placement.future_volume(claim, storage_class)
+        return listing.find_volume(view, self._namespace, self._claim)[1]
+
+    def _plan(self, volume: PersistentVolume, to: Destination) -> RestorePlan:
+        view = self._deps.store.view()
+        lock_steps.check_replaceable(view, (volume,))
+        return RestorePlan(
+            node=to.node.metadata.name,
+            previous_node=storage.node_of(volume),
+            pods=[pod.metadata.name for pod in lock_steps.pods_using(view, (volume,))],
+            keeps_data=TRASH_FEATURE in to.node.status.declared_features or not placement.is_on(view, volume, to.node),
+        )
