@@ -140,6 +140,6 @@ def restic(words: tuple[str, ...]) -> None:
 
 def _request(cluster: Cluster, method: str, path: str) -> Any:
     try:
-        return cluster.api.request(method, path)
+        return cluster.api.request(method, path).json()
     except NotFound as error:
         raise Failure(_TOO_OLD, "run `orchestr8 upgrade`") from error

@@ -49,3 +49,5 @@ def test_cluster_and_database_return_from_the_target_and_the_recovery_key(lab_of
             new.start_workers()
             here = Space(new.api, "default")
             assert postgres.count_rows(new, here, "db") >= committed
+            assert s3.address in new.cli("backup", "target", "show")
+            assert "were kept" in new.cli("backup", "target", "remove")

@@ -168,3 +168,19 @@ def test_invalid_file_is_reported_before_any_request_or_prompt(cli, api, tmp_pat
     for wrong in (tmp_path, tmp_path / "none.o8b"):
         assert f"{wrong} is not a local file" in cli(f"backup restore {wrong}").stderr
     assert api.requests == []
+
+
+def test_target_is_shown_and_removed(cli, api):
+    target = {"address": "file:///mnt/backups", "secret": ""}
+    copies = {"at": None, "problem": "the disk is full"}
+    api.canned[("GET", f"{PATH}/target")] = (200, {"target": target, "master": "m1", "copies": copies})
+    api.canned[("POST", f"{PATH}/target/remove")] = (200, target)
+    shown = cli("backup target show").output
+    assert "file:///mnt/backups" in shown and "failing" in shown and "the disk is full" in shown
+    assert "file:///mnt/backups were kept" in cli.ok("backup target remove")
+
+
+def test_target_with_a_password_is_rejected_without_a_request(cli, api):
+    result = cli("backup target set sftp://me:hunter2@127.0.0.1/backups")
+    assert result.exit_code != 0 and "hunter2" not in result.output
+    assert not asked(api, "POST", f"{PATH}/target/set")
