@@ -51,7 +51,7 @@ def backup(cluster: Cluster, claim: str, where: Path | None) -> None:
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def backups(cluster: Cluster, claim: str, output_format: str | None) -> None:
-    """List a claim's backups in the backup target, oldest first.
+    """List a claim's backups, oldest first.
 
     This also works after the claim was deleted or its node was lost. "earlier" in the VOLUME column marks a backup of
     a volume that the claim no longer has.
@@ -76,7 +76,7 @@ def backups(cluster: Cluster, claim: str, output_format: str | None) -> None:
 @click.option("--recovery-key-file", "key_text", type=read_text, metavar="FILE", help="File with the recovery key.")
 @with_cluster_opener
 def restic_env(open_cluster: Callable[[], Cluster], claim: str, address: str | None, key_text: str | None) -> None:
-    """Print the repository and password of a claim's backups, for plain restic.
+    """Print a claim's restic repository and password.
 
     With --target and --recovery-key-file no cluster is needed, and the namespace is -n or "default". The target's own
     credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, are not printed: set them yourself.

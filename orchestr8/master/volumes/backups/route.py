@@ -13,8 +13,9 @@ import msgspec
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.validation import syntax
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.errors import NotFound
+from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Send, StreamResponse
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -27,6 +28,9 @@ from orchestr8.master.volumes.progress import Progress, progress_response
 
 def answer_backups(deps: ApiDeps, method: str, namespace: str, claim: str, verb: str) -> StreamResponse:
     """Handle a request. Raises NotFound or BadRequest."""
+    # The claim need not exist, and its name becomes part of a path in the target.
+    if problem := syntax.label(namespace) or syntax.subdomain(claim):
+        raise BadRequest(f"the namespace or the name of the claim is not valid: {problem}")
     view = deps.store.view()
     match method, verb:
         case "POST", "backups":

@@ -24,7 +24,7 @@ from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, ENABLED, RET
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
-from orchestr8.errors import Unavailable
+from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.master.state.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
 from orchestr8.master.state.volume_backups import BackupHealth, backup_health
 from orchestr8.master.volumes.backups import leader
@@ -258,6 +258,8 @@ async def test_listing_survives_a_dead_node_and_marks_earlier_volumes(world: Wor
     world.failing = {"w1"}
     assert [each["isEarlierVolume"] for each in (await world.ask("GET", "data"))["result"]] == [True, False]
     assert [each["isEarlierVolume"] for each in (await world.ask("GET", "deleted"))["result"]] == [True, True]
+    with pytest.raises(BadRequest, match="name of the claim is not valid"):
+        await world.ask("GET", "..")
 
 
 async def test_node_without_restic_is_reported(world: World, autojump_clock: MockClock) -> None:
