@@ -1,0 +1,104 @@
+"""Scheduled and manual backups of a claim to a real S3 server, while the leader and the volume's node are killed."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from orchestr8.api.storage.backup_policy import COMMAND
+from orchestr8.api.storage.backup_status import BACKUP_STATUS
+from tests.cluster.api import until
+from tests.cluster.cluster import Cluster
+from tests.cluster.data.servers import garage  # noqa: F401 - a fixture
+from tests.cluster.lab.segment import LabFailed
+from tests.cluster.space import Space
+from tests.cluster.space import space as new_space
+from tests.cluster.volumes.objects import claim, event_when, inside, node_of, runs, user, volume_of
+from tests.support.backup.servers import RESTIC, Garage
+
+
+@pytest.fixture
+def space(cluster: Cluster) -> Iterator[Space]:
+    with new_space(cluster.api, "schedule") as namespace:
+        yield namespace
+
+
+@pytest.fixture
+def s3(cluster: Cluster, garage: Garage) -> Iterator[Garage]:  # noqa: F811
+    keys = [f"--from-literal={name}={value}" for name, value in garage.credentials.items()]
+    cluster.kubectl("create", "secret", "generic", "schedule-keys", "-n", "kube-system", *keys)
+    cluster.cli("backup", "target", "set", garage.address, "--secret=schedule-keys")
+    yield garage
+    cluster.repair()
+    cluster.cli("backup", "target", "remove")
+    cluster.kubectl("delete", "secret", "schedule-keys", "-n", "kube-system")
+
+
+def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, s3: Garage, tmp_path: Path) -> None:
+    def volume(*words: str) -> str:
+        return cluster.cli("volume", *words, "-n", space.name, timeout_seconds=180)
+
+    def set_command(command: str) -> None:
+        space.patch("PersistentVolumeClaim", "data", {"metadata": {"annotations": {COMMAND: command}}})
+
+    def status() -> Any:
+        return json.loads(volume_of(space, "data")["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
+
+    def make_due() -> None:
+        """Move the last failure into the past, so that the leader retries without its usual delay."""
+        aged = json.dumps({**status(), "failure": {"at": "2020-01-01T00:00:00Z", "error": "earlier"}})
+        cluster.kubectl("annotate", "--overwrite", "pv", stored["metadata"]["name"], f"{BACKUP_STATUS}={aged}")
+
+    def restic_pids() -> set[str]:
+        return set(cluster.lab[node].run(["pgrep", "-f", "restic.* backup "], check=False).stdout.split())
+
+    space.create(claim("data"), user("db", "data"))
+    runs(space, "db")
+    stored = volume_of(space, "data")
+    node = node_of(stored)
+    set_command("exit 7")
+    until("the volume is created", lambda: volume_of(space, "data"), holds=lambda it: "orchestr8.io/made" in str(it))
+    with pytest.raises(LabFailed, match="exited with code 7"):
+        volume("backup", "data")
+
+    # The node receives nothing from S3, so restic is certain to be running when the leader and then the node die.
+    set_command("echo dumped > /data/dump")
+    cluster.lab.fault(node, f"tcp sport {s3.port} counter drop")
+    make_due()
+    first = until("the leader starts restic", restic_pids, holds=bool, seconds=60)
+    cluster.kill(cluster.leader(), "master")
+    until("the new leader starts again", restic_pids, holds=lambda pids: pids and not pids & first, seconds=90)
+    cluster.lab[node].power_off()
+    failed = until("the run fails", status, holds=lambda it: it["failure"]["error"] != "earlier", seconds=90)
+    assert "last" not in failed
+    assert json.loads(volume("backups", "data", "-o", "json")) == {"backups": []}
+
+    cluster.repair()
+    until(
+        "the pod runs again",
+        lambda: inside(cluster, space, "db", "rm -f /data/dump; echo ok", check=False),
+        holds=bool,
+        seconds=90,
+    )
+    make_due()
+    done = until("a backup is verified", status, holds=lambda it: "verified" in it, seconds=180)
+    assert ("failure" in done, done["verified"].get("error")) == (False, None)
+    event_when(space, "data", "BackupVerified", done["last"]["id"])
+    assert "BackupPruneFailed" not in space.events("data")
+    assert volume("backup", "data").endswith("(live copy)\n")
+    scheduled, manual = volume("backups", "data").splitlines()[1:]
+    assert (scheduled.split()[0], scheduled.split()[-2:]) == (done["last"]["id"], ["scheduled", "current"])
+    assert manual.split()[-2:] == ["manual", "current"]
+
+    key = tmp_path / "key"
+    key.write_text(cluster.masters[0].run(["head", "-1", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout)
+    variables = volume("restic-env", "data", "--target", s3.address, "--recovery-key-file", str(key))
+    assert variables == volume("restic-env", "data")
+    credentials = [f"{name}={value}" for name, value in s3.credentials.items()]
+    restore = f"{variables}{RESTIC} --no-cache restore {done['last']['id']} --target {tmp_path}/restored"
+    cluster.lab.outside(["env", *credentials, "sh", "-c", restore])
+    assert (tmp_path / "restored" / "dump").read_text() == "dumped\n"
