@@ -19,8 +19,9 @@ from typing import Any, TypeVar
 
 import trio
 
-from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
+from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.trash_entry import TrashOrigin
+from orchestr8.backup.restic.program import installed_restic
 from orchestr8.worker.agent.host.volumes import archive, image_files
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
@@ -76,6 +77,7 @@ class LinuxVolumes:
         disk = await trio.to_thread.run_sync(disk_features)  # not behind the limiter, which slow volumes can exhaust
         return (
             TRASH_FEATURE,
+            *([RESTIC_FEATURE] if installed_restic() else []),
             *sorted(disk),
         )
 
