@@ -26,6 +26,8 @@ from orchestr8.worker.agent import assignments
 from orchestr8.worker.agent.assignments import ASSIGNMENTS_FILE
 from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.volumes import kernel
+from orchestr8.worker.agent.host.volumes.base import volume_failures
+from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, remove_generation
 from orchestr8.worker.agent.images import garbage_collection, pull_records
 from orchestr8.worker.main import known_masters
 from orchestr8.worker.network.kernel import KernelNetwork
@@ -88,14 +90,30 @@ def _pod_cidrs(state: Path) -> tuple[str, ...]:
 
 def unmount(settings: WorkerSettings) -> None:
     """Unmount everything that the worker mounted for pods. Raises OSError."""
-    for directory in (Path(settings.worker.data_dir) / "pods", Path(settings.worker.run_dir)):
+    for directory in _own_mount_directories(settings):
         for target in reversed(kernel.mounted_below(directory)):
             kernel.detach(target)
 
 
+def remove_disks(settings: WorkerSettings) -> None:
+    """Delete the volumes of the class disk, whose logical volumes would outlive the state. Raises VolumeFailed."""
+    with volume_failures():
+        for generation in _disk_generations(settings):
+            remove_generation(generation)
+
+
+def _disk_generations(settings: WorkerSettings) -> list[Path]:
+    volumes = Path(settings.worker.data_dir) / "volumes"
+    return [*volumes.glob(f"*/*{DISK_PREFIX}*"), *volumes.glob(f".trash/*/*{DISK_PREFIX}*")]
+
+
+def _own_mount_directories(settings: WorkerSettings) -> list[Path]:
+    return [Path(settings.worker.data_dir) / "pods", Path(settings.worker.run_dir), *_disk_generations(settings)]
+
+
 def mounted_by_others(settings: WorkerSettings, directories: tuple[Path, ...]) -> list[str]:
     """Return the mount points in these directories that the operator, rather than the worker, created."""
-    own_directories = (Path(settings.worker.data_dir) / "pods", Path(settings.worker.run_dir))
+    own_directories = _own_mount_directories(settings)
     targets = [target for directory in directories for target in kernel.mounted_below(directory)]
     return [target for target in targets if not any(Path(target).is_relative_to(each) for each in own_directories)]
 

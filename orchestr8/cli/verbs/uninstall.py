@@ -120,6 +120,7 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
     _remove_units(unit_dir)
     if Path(settings.worker.data_dir).exists():
         leaving.remove_worker_from_kernel(settings)
+        removal.remove_disks(settings)
     leaving.remove_admin_context(_DIRECTORIES[0] / "master")
     cache = Path.home() / ".cache" / "orchestr8"
     for directory in filter(

@@ -14,6 +14,8 @@ import trio
 from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, VolumeLayout
 from orchestr8.api.storage.snapshot_messages import CloneRequest, GrowRequest, SnapshotReference, SnapshotRequest
 from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
+from orchestr8.config import WorkerSection, WorkerSettings
+from orchestr8.worker import removal
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
@@ -200,6 +202,18 @@ async def test_oldest_automatic_snapshots_go_when_too_many_or_the_volume_is_near
         await disks.create_snapshot(request)
     assert [each.id for each in await disks.trim_automatic("pv")] == ["a4"]
     assert (await snapshot_ids(volumes))[:2] == ["manual", "a3"]
+
+
+async def test_leaving_unmounts_disks_and_only_purging_deletes_them(volumes: LinuxVolumes, tmp_path: Path) -> None:
+    settings = WorkerSettings(worker=WorkerSection(data_dir=str(tmp_path / "state"), run_dir=str(tmp_path / "run")))
+    await create(volumes, name="deleted")
+    await volumes.remove(TrashOrigin(volume="deleted", reason=DELETED))
+    await create(volumes)
+    assert removal.mounted_by_others(settings, (tmp_path,)) == []
+    removal.unmount(settings)
+    assert kernel.mounted_below(tmp_path) == [] and await row(volumes) == "first"
+    removal.remove_disks(settings)
+    assert kernel.mounted_below(tmp_path) == [] and list(tmp_path.rglob("*.img")) == []
 
 
 async def test_empty_volume_is_filled_from_an_image(volumes: LinuxVolumes, tmp_path: Path) -> None:
