@@ -62,7 +62,7 @@ def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
         if name.startswith("orchestr8/") and name != _VERSION_FILE
     }
     code[f"{bundled.LICENSES}/orchestr8/LICENSE"] = Entry((SOURCE / "LICENSE").read_bytes())
-    for_browsers, definitions = bundled.browser_libraries(own_files), bundled.gateway_definitions(own_files)
+    for_browsers, definitions = bundled.browser_libraries(own_files), bundled.definitions(own_files)
     code |= for_browsers.files | definitions.files
 
     def pack_bundled(directory: Path) -> None:

@@ -18,14 +18,22 @@ from urllib.parse import quote
 
 from distribution.build_support import BuildError, run, sha256
 from distribution.downloads import Program
-from orchestr8.master.ingress.gateway import installation
+from orchestr8.master.controllers.storage.snapshots import installation as snapshots
+from orchestr8.master.ingress.gateway import installation as gateway
 from orchestr8.release import tree
 from orchestr8.release.archive import Entry
 
 LICENSES = "share/licenses"
 KUBECTL = "libexec/kubectl"
 RESTIC = "libexec/restic"
-GATEWAY_DEFINITIONS = "orchestr8/master/ingress/gateway/standard_channel/"
+# Upstream repository -> (the directory that holds its definitions, their version)
+DEFINITIONS = {
+    "kubernetes-sigs/gateway-api": ("orchestr8/master/ingress/gateway/standard_channel/", gateway.VERSION),
+    "kubernetes-csi/external-snapshotter": (
+        "orchestr8/master/controllers/storage/snapshots/definitions/",
+        snapshots.VERSION,
+    ),
+}
 BROWSER_LIBRARIES = "orchestr8/dashboard/vendor/"
 
 _GCC = "GPL-3.0-or-later WITH GCC-exception-3.1"
@@ -142,14 +150,15 @@ def browser_libraries(own_files: Mapping[str, bytes]) -> Bundle:
     return bundle
 
 
-def gateway_definitions(own_files: Mapping[str, bytes]) -> Bundle:
-    """Return the licence of the Gateway API definitions that are vendored in orchestr8."""
-    purl = f"pkg:github/kubernetes-sigs/gateway-api@{installation.VERSION}"
-    digest = sha256(own_files[f"{GATEWAY_DEFINITIONS}{installation.PACKED.name}"])
-    files = {
-        f"{LICENSES}/gateway-api/{each}": Entry(own_files[GATEWAY_DEFINITIONS + each]) for each in ("LICENSE", "NOTICE")
-    }
-    return Bundle(files, [Component("gateway-api", installation.VERSION, purl, "Apache-2.0", digest)])
+def definitions(own_files: Mapping[str, bytes]) -> Bundle:
+    """Return the licences of the CustomResourceDefinitions that are vendored in orchestr8."""
+    bundle = Bundle({}, [])
+    for repository, (directory, version) in DEFINITIONS.items():
+        name, digest = repository.partition("/")[2], sha256(own_files[f"{directory}definitions.json.xz"])
+        bundle.components.append(Component(name, version, f"pkg:github/{repository}@{version}", "Apache-2.0", digest))
+        for each in ("LICENSE", "NOTICE"):
+            bundle.files[f"{LICENSES}/{name}/{each}"] = Entry(own_files[directory + each])
+    return bundle
 
 
 def wheel_files(wheel: Path) -> dict[str, bytes]:

@@ -51,6 +51,8 @@ from orchestr8.master.controllers.storage import (
     volume_binding,
     volume_lifecycle,
 )
+from orchestr8.master.controllers.storage.snapshots import binding as snapshot_binding
+from orchestr8.master.controllers.storage.snapshots import installation as snapshot_installation
 from orchestr8.master.controllers.workloads import (
     cronjob,
     daemonset,
@@ -182,7 +184,9 @@ def controllers(
         _controller("flow-control-controller", flow_control, "FlowSchema", "PriorityLevelConfiguration"),
         _controller("storageclass-controller", cluster_defaults.LocalStorageClass, "StorageClass"),
         _controller("ephemeral-volume-controller", ephemeral_claims, "Pod", "PersistentVolumeClaim"),
-        _controller(volume_binding.NAME, volume_binding, *_STORAGE, pause_seconds=0.02),
+        _controller(volume_binding.NAME, volume_binding, *volume_binding.WATCHED_KINDS, pause_seconds=0.02),
+        _controller("snapshot-installation-controller", snapshot_installation, *snapshot_installation.WATCHED_KINDS),
+        _controller(snapshot_binding.NAME, snapshot_binding, *snapshot_binding.WATCHED_KINDS),
         _controller("volume-protection-controller", volume_lifecycle, *_STORAGE),
         _controller("volumeattributesclass-protection-controller", volume_attributes, *volume_attributes.WATCHED_KINDS),
         _controller("csinode-controller", csi_nodes, "Node", "CSINode"),

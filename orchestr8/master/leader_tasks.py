@@ -26,6 +26,7 @@ from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.leader import run_rotations
 from orchestr8.master.volumes.backups.leader import run_volume_backups
 from orchestr8.master.volumes.pending_restores import run_pending_restores
+from orchestr8.master.volumes.snapshots.leader import run_volume_operations
 from orchestr8.master.volumes.trash.undelete import Undeleter
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
@@ -66,6 +67,7 @@ def leader_tasks(
             nursery.start_soon(run_volume_backups, leadership, deps)
             nursery.start_soon(Undeleter(deps).run)
             nursery.start_soon(run_pending_restores, deps)
+            nursery.start_soon(run_volume_operations, leadership, deps)
             if context.read_commit is not None:
                 internal_cidrs = (ranges.cluster_cidr, ranges.service_cidr)
                 nursery.start_soon(run_sources, leadership, deps, context.read_commit, internal_cidrs)

@@ -50,10 +50,10 @@ class PersistentVolumeClaimSpec(ApiStruct, frozen=True, kw_only=True):
         ),
     ] = ()
     data_source: Annotated[
-        TypedLocalObjectReference | None, about("Source of the new volume's initial data. Not supported.")
+        TypedLocalObjectReference | None, about("A VolumeSnapshot or claim to copy the initial data from.")
     ] = None
     data_source_ref: Annotated[
-        TypedObjectReference | None, about("Source of the new volume's initial data. Not supported.")
+        TypedObjectReference | None, about("A VolumeSnapshot or claim to copy the initial data from.")
     ] = None
     resources: Annotated[VolumeResourceRequirements | None, about("Requested size.")] = None
     selector: Annotated[LabelSelector | None, about("Labels that an existing volume must have.")] = None
