@@ -63,6 +63,7 @@ from orchestr8.master.trust.tls import MasterTls
 from orchestr8.master.upgrade.driver import drive_upgrades
 from orchestr8.master.upgrade.endpoints import UpgradeHandler
 from orchestr8.master.upgrade.hosts import ClusterHosts
+from orchestr8.master.volumes.rollback.automatic import snapshot_before_update
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.pki.join_tokens import BootstrapTokens
@@ -322,6 +323,7 @@ def _api_deps(
         backups=backups,
         certificates=CertificateOperations(keeper, nodes.workers, context.names),
         audit=context.audit,
+        before_update=snapshot_before_update,
     )
 
 

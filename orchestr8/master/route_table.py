@@ -18,6 +18,7 @@ from orchestr8.master.ingress import certificates_route
 from orchestr8.master.logs.route import LogsRoute
 from orchestr8.master.sources import route as sources
 from orchestr8.master.status import masters_route, problems_route
+from orchestr8.master.volumes.rollback import route as rollback
 from orchestr8.master.volumes.route import VolumeHandler
 from orchestr8.master.volumes.trash import route as trash
 from orchestr8.master.volumes.trash.survey import survey_trash
@@ -51,6 +52,7 @@ def route_table(
         "why": explain.why,
         "reach": explain.reach,
         "revisions": functools.partial(workload_revisions.answer, history),
+        "rollback": rollback.answer,
         "ingress-certificates": certificates_route.answer,
         "gateway-certificates": certificates_route.answer_for_gateways,
         "problems": problems_route.answer,

@@ -18,10 +18,18 @@ from orchestr8.cli.objects.rollouts import KINDS, PodProblemFinder, revisions_of
 from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
 from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
+from orchestr8.cli.volumes.rollback import roll_back_with_data
 from orchestr8.errors import BadRequest, NotFound
 
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 _POLL_SECONDS = 0.2
+with_data_option = click.option(
+    "--with-data",
+    is_flag=True,
+    help="Also restore the namespace's disk volumes to their state before the image changed. "
+    "Requires permission to patch the workload and to delete the namespace's claims.",
+)
+yes_option = click.option("-y", "--yes", is_flag=True, help="With --with-data, do not ask for confirmation.")
 
 
 @click.group(
@@ -79,6 +87,7 @@ Examples:
   orchestr8 rollout undo deploy/web --interactive              # Choose from a list, newest healthy first
   orchestr8 rollout undo deploy/web --to-revision 3 --dry-run  # Show what would change
   orchestr8 rollout undo deploy/web --to-revision 3 --wait     # Roll back and wait for the rollout
+  orchestr8 rollout undo deploy/web --with-data                # Also restore the data from before the change
 """
 )
 @click.argument("what", nargs=-1, metavar="KIND/NAME | NAME", shell_complete=complete_names())
@@ -97,6 +106,8 @@ Examples:
 )
 @click.option("--wait", is_flag=True, help="Wait until the rollout is complete.")
 @click.option("--timeout", default="10m", show_default=True, metavar="TIME", help="Timeout for --wait.")
+@with_data_option
+@yes_option
 @with_selection_options
 @with_cluster
 def undo(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, **options: Any) -> None:
@@ -149,11 +160,13 @@ def undo_rollouts(
     dry_run: bool,
     wait: bool,
     timeout: str,
+    with_data: bool,
+    yes: bool,
 ) -> None:
     """Roll back the selected workloads. A ``to_revision`` of 0 means the previous revision, or a prompt."""
     wait_seconds = duration_seconds(timeout)
     items = selected_workloads(cluster, what, selection)
-    if interactive and len(items) != 1:
+    if (interactive or with_data) and len(items) != 1:
         raise BadRequest("specify exactly one workload: deploy/NAME, sts/NAME or ds/NAME")
     if interactive and not to_revision:
         rows = revision_picker.fetch_revisions(cluster, items[0])
@@ -162,9 +175,12 @@ def undo_rollouts(
             return
         to_revision = revision_picker.prompt_for_revision(items[0], rows)
         _print_diff(cluster, items[0], to_revision)
-        click.confirm(f"Roll back {items[0].text} to revision {to_revision}?", default=True, abort=True)
+        if not with_data:
+            click.confirm(f"Roll back {items[0].text} to revision {to_revision}?", default=True, abort=True)
     for item in items:
-        if dry_run:
+        if with_data:
+            roll_back_with_data(cluster, item, to_revision, dry_run=dry_run, yes=yes)
+        elif dry_run:
             _print_diff(cluster, item, to_revision)
         else:
             _roll_back(cluster, item, to_revision)

@@ -14,6 +14,7 @@ from weakref import WeakValueDictionary
 
 import trio
 
+from orchestr8.api.meta import Object
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.audit import AuditEntry
@@ -143,6 +144,8 @@ class ApiDeps:
     - ``audit`` is None if audit logging is disabled.
     - ``routes`` serve /orchestr8/v1/NAME and do their own authorization (own_routes.py).
     - ``admin_routes`` also serve /orchestr8/v1/NAME, but only after RBAC has allowed the path (non_resource_paths.py).
+    - ``before_update`` runs between the admission of an update and its write. It returns warnings, or None if it had
+      nothing to do.
     - ``real`` is set if ``store`` is only a copy (master/whatif/). Webhooks are called through it, as dry runs.
     """
 
@@ -173,6 +176,7 @@ class ApiDeps:
     certificates: CertificateEndpoints | None = None
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
     audit: AuditRecorder | None = None
+    before_update: Callable[[ApiDeps, Object, Object], Awaitable[list[str] | None]] | None = None
     real: ApiDeps | None = None
     routes: Mapping[str, OwnRoute] = field(default_factory=dict)
     admin_routes: Mapping[str, AdminRoute] = field(default_factory=dict)

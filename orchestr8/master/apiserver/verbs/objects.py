@@ -293,6 +293,8 @@ class ObjectHandler:
         writer = request_field_manager(target, request, chain.context.now)
         admission_warnings: set[str] = set()
         deleted: list[Object] = []  # the object's final state, if this write deletes it
+        before_update = None if options.dry_run or self._deps.real is not None else self._deps.before_update
+        prepared: set[int | None] = set()  # generations, so that a conflict with a status update repeats nothing
 
         async def decide(old: Any, view: View) -> Object | Removed:
             proposed = await propose(old)
@@ -307,7 +309,13 @@ class ObjectHandler:
                 deleted.append(new)
                 return REMOVED
             force = request.query.flag("force")
-            return await managed_fields.resolve_other_versions(self._deps, target, old, new, writer, force)  # type: ignore[no-any-return]
+            resolved: Object = await managed_fields.resolve_other_versions(self._deps, target, old, new, writer, force)
+            if before_update is not None and old.metadata.generation not in prepared:
+                more_warnings = await before_update(self._deps, old, resolved)
+                if more_warnings is not None:
+                    prepared.add(old.metadata.generation)
+                    admission_warnings.update(more_warnings)
+            return resolved
 
         written = await writes.update(self._deps, target, decide, author=request.identity.user, dry_run=options.dry_run)
         # The client that removes the last finalizer must get the object back without it, or it would repeat its

@@ -20,7 +20,8 @@ from orchestr8.api.storage.snapshot_messages import (
 from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.worker.agent.context import AgentContext
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
+from orchestr8.worker.agent.volumes.changes import ChangeSummary, summarize_changes
 from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, reporting_failures
 
 T = TypeVar("T")
@@ -50,6 +51,7 @@ class SnapshotService:
                 "volume.clone": _stream_handler(CloneRequest, self._disks.clone),
                 "snapshot.create": _stream_handler(SnapshotRequest, self._disks.create_snapshot),
                 "snapshot.list": _stream_handler(SnapshotQuery, self._list),
+                "snapshot.changes": _stream_handler(SnapshotReference, self._changes),
                 "snapshot.delete": _stream_handler(SnapshotReference, self._disks.delete_snapshot),
                 "snapshot.roll_back": _stream_handler(SnapshotReference, self._roll_back),
             },
@@ -79,6 +81,12 @@ class SnapshotService:
 
     async def _list(self, query: SnapshotQuery) -> dict[str, object]:
         return {"snapshots": await self._disks.list_snapshots(query.volume)}
+
+    async def _changes(self, snapshot: SnapshotReference) -> ChangeSummary:
+        live_path = await self._context.host.volumes.ensure_directory(snapshot.volume, make=False)
+        async with self._disks.frozen(snapshot.volume, snapshot.id) as frozen:
+            with volume_failures():
+                return await trio.to_thread.run_sync(summarize_changes, frozen.path, live_path)
 
     async def _roll_back(self, snapshot: SnapshotReference) -> None:
         await self._replacer.wait_until_replaceable(snapshot.volume)

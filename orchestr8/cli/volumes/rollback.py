@@ -1,0 +1,72 @@
+"""The client side of `rollback --with-data`: show the plan, ask for confirmation, and follow the progress."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from typing import Any
+from urllib.parse import quote
+
+import click
+
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.display import output
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.volumes.common import run_with_progress
+from orchestr8.errors import NotFound, OutcomeUnknown, Unavailable
+from orchestr8.util.terminal_text import sanitized
+
+
+def roll_back_with_data(cluster: Cluster, item: ResourceRef, revision: int, *, dry_run: bool, yes: bool) -> None:
+    """Roll back a workload and its namespace's data. A ``revision`` of 0 means the last one with other images."""
+    path = f"/orchestr8/v1/rollback/{quote(item.namespace)}/{item.resource.kind.lower()}s/{quote(item.name)}"
+    command = f"orchestr8 rollback {item.text} -n {item.namespace} --with-data"
+    try:
+        plan = cluster.api.get(f"{path}?revision={revision}")
+    except NotFound as error:
+        if "could not find the requested resource" not in error.message:
+            raise
+        raise Failure("this master is too old for --with-data", "upgrade the cluster: orchestr8 upgrade") from error
+    for line in _describe_plan(item.text, plan):
+        click.echo(sanitized(line))
+    if dry_run:
+        return
+    if not yes:
+        if not sys.stdin.isatty():
+            chosen = f" --to-revision {revision}" if revision else ""
+            raise Failure(
+                "nothing was changed because there is no terminal for the confirmation",
+                f"{command}{chosen} --yes",
+                exit_code=2,
+            )
+        click.confirm("Discard these writes and roll back?", abort=True)
+    try:
+        result = run_with_progress(cluster, path, {"revision": revision, "token": plan["token"]}, "restored")
+    except (OutcomeUnknown, Unavailable) as error:
+        raise Failure(error.message, f"see whether the rollback is unfinished: {command} --dry-run") from error
+    click.echo(f"{item.text} and its data rolled back to revision {result['revision']}")
+    if result["undoRevision"]:
+        click.echo(f"To undo this rollback: {command} --to-revision {result['undoRevision']}")
+
+
+def _describe_plan(workload: str, plan: dict[str, Any]) -> Iterator[str]:
+    if plan["unfinished"]:
+        yield "An earlier rollback is unfinished, and its volumes are locked. This command finishes it."
+    yield f"{workload} returns to revision {plan['revision']} ({', '.join(plan['images'])})."
+    yield f"The data returns to the snapshot taken before the image of {plan['takenFor']} changed."
+    for claim in plan["claims"]:
+        yield f"Claim {claim['name']} loses all writes since {plan['takenAt']} ({output.age_of(plan['takenAt'])} ago):"
+        changes = claim["changes"]
+        if changes is None:
+            yield f"  cannot list the changed files: {claim['problem']}"
+            continue
+        counts = f"{changes['modified']} modified, {changes['added']} added, {changes['deleted']} deleted"
+        yield f"  files: {counts}" + ("" if changes["complete"] else " (not all files were compared)")
+        for change, name in changes["examples"]:
+            yield f"    {change:<8}  {name if name.isprintable() else ascii(name)}"
+    for name, reason in sorted(plan["skipped"].items()):
+        yield f"Claim {name} is not rolled back: {reason}."
+    yield f"These workloads restart: {', '.join(plan['restarted'])}."
+    for name in plan["newerImages"]:
+        yield f"Warning: {name} also has a newer image than the snapshot, and will run it on the old data."
+    yield "The present data is kept in a snapshot, so you can undo the rollback."

@@ -1,0 +1,126 @@
+"""The notes on automatic snapshots, and the choice of a snapshot by its note. Pure.
+
+The snapshots of a namespace's volumes that are taken together have the same ID and note. The note holds a fingerprint
+of the images of each workload, so one snapshot can serve every workload of an ``apply``. Revision numbers cannot do
+that job, because a revision is renumbered when it is used again.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import hashlib
+from collections.abc import Iterable, Sequence
+
+from orchestr8.api.encoding import codec
+from orchestr8.api.pods.pod import PodSpec
+from orchestr8.api.storage.snapshot_messages import SnapshotInfo
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.revision_list import Revision, revisions_among
+from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.store.view import View
+
+Workload = Deployment | StatefulSet | DaemonSet
+WORKLOAD_TYPES: dict[str, type[Workload]] = {
+    "deployments": Deployment,
+    "statefulsets": StatefulSet,
+    "daemonsets": DaemonSet,
+}
+SHARING_WINDOW = dt.timedelta(seconds=60)
+_MAX_WORKLOADS = 100  # a workload that is not in a note gets its own snapshot
+_FINGERPRINT_BYTES = 6
+
+
+def name_of(workload: Workload) -> str:
+    return f"{workload.kind.lower()}/{workload.metadata.name}"
+
+
+def workloads_in(view: View, namespace: str) -> list[Workload]:
+    return [*view.list(Deployment, namespace), *view.list(StatefulSet, namespace), *view.list(DaemonSet, namespace)]
+
+
+def revisions_of(view: View, workload: Workload) -> dict[int, Revision]:
+    kind = "ReplicaSet" if isinstance(workload, Deployment) else "ControllerRevision"
+    owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata.uid) if each.kind == kind]
+    return revisions_among(codec.to_builtins(workload), owned)
+
+
+def images_of(spec: PodSpec) -> list[str]:
+    return sorted(each.image or "" for each in (*spec.init_containers, *spec.containers))
+
+
+def fingerprint(workload: Workload, revision: Revision | None = None) -> str:
+    """Return ``WORKLOAD:IMAGES``, two short hashes, for the workload's current images or those of a revision."""
+    images = images_of(workload.spec.template.spec)
+    if revision is not None:
+        spec = revision.template["spec"]
+        images = sorted(each.get("image", "") for each in (*spec.get("initContainers", ()), *spec["containers"]))
+    return f"{_digest(workload.metadata.uid)}:{_digest(' '.join(images))}"
+
+
+def current_revision(view: View, workload: Workload) -> int:
+    """Return the newest revision with the workload's current images, or 0 if the controller has not created it yet."""
+    revisions = revisions_of(view, workload).values()
+    return max((each.number for each in revisions if fingerprint(workload, each) == fingerprint(workload)), default=0)
+
+
+def build_note(view: View, workload: Workload, now: dt.datetime) -> dict[str, str]:
+    """Return the note for a snapshot that is taken before the images of ``workload`` change."""
+    others = [each for each in workloads_in(view, workload.metadata.namespace) if name_of(each) != name_of(workload)]
+    return {
+        "workload": name_of(workload),
+        "revision": str(current_revision(view, workload)),
+        "time": now.isoformat(),  # the nodes' clocks may differ, so their times cannot order snapshots
+        "images": " ".join(fingerprint(each) for each in [workload, *others][:_MAX_WORKLOADS]),
+    }
+
+
+def can_share(snapshots: Sequence[Sequence[SnapshotInfo]], workload: Workload, now: dt.datetime) -> bool:
+    """Return whether every volume was just snapshotted for another workload, while this one had its current images.
+
+    A second snapshot could contain the other workload's migration, and enough of them would push out the first one.
+    """
+    newest = [max(_with_notes(each), key=taken_at, default=None) for each in snapshots]
+    first = newest[0] if newest else None
+    return (
+        first is not None
+        and all(each is not None and each.id == first.id for each in newest)
+        and "restores" not in first.note  # a rollback has replaced the data since then
+        and first.note["workload"] != name_of(workload)
+        and fingerprint(workload) in first.note["images"].split()
+        and dt.timedelta() <= now - taken_at(first) <= SHARING_WINDOW
+    )
+
+
+def choose_snapshot(snapshots: Iterable[SnapshotInfo], workload: Workload, wanted: str) -> SnapshotInfo | None:
+    """Return the last snapshot from the time when the workload had the fingerprint ``wanted``."""
+    matches = [each for each in _with_notes(snapshots) if wanted in each.note["images"].split()]
+    if not matches:
+        return None
+    newest = max(matches, key=taken_at)
+    # If two workloads changed concurrently, only a workload's own snapshot is certain to precede its new pods.
+    own = [
+        each
+        for each in matches
+        if each.note["workload"] == name_of(workload) and taken_at(newest) - taken_at(each) <= SHARING_WINDOW
+    ]
+    return max(own, key=taken_at, default=newest)
+
+
+def changed_since(snapshot: SnapshotInfo, workloads: Iterable[Workload]) -> list[str]:
+    """Return the names of the workloads that had other images when the snapshot was taken."""
+    recorded = {each.partition(":")[0]: each for each in snapshot.note["images"].split()}
+    current = {name_of(each): fingerprint(each) for each in workloads}
+    return [name for name, each in current.items() if recorded.get(each.partition(":")[0], each) != each]
+
+
+def taken_at(snapshot: SnapshotInfo) -> dt.datetime:
+    return dt.datetime.fromisoformat(snapshot.note["time"])
+
+
+def _with_notes(snapshots: Iterable[SnapshotInfo]) -> list[SnapshotInfo]:
+    return [each for each in snapshots if each.note.keys() >= {"workload", "time", "images"}]
+
+
+def _digest(text: str) -> str:
+    return hashlib.blake2b(text.encode(), digest_size=_FINGERPRINT_BYTES).hexdigest()
