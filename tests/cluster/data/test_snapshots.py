@@ -1,0 +1,74 @@
+"""Tests of the VolumeSnapshot API, data sources and growth, with kubectl on a real cluster."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.api import until
+from tests.cluster.cluster import Cluster
+from tests.cluster.space import Space
+from tests.cluster.space import space as open_space
+from tests.cluster.volumes.objects import claim, ended, event_when, gone, inside, runs, user, volume_of
+
+GROUP = "snapshot.storage.k8s.io"
+
+
+@pytest.fixture
+def space(cluster: Cluster) -> Iterator[Space]:
+    with open_space(cluster.api, "snapshots") as created:
+        yield created
+
+
+def test_a_snapshot_outlives_its_claim_and_restores_its_data(cluster: Cluster, space: Space, tmp_path: Path) -> None:
+    def kubectl(*arguments: str) -> str:
+        return cluster.kubectl("-n", space.name, *arguments)
+
+    def take_snapshot(name: str, claim_name: str) -> None:
+        spec = {"source": {"persistentVolumeClaimName": claim_name}}
+        manifest = {"apiVersion": f"{GROUP}/v1", "kind": "VolumeSnapshot", "metadata": {"name": name}, "spec": spec}
+        (tmp_path / "snapshot.json").write_text(json.dumps(manifest))
+        kubectl("apply", "-f", str(tmp_path / "snapshot.json"))
+
+    def size_kib() -> int:
+        return int(inside(cluster, space, "writer", "df -Pk /data").splitlines()[-1].split()[1])
+
+    space.create(claim("data", "64Mi", storageClassName="disk"), user("writer", "data"))
+    runs(space, "writer")
+    inside(cluster, space, "writer", "echo first > /data/file")
+    take_snapshot("before", "data")
+    kubectl("wait", "volumesnapshot/before", "--for=jsonpath={.status.readyToUse}=true", "--timeout=50s")
+    assert kubectl("get", "volumesnapshot/before", "-o", "jsonpath={.status.restoreSize}").strip() == "64Mi"
+    inside(cluster, space, "writer", "echo second > /data/file")
+
+    space.create(
+        claim("clone", "64Mi", dataSource={"kind": "PersistentVolumeClaim", "name": "data"}), user("cloned", "clone")
+    )
+    runs(space, "cloned")
+    assert inside(cluster, space, "cloned", "cat /data/file") == "second"
+    take_snapshot("impossible", "clone")
+    event_when(space, "impossible", "SnapshotFailed", "volume move clone --class disk")
+
+    before_kib = size_kib()
+    kubectl("patch", "pvc/data", "-p", json.dumps({"spec": {"resources": {"requests": {"storage": "192Mi"}}}}))
+    kubectl("wait", "pvc/data", "--for=jsonpath={.status.capacity.storage}=192Mi", "--timeout=50s")
+    assert size_kib() >= before_kib + 128 * 1024
+
+    volume = volume_of(space, "data")["metadata"]["name"]
+    ended(space, "writer", "cloned")
+    kubectl("delete", "pvc/data")
+    gone(space, "PersistentVolumeClaim", "data")
+    until("the volume is deleted", lambda: kubectl("get", "pv", "-o", "name"), holds=lambda left: volume not in left)
+
+    source = {"apiGroup": GROUP, "kind": "VolumeSnapshot", "name": "before"}
+    space.create(claim("restored", "64Mi", storageClassName="disk", dataSourceRef=source), user("reader", "restored"))
+    runs(space, "reader")
+    assert inside(cluster, space, "reader", "cat /data/file") == "first"
+
+    kubectl("delete", "volumesnapshots", "--all")
+    assert space.name not in kubectl("get", "volumesnapshotcontents", "-o", "json")
+    assert inside(cluster, space, "reader", "cat /data/file") == "first"
+    ended(space, "reader")
