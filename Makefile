@@ -26,7 +26,7 @@ PACKAGES := podman crun conmon netavark aardvark-dns catatonit nftables iproute2
             docker-registry conntrack procps curl ca-certificates openssl python3-venv wireguard-tools btrfs-progs
 TEST_PACKAGES := haproxy caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fsprogs etcd-server \
                  zstd zsh fish bash-completion mandoc man-db chromium chromium-headless-shell fonts-dejavu-core git \
-                 openssh-client tinyproxy-bin microsocks
+                 openssh-client tinyproxy-bin microsocks postgresql
 VM_PACKAGES := qemu-system-x86 qemu-system-arm qemu-utils qemu-user-static mmdebstrap debian-archive-keyring e2fsprogs \
                openssh-client iproute2 busybox-static curl zstd
 BENCH_PACKAGES := wrk etcd-server

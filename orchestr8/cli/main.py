@@ -28,7 +28,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "exec": ("exec", "Run a command in a container"),
         "delete": ("delete", "Delete objects by name, label or file"),
         "status": ("status", "Show the cluster's masters, nodes and problems"),
-        "why": ("status", "Explain why a pod is not running"),
+        "why": ("status", "Explain why a pod is not running or a claim is unavailable"),
         "dashboard": ("dashboard", "Print a login link for the web dashboard"),
     },
     "Deploy applications": {

@@ -11,6 +11,7 @@ import pytest
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.leaks import machine_state
+from tests.support.backup.servers import Garage
 
 MakeLab = Callable[..., AbstractContextManager[Lab]]
 FAILED = pytest.StashKey[bool]()
@@ -53,6 +54,13 @@ def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
     """Yield the shared cluster, and restore it to health after the test."""
     yield shared_cluster
     shared_cluster.repair()
+
+
+@pytest.fixture
+def garage(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Garage]:
+    """Yield a real S3 server that the hosts of the shared cluster can reach."""
+    with Garage(tmp_path_factory.mktemp("garage"), cluster.lab) as server:
+        yield server
 
 
 @pytest.hookimpl(wrapper=True)

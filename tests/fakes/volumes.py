@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Any, NoReturn
 
 import trio
 
 from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
+from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotReference
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
@@ -22,16 +24,24 @@ from tests.fakes.trash import FakeTrash
 class _NoDisks:
     """The ``DiskHost`` of a host that does not declare the feature DiskVolumes."""
 
-    async def _refuse(self, request: object) -> None:
+    async def _refuse(self, request: Any) -> NoReturn:
         raise VolumeFailed("this node has no volumes of the class disk")
 
-    grow = clone = create_snapshot = delete_snapshot = roll_back = _refuse
+    grow = clone = create_snapshot = _refuse
 
-    async def list_snapshots(self, volume: str) -> list[object]:
+    async def delete_snapshot(self, snapshot: SnapshotReference) -> None:
+        await self._refuse(snapshot)
+
+    roll_back = delete_snapshot
+
+    async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
         await trio.lowlevel.checkpoint()
         return []
 
     trim_automatic = list_snapshots
+
+    def frozen(self, volume: str, snapshot_id: str = "") -> NoReturn:
+        raise VolumeFailed("this node has no volumes of the class disk")
 
 
 class FakeVolumes:

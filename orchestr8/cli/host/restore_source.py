@@ -19,6 +19,7 @@ from orchestr8.backup.cluster_repository import cluster_repository, require_cred
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic import address as addresses
 from orchestr8.cli.display import output
+from orchestr8.cli.objects.files import read_text
 from orchestr8.errors import BadRequest
 from orchestr8.master.backups import recovery
 from orchestr8.master.state.backup_target import read_target
@@ -96,8 +97,6 @@ def _warn(message: str) -> None:
 def _read_credentials(path: Path) -> dict[str, str]:
     """Read NAME=VALUE lines, or a directory with one file for each key."""
     if path.is_dir():
-        return {name: (path / name).read_text(errors="replace") for name in _FILES if (path / name).is_file()}
-    lines = (
-        line.strip().removeprefix("export ").partition("=") for line in path.read_text(errors="replace").split("\n")
-    )
+        return {name: read_text(str(path / name)) for name in _FILES if (path / name).is_file()}
+    lines = (line.strip().removeprefix("export ").partition("=") for line in read_text(str(path)).splitlines())
     return {name.strip(): value.strip().strip("'\"") for name, _, value in lines if name.strip() in _VARIABLES}

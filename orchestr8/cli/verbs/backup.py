@@ -55,7 +55,7 @@ def backup() -> None:
 
 
 backup.add_command(backup_target.target)
-backup.add_command(backup_target.password)
+backup.add_command(backup_target.restic_env)
 backup.add_command(backup_target.restic)
 
 

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import datetime as dt
 import os
+import shlex
 import shutil
 import signal
+from collections.abc import Callable
 from typing import Any
 
 import click
 
 from orchestr8.cli.backup_operations import run_operation
-from orchestr8.cli.cluster import Cluster, reporting_errors, with_cluster
+from orchestr8.cli.cluster import Cluster, reporting_errors, with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.objects.files import read_text
+from orchestr8.cli.options import option_value
+from orchestr8.cli.verbs.completion import complete_names
+from orchestr8.cli.volumes.common import claim_path
 from orchestr8.errors import NotFound
 from orchestr8.release import tree
 
@@ -96,24 +101,48 @@ def remove(cluster: Cluster) -> None:
     click.echo(f"backup target removed; the backups in {removed['address']} were kept, and no new ones are created")
 
 
-@click.command()
-@click.argument("repository", metavar="cluster|volumes/NAMESPACE/CLAIM")
-@click.option(
-    "--recovery-key-file", "key_text", type=read_text, required=True, metavar="FILE", help="File with the recovery key."
-)
-def password(repository: str, key_text: str) -> None:
-    """Print the restic password of a repository in the target.
+@click.command("restic-env")
+@click.argument("claim", metavar="[CLAIM]", required=False, shell_complete=complete_names("persistentvolumeclaims"))
+@click.option("--target", "address", metavar="URL", help="Address of the backup target, to work without a cluster.")
+@click.option("--recovery-key-file", "key_text", type=read_text, metavar="FILE", help="File with the recovery key.")
+@with_cluster_opener
+def restic_env(
+    open_cluster: Callable[[], Cluster], claim: str | None, address: str | None, key_text: str | None
+) -> None:
+    """Print the restic repository and password of a claim or of the cluster state.
 
-    The password is derived from the recovery key, so this command needs no cluster.
+    With --target and --recovery-key-file no cluster is needed, and the namespace is -n or "default". The target's own
+    credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, are not printed: set them yourself.
+
+    \b
+    Example:
+      eval "$(orchestr8 backup restic-env data-db-0)"
+      restic snapshots
     """
     from orchestr8.backup import recovery_keys
-    from orchestr8.backup.restic import address
+    from orchestr8.backup.restic.address import (
+        CLUSTER_REPOSITORY,
+        parse_address,
+        repository_password,
+        volume_repository,
+    )
 
-    parts = repository.split("/")
-    if repository != address.CLUSTER_REPOSITORY and not (len(parts) == 3 and parts[0] == "volumes" and all(parts)):
-        raise click.UsageError("the repository must be cluster or volumes/NAMESPACE/CLAIM")
-    with reporting_errors(api_hints=False):
-        click.echo(address.repository_password(recovery_keys.parse(key_text).secret, repository))
+    with reporting_errors():
+        if address is not None and key_text is not None:
+            namespace = option_value("namespace") or "default"
+            path = volume_repository(namespace, claim.rpartition("/")[2]) if claim else CLUSTER_REPOSITORY
+            password = repository_password(recovery_keys.parse(key_text).secret, path)
+        elif claim and address is None and key_text is None:
+            cluster = open_cluster()
+            found = cluster.api.get(claim_path(cluster, claim, "repository"))
+            address, path, password = str(found["address"]), found["path"], found["password"]
+        else:
+            raise click.UsageError("pass both --target and --recovery-key-file, or only a claim to ask the cluster")
+        location = parse_address(address)
+    click.echo(f"export RESTIC_REPOSITORY={shlex.quote(location.restic_location(path))}")
+    click.echo(f"export RESTIC_PASSWORD={shlex.quote(password)}")
+    if location.region:
+        click.echo(f"export AWS_DEFAULT_REGION={shlex.quote(location.region)}")
 
 
 @click.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})

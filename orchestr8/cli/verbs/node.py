@@ -151,6 +151,8 @@ def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeo
     )
     if not force and (claims := list(_claims_on(cluster, document))):
         hint = "move them first (orchestr8 volume move), or abandon them with --force"
+        if not document_is_ready(document):
+            hint = "bring the node back, restore them elsewhere (see orchestr8 status), or abandon them with --force"
         raise Failure(f"node {item.name} stores the data of these volume claims: {', '.join(claims)}", hint, 4)
     if not document_is_ready(document):
         is_fenced = any(each["key"] == TAINT["key"] for each in document["spec"].get("taints") or ())

@@ -10,11 +10,11 @@ from orchestr8.cli.volumes import backups, listing, transfer, trash
 @click.group(
     epilog="""\b
 Examples:
-  orchestr8 volume list                        # Show each volume's node, size and pods
-  orchestr8 volume backup data-db-0 -o db.tar  # Save a claim's data to a tar file
-  orchestr8 scale statefulset/db --replicas=0  # Stop its pods before a restore or move
-  orchestr8 volume restore data-db-0 db.tar    # Replace the data with the file's contents
-  orchestr8 volume move data-db-0 --to w2      # Move the data, and its pods, to another node
+  orchestr8 volume list                                     # Show each volume's node, size and last backup
+  orchestr8 volume backup data-db-0                         # Back up a claim to the backup target now
+  orchestr8 volume restore data-db-0 --from latest --to w2  # Restore it, even if its node is gone
+  orchestr8 volume move data-db-0 --to w2 --stop-pods       # Move the data, and its pods, to another node
+  orchestr8 volume list --deleted                           # Show the trash
 """
 )
 def volume() -> None:
@@ -25,7 +25,6 @@ for command in (
     listing.list_,
     backups.backup,
     backups.backups,
-    backups.restic_env,
     transfer.restore,
     transfer.move,
     trash.purge,

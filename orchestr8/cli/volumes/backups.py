@@ -1,21 +1,17 @@
-"""The commands that back up a claim, list its backups and show how plain restic can read them."""
+"""The commands that back up a claim and list its backups."""
 
 from __future__ import annotations
 
 import datetime as dt
 import json
-import shlex
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, reporting_errors, with_cluster, with_cluster_opener
+from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.objects.files import read_text
-from orchestr8.cli.options import option_value
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, format_size, run_with_progress
 from orchestr8.client.failures import from_status
@@ -68,42 +64,6 @@ def backups(cluster: Cluster, claim: str, output_format: str | None) -> None:
         output.TextTable(["ID", "Time", "Age", "Size", "Source", "Trigger", "Volume"]).show(map(_row, found["result"]))
     else:
         click.echo(f"No backups of {claim} found in namespace {cluster.namespace}.", err=True)
-
-
-@click.command("restic-env")
-@_claim_argument
-@click.option("--target", "address", metavar="URL", help="Address of the backup target, to work without a cluster.")
-@click.option("--recovery-key-file", "key_text", type=read_text, metavar="FILE", help="File with the recovery key.")
-@with_cluster_opener
-def restic_env(open_cluster: Callable[[], Cluster], claim: str, address: str | None, key_text: str | None) -> None:
-    """Print a claim's restic repository and password.
-
-    With --target and --recovery-key-file no cluster is needed, and the namespace is -n or "default". The target's own
-    credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, are not printed: set them yourself.
-
-    \b
-    Example:
-      eval "$(orchestr8 volume restic-env data-db-0)"
-      restic snapshots
-    """
-    from orchestr8.backup import recovery_keys
-    from orchestr8.backup.restic.address import parse_address, repository_password, volume_repository
-
-    if (address is None) != (key_text is None):
-        raise click.UsageError("pass both --target and --recovery-key-file, or neither to ask the cluster")
-    with reporting_errors():
-        if address is not None and key_text is not None:
-            path = volume_repository(option_value("namespace") or "default", claim.rpartition("/")[2])
-            password = repository_password(recovery_keys.parse(key_text).secret, path)
-        else:
-            cluster = open_cluster()
-            found = cluster.api.get(claim_path(cluster, claim, "repository"))
-            address, path, password = str(found["address"]), found["path"], found["password"]
-        target = parse_address(address)
-    click.echo(f"export RESTIC_REPOSITORY={shlex.quote(target.restic_location(path))}")
-    click.echo(f"export RESTIC_PASSWORD={shlex.quote(password)}")
-    if target.region:
-        click.echo(f"export AWS_DEFAULT_REGION={shlex.quote(target.region)}")
 
 
 def _has_target(cluster: Cluster) -> bool:

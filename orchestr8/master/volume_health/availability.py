@@ -17,8 +17,11 @@ from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.layout import RESTIC_FEATURE, layout_of
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.master.scheduler import volume_matching as rules
+from orchestr8.master.state.data_rollback import unfinished_rollback
 from orchestr8.master.state.volume_backups import backup_health
 from orchestr8.master.volume_health.backups import ClaimedVolume, claimed_volumes, describe_backup
 from orchestr8.master.volume_health.restore_nodes import NodeSpace, choose_restore_node
@@ -27,6 +30,8 @@ from orchestr8.store.view import View
 
 NODE_DOWN, DATA_MISSING = "VolumeNodeDown", "VolumeDataMissing"
 RESTORE_PENDING, LOCKED = "VolumeRestorePending", "VolumeLocked"
+ROLLBACK_UNFINISHED = "VolumeRollbackUnfinished"
+_ROLLBACK_OVERDUE_AFTER = dt.timedelta(minutes=5)
 
 
 class UnavailableData(msgspec.Struct, frozen=True):
@@ -64,6 +69,16 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
     """Return why the claim's data cannot be used now, or None if it can."""
     volume, hostname = claimed.volume, storage.node_of(claimed.volume)
     annotations = volume.metadata.annotations
+    if (rollback := unfinished_rollback(volume)) is not None:
+        is_overdue = now - rollback.started_at > _ROLLBACK_OVERDUE_AFTER
+        problem = Problem(
+            reason=ROLLBACK_UNFINISHED if is_overdue else LOCKED,
+            cause=f"its volume is locked until the rollback of {rollback.workload} finishes",
+            hurts=claimed.subject,
+            remedy=f"{rollback.command(claimed.namespace)}  # finishes the rollback if it was interrupted",
+            since=rollback.started_at,
+        )
+        return UnavailableData(problem)
     if storage.BUSY in annotations:
         operation = annotations[storage.BUSY].partition(" ")[2].rpartition("-")[0] or "a move or restore"
         cause = f"its volume is locked by an operation in progress ({operation})"
@@ -82,7 +97,7 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
     health, pods = backup_health(view, volume, now), _pods_by_claim(view).get((claimed.namespace, claimed.claim), ())
     restore_to = ""
     if health.last is not None or reason == RESTORE_PENDING:
-        restore_to = _restore_node(view, claimed, pods)
+        restore_to = restore_node(view, volume, layout_of(volume).features | {RESTIC_FEATURE})
         remedy = _restore_command(claimed, restore_to, reason, hostname)
     elif reason == NODE_DOWN:
         remedy = f"bring node {hostname} back with its disk, and keep the claim: that node has the only copy"
@@ -106,11 +121,14 @@ def _restore_command(claimed: ClaimedVolume, node: str, reason: str, hostname: s
     return f"orchestr8 volume restore {claimed.arguments} --from latest --to {node or 'NODE'}  # {remark}"
 
 
-def _restore_node(view: View, claimed: ClaimedVolume, pods: Sequence[Pod]) -> str:
+def restore_node(view: View, volume: PersistentVolume, features: frozenset[str]) -> str:
+    """Return the name of the best node with these features to restore the volume on, or ""."""
+    claim = volume.spec.claim_ref
+    key = (claim.namespace or "", claim.name or "") if claim is not None else ("", "")
+    pods = _pods_by_claim(view).get(key, ())
     spaces = {name: each for name, each in _node_spaces(view).items() if not _node_outage(each.node)[0]}
-    volumes = {each.claim: each.volume for pod in pods for each in _volumes_of(view, pod)}
-    volumes.pop(claimed.claim, None)
-    return choose_restore_node(spaces, claimed.volume, list(volumes.values()), pods)
+    siblings = {each.claim: each.volume for pod in pods for each in _volumes_of(view, pod) if each.claim != key[1]}
+    return choose_restore_node(spaces, volume, list(siblings.values()), pods, features)
 
 
 def _node_outage(node: Node | None) -> tuple[str, dt.datetime | None]:
@@ -145,8 +163,8 @@ def _node_spaces(view: View) -> Mapping[str, NodeSpace]:
 
 def _index_nodes(view: View) -> Mapping[str, NodeSpace]:
     allocated = Counter[str]()
-    for volume in filter(storage.is_locally_provisioned, view.list(storage.PersistentVolume)):
-        allocated[storage.node_of(volume)] += rules.capacity_bytes(volume)
+    for volume in filter(storage.is_locally_provisioned, view.list(PersistentVolume)):
+        allocated[storage.node_of(volume)] += layout_of(volume).reserved_bytes
     nodes = {rules.hostname_of(node): node for node in view.list(Node)}
     return {name: NodeSpace(node, rules.disk_bytes(node) - allocated[name]) for name, node in nodes.items()}
 

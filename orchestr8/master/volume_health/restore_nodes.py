@@ -1,4 +1,4 @@
-"""Choose the node to suggest in a restore command. Pure."""
+"""Choose the node that a volume is restored on. Pure."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.pods.matching import term_matches, tolerates
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.storage.layout import RESTIC_FEATURE, layout_of
+from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.volume import PersistentVolume, node_of
 from orchestr8.master.scheduler.info import node_info
 
@@ -22,15 +22,18 @@ class NodeSpace(msgspec.Struct, frozen=True):
 
 
 def choose_restore_node(
-    alive: Mapping[str, NodeSpace], volume: PersistentVolume, siblings: Sequence[PersistentVolume], pods: Sequence[Pod]
+    alive: Mapping[str, NodeSpace],
+    volume: PersistentVolume,
+    siblings: Sequence[PersistentVolume],
+    pods: Sequence[Pod],
+    features: frozenset[str],
 ) -> str:
-    """Return the name of a node that can hold the volume and accepts its pods, or "".
+    """Return the name of a node that has the features and the space for the volume and accepts its pods, or "".
 
     ``alive`` is keyed by hostname. ``siblings`` are the pods' other volumes, which must all end up on the same node.
     The volume's own node is preferred, and then the node with the most free space.
     """
     layout, own = layout_of(volume), node_of(volume)
-    features = layout.features | {RESTIC_FEATURE}
     required = {node_of(each) for each in siblings} & alive.keys()
     needed_bytes = sum(layout_of(each).reserved_bytes for each in (volume, *siblings) if node_of(each) not in alive)
     candidates = [

@@ -8,8 +8,7 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
-from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod
-from orchestr8.api.pods.volume_claims import claims_of, uses_claim
+from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, RESTIC_FEATURE, VolumeLayout, layout_of
@@ -24,6 +23,7 @@ from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.volume_health.availability import restore_node
 from orchestr8.master.volumes import lock_steps
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.store.view import View
@@ -50,8 +50,8 @@ def destination(
     if node is None and node_name:
         raise NotFound(f'node "{node_name}" not found')
     if node is None:
-        node = _best_node(view, volume, layout, features)
-    elif problem := _node_problem(view, volume, node, layout, features):
+        node = _best_node(view, volume, features)
+    if problem := _node_problem(view, volume, node, layout, features):
         raise BadRequest(problem)
     return Destination(node, layout, storage_class)
 
@@ -71,25 +71,14 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
     return to
 
 
-def _best_node(view: View, volume: PersistentVolume, layout: VolumeLayout, features: frozenset[str]) -> Node:
-    """Return a suitable node, preferably one with the other volumes of the claim's pods. Raises BadRequest."""
-    suitable = [
-        node
-        for node in view.list(Node)
-        if not node.spec.unschedulable and not _node_problem(view, volume, node, layout, features)
-    ]
-    if not suitable:
+def _best_node(view: View, volume: PersistentVolume, features: frozenset[str]) -> Node:
+    """Return the node that `orchestr8 status` suggests. Raises BadRequest."""
+    node = view.get(Node, "", restore_node(view, volume, features))
+    if node is None:
         raise BadRequest(
             "no node is ready, schedulable and able to hold the volume: name one with --to to see what it lacks"
         )
-    pods = _pods_of(view, volume)
-    siblings = {_hostname_of_claim(view, pod, use.claim) for pod in pods for use in claims_of(pod)}
-
-    def rank(node: Node) -> tuple[bool, bool, bool, int]:
-        is_selected = all(pod.spec.node_selector.items() <= node.metadata.labels.items() for pod in pods)
-        return is_selected, rules.hostname_of(node) in siblings, not node.spec.taints, _free_bytes(view, volume, node)
-
-    return max(suitable, key=rank)
+    return node
 
 
 def _node_problem(
@@ -103,7 +92,7 @@ def _node_problem(
     if not rules.disk_bytes(node):
         return f"node {name} does not support volumes because its version is too old: upgrade it"
     if RESTIC_FEATURE in missing:
-        return f"node {name} cannot read backups: upgrade it, or install restic 0.17 or newer on it"
+        return f"node {name} cannot read backups: upgrade it, or install restic 0.18 or newer on it"
     if missing:
         return f"node {name} cannot create {layout.fs_type} volumes: see `orchestr8 doctor`"
     is_unchanged = is_on(view, volume, node) and layout == layout_of(volume)
@@ -114,8 +103,9 @@ def _node_problem(
 
 def future_volume(claim: PersistentVolumeClaim, storage_class: StorageClass) -> PersistentVolume:
     """Return a stand-in for the volume that an unbound claim will get, with the same layout."""
+    requests = claim.spec.resources.requests if claim.spec.resources is not None else {}
     spec = PersistentVolumeSpec(
-        capacity={"storage": claim.spec.resources.requests.get("storage", "0")},
+        capacity={"storage": requests.get("storage", "0")},
         claim_ref=rules.claim_reference(claim),
         local=LocalVolumeSource(fs_type=storage_class.parameters.get("fsType")),
     )
@@ -193,16 +183,3 @@ def _free_bytes(view: View, volume: PersistentVolume, node: Node) -> int:
         and storage.node_of(each) == hostname
         and each.metadata.name != volume.metadata.name
     )
-
-
-def _pods_of(view: View, volume: PersistentVolume) -> list[Pod]:
-    claim = volume.spec.claim_ref
-    if claim is None or not claim.namespace:
-        return []
-    return [pod for pod in view.list(Pod, claim.namespace) if uses_claim(pod, claim.name or "")]
-
-
-def _hostname_of_claim(view: View, pod: Pod, name: str) -> str:
-    claim = view.get(PersistentVolumeClaim, pod.metadata.namespace, name)
-    volume = view.get(PersistentVolume, "", claim.spec.volume_name or "") if claim is not None else None
-    return storage.node_of(volume) if volume is not None else ""

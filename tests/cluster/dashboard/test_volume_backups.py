@@ -8,12 +8,11 @@ from playwright.sync_api import expect
 
 from tests.cluster.api import until
 from tests.cluster.dashboard.workload_pages import check_commands, row
-from tests.cluster.data.servers import garage  # noqa: F401 - a fixture
 from tests.cluster.space import space
 from tests.cluster.volumes.objects import claim, ended, runs, secret, user, volume_of
 
 
-def test_pages_show_backups_the_trash_and_restore_commands(cluster, visit, garage):  # noqa: F811
+def test_pages_show_backups_the_trash_and_restore_commands(cluster, visit, garage):
     with space(cluster.api, "ledger") as here:
         here.create(secret("keys", **garage.credentials), claim("books"), claim("drafts"))
         here.create(user("books", "books"), user("drafts", "drafts"))

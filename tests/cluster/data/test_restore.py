@@ -7,28 +7,13 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import pytest
+
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.data import postgres
-from tests.cluster.data.servers import garage
 from tests.cluster.space import Space
 from tests.cluster.volumes.objects import claim, host, node_of, volume_of
-from tests.support.backup.servers import Garage
-
-__all__ = ["garage"]
-
-
-@contextmanager
-def backup_target(cluster: Cluster, server: Garage) -> Iterator[None]:
-    keys = [f"--from-literal={key}={value}" for key, value in server.credentials.items()]
-    cluster.cli("create", "secret", "generic", "restore-keys", "-n", "kube-system", *keys)
-    try:
-        cluster.cli("backup", "target", "set", server.address, "--secret", "restore-keys")
-        yield
-    finally:
-        cluster.repair()
-        cluster.cli("backup", "target", "remove", check=False)
-        cluster.cli("delete", "secret", "restore-keys", "-n", "kube-system")
 
 
 @contextmanager
@@ -61,7 +46,8 @@ def slow_restore(cluster: Cluster, space: Space, node: str) -> Iterator[subproce
             target.run(["nft", "delete table inet slow"], check=False)
 
 
-def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Space, garage: Garage) -> None:
+@pytest.mark.usefixtures("s3")
+def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Space) -> None:
     def volume(*arguments: str) -> str:
         return cluster.cli("volume", *arguments, "-n", space.name)
 
@@ -73,54 +59,53 @@ def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Sp
     data["metadata"]["annotations"] = {"orchestr8.io/backup": "false"}  # so that `latest` is the manual backup
     space.create(data, postgres.database("db", "data"))
     postgres.start_writing(cluster, space, "db")
-    with backup_target(cluster, garage):
-        before_backup = rows()
-        volume("backup", "data")
-        postgres.query(cluster, space, "db", "create table newest (id int)")
-        old = node_of(volume_of(space, "data"))
-        (new,) = (each.name for each in cluster.workers if each.name != old)
+    before_backup = rows()
+    volume("backup", "data")
+    postgres.query(cluster, space, "db", "create table newest (id int)")
+    old = node_of(volume_of(space, "data"))
+    (new,) = (each.name for each in cluster.workers if each.name != old)
 
-        # The leader and the destination lose power during a download.
-        with slow_restore(cluster, space, new) as restoring:
-            host(cluster, cluster.leader()).power_off()
-            host(cluster, new).power_off()
-            printed, _ = restoring.communicate(timeout=180)
-        assert restoring.returncode != 0, printed
-        cluster.repair()
-        until(
-            "the lock is released",
-            lambda: volume_of(space, "data"),
-            holds=lambda found: "orchestr8.io/busy" not in found["metadata"]["annotations"],
-            seconds=90,
-        )
-        assert node_of(volume_of(space, "data")) == old
-        assert postgres.query(cluster, space, "db", "select count(*) from newest") == "0"
+    # The leader and the destination lose power during a download.
+    with slow_restore(cluster, space, new) as restoring:
+        cluster.lab[cluster.leader()].power_off()
+        host(cluster, new).power_off()
+        printed, _ = restoring.communicate(timeout=180)
+    assert restoring.returncode != 0, printed
+    cluster.repair()
+    until(
+        "the lock is released",
+        lambda: volume_of(space, "data"),
+        holds=lambda found: "orchestr8.io/busy" not in found["metadata"]["annotations"],
+        seconds=90,
+    )
+    assert node_of(volume_of(space, "data")) == old
+    assert postgres.query(cluster, space, "db", "select count(*) from newest") == "0"
 
-        host(cluster, old).power_off()
-        until(
-            "`why` names the restore command",
-            lambda: cluster.cli("why", "pvc/data", "-n", space.name, check=False),
-            holds=lambda text: f"volume restore data -n {space.name} --from latest --to {new}" in text,
-            seconds=90,
-        )
-        printed = volume("restore", "data", "--from", "latest", "--to", new, "--yes")
-        assert printed.startswith(f"restored data on {new} from backup ") and printed.count("\n") == 1
-        assert rows() >= before_backup
-        assert postgres.query(cluster, space, "db", "select to_regclass('newest') is null") == "t"
+    host(cluster, old).power_off()
+    until(
+        "`why` names the restore command",
+        lambda: cluster.cli("why", "pvc/data", "-n", space.name, check=False),
+        holds=lambda text: f"volume restore data -n {space.name} --from latest --to {new}" in text,
+        seconds=90,
+    )
+    printed = volume("restore", "data", "--from", "latest", "--to", new, "--yes")
+    assert printed.startswith(f"restored data on {new} from backup ") and printed.count("\n") == 1
+    assert rows() >= before_backup
+    assert postgres.query(cluster, space, "db", "select to_regclass('newest') is null") == "t"
 
-        cluster.repair()
-        (entry,) = until(
-            "the node that returns keeps the newest data in its trash",
-            lambda: [
-                each
-                for each in json.loads(volume("list", "--deleted", "-o", "json"))["items"]
-                if each["entry"]["origin"]["namespace"] == space.name and each["node"] == old
-            ],
-            holds=bool,
-            seconds=60,
-        )
-        volume("restore", "data", "--from", entry["entry"]["id"], "--yes")
-        assert postgres.query(cluster, space, "db", "select count(*) from newest") == "0"
+    cluster.repair()
+    (entry,) = until(
+        "the node that returns keeps the newest data in its trash",
+        lambda: [
+            each
+            for each in json.loads(volume("list", "--deleted", "-o", "json"))["items"]
+            if each["entry"]["origin"]["namespace"] == space.name and each["node"] == old
+        ],
+        holds=bool,
+        seconds=60,
+    )
+    volume("restore", "data", "--from", entry["entry"]["id"], "--yes")
+    assert postgres.query(cluster, space, "db", "select count(*) from newest") == "0"
 
     assert "in class local" in volume("move", "data", "--class", "local", "--stop-pods")
     assert space.get("PersistentVolumeClaim", "data")["spec"]["storageClassName"] == "local"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,29 +12,10 @@ from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
-from tests.cluster.data.servers import garage  # noqa: F401 - a fixture
 from tests.cluster.lab.segment import LabFailed
 from tests.cluster.space import Space
-from tests.cluster.space import space as new_space
 from tests.cluster.volumes.objects import claim, event_when, inside, node_of, runs, user, volume_of
 from tests.support.backup.servers import RESTIC, Garage
-
-
-@pytest.fixture
-def space(cluster: Cluster) -> Iterator[Space]:
-    with new_space(cluster.api, "schedule") as namespace:
-        yield namespace
-
-
-@pytest.fixture
-def s3(cluster: Cluster, garage: Garage) -> Iterator[Garage]:  # noqa: F811
-    keys = [f"--from-literal={name}={value}" for name, value in garage.credentials.items()]
-    cluster.kubectl("create", "secret", "generic", "schedule-keys", "-n", "kube-system", *keys)
-    cluster.cli("backup", "target", "set", garage.address, "--secret=schedule-keys")
-    yield garage
-    cluster.repair()
-    cluster.cli("backup", "target", "remove")
-    cluster.kubectl("delete", "secret", "schedule-keys", "-n", "kube-system")
 
 
 def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, s3: Garage, tmp_path: Path) -> None:
@@ -96,9 +76,19 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
 
     key = tmp_path / "key"
     key.write_text(cluster.masters[0].run(["head", "-1", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout)
-    variables = volume("restic-env", "data", "--target", s3.address, "--recovery-key-file", str(key))
-    assert variables == volume("restic-env", "data")
+    restic_env, offline = (
+        ["backup", "restic-env", "-n", space.name],
+        [f"--target={s3.address}", f"--recovery-key-file={key}"],
+    )
     credentials = [f"{name}={value}" for name, value in s3.credentials.items()]
-    restore = f"{variables}{RESTIC} --no-cache restore {done['last']['id']} --target {tmp_path}/restored"
-    cluster.lab.outside(["env", *credentials, "sh", "-c", restore])
+
+    def plain_restic(variables: str, arguments: str) -> str:
+        return cluster.lab.outside(
+            ["env", *credentials, "sh", "-c", f"{variables}{RESTIC} --no-cache {arguments}"]
+        ).stdout
+
+    variables = cluster.cli(*restic_env, "data", *offline)
+    assert variables == cluster.cli(*restic_env, "data")
+    plain_restic(variables, f"restore latest --host orchestr8 --target {tmp_path}/restored")
     assert (tmp_path / "restored" / "dump").read_text() == "dumped\n"
+    assert "/cluster.o8b" in plain_restic(cluster.cli(*restic_env, *offline), "ls latest --host orchestr8")

@@ -3,24 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
-
-import pytest
 
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.space import Space
-from tests.cluster.space import space as open_space
 from tests.cluster.volumes.objects import claim, ended, event_when, gone, inside, runs, user, volume_of
 
 GROUP = "snapshot.storage.k8s.io"
-
-
-@pytest.fixture
-def space(cluster: Cluster) -> Iterator[Space]:
-    with open_space(cluster.api, "snapshots") as created:
-        yield created
 
 
 def test_a_snapshot_outlives_its_claim_and_restores_its_data(cluster: Cluster, space: Space, tmp_path: Path) -> None:

@@ -6,14 +6,13 @@ import shlex
 
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
-from tests.cluster.data.servers import garage  # noqa: F401 - a fixture
 from tests.cluster.manifests import container, stateful_set
 from tests.cluster.space import space
 from tests.cluster.volumes.objects import claim, inside, mount, node_of, of_claim, runs, secret, volume_of
 from tests.support.backup.servers import Garage
 
 
-def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, garage: Garage) -> None:  # noqa: F811
+def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, garage: Garage) -> None:
     with space(cluster.api, "reports") as here:
 
         def cli(*arguments: str) -> str:

@@ -3,26 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-
-import pytest
 
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import FOR_EVER
 from tests.cluster.space import Object, Space
-from tests.cluster.space import space as new_space
 from tests.cluster.volumes.objects import claim, ended, event_when, gone, inside, node_of, runs, user, volume_of
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 CLAIM = "PersistentVolumeClaim"
 COUNTS_STARTS = f"echo start >> /data/starts; {FOR_EVER}"
-
-
-@pytest.fixture
-def space(cluster: Cluster) -> Iterator[Space]:
-    with new_space(cluster.api, "trash") as namespace:
-        yield namespace
 
 
 def trashed(cluster: Cluster, space: Space) -> list[Object]:

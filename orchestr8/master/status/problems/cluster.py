@@ -17,11 +17,17 @@ from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.status.problems.pods import NODE_NOT_READY, problem_of
 from orchestr8.master.status.problems.proxies import ingress_problems
-from orchestr8.master.volume_health.availability import DATA_MISSING, NODE_DOWN, RESTORE_PENDING, pod_data_problem
+from orchestr8.master.volume_health.availability import (
+    DATA_MISSING,
+    NODE_DOWN,
+    RESTORE_PENDING,
+    ROLLBACK_UNFINISHED,
+    pod_data_problem,
+)
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
-_REPORTED_ELSEWHERE = (NODE_NOT_READY, NODE_DOWN, DATA_MISSING, RESTORE_PENDING)
+_REPORTED_ELSEWHERE = (NODE_NOT_READY, NODE_DOWN, DATA_MISSING, RESTORE_PENDING, ROLLBACK_UNFINISHED)
 _GRACE_SECONDS = 10  # shorter problems are part of a normal startup
 _PROBE_GRACE_SECONDS = 30
 _MAX_OWNER_DEPTH = 4  # pod -> ReplicaSet -> Deployment, plus any owners that custom resources add

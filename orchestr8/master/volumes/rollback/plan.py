@@ -88,7 +88,7 @@ async def plan_rollback(deps: ApiDeps, workload: Workload, number: int) -> Rollb
         else:
             skipped[claim] = "it has no snapshot from that time"
     plan = RollbackPlan(workload, revision, snapshot, included, skipped, unfinished)
-    lock_steps.check_replaceable(lock_steps.pods_using(view, plan.volumes))
+    lock_steps.check_replaceable(view, plan.volumes)
     return plan
 
 

@@ -62,7 +62,9 @@ class DataRollback:
         await self._set_template(dry_run=True)
         if (unfinished := plan.unfinished) is not None:
             await self._locks.propose(lambda view: steps.take_over_step(view, plan.volumes, self._mark, unfinished))
-        record = unfinished or await self._locks.held(plan.volumes, "rollback", self._begin)
+            record = unfinished
+        else:
+            record = await self._locks.held(plan.volumes, "rollback", self._begin)
         # A client that disconnects must not leave the volumes locked. Every wait in this block has a timeout.
         with trio.CancelScope(shield=True):
             command = record.command(self._namespace)
