@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import datetime as dt
+import json
+
 import pytest
 
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.metrics.volume_backups import write_volume
+from orchestr8.master.state.data_rollback import NEVER_EXPIRES, ROLLBACK
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.master.volume_health.backups import backup_coverage, claimed_volumes
@@ -39,6 +43,16 @@ def test_cluster_without_a_target_is_told_so_but_has_no_problem():
     assert backup_coverage(holding(*objects), NOW)["line"].startswith("1 volume is NOT backed up: set a target")
     assert "no backup target" in explain_claim(holding(*objects), "shop", "data", NOW)["text"]
     assert backup_coverage(holding(node("w1")), NOW) is None
+
+
+@pytest.mark.parametrize(("minutes", "reasons"), [(1, []), (6, ["VolumeRollbackUnfinished"])])
+def test_rollback_that_does_not_finish_is_reported_with_its_command(minutes, reasons):
+    started = (NOW - dt.timedelta(minutes=minutes)).isoformat()
+    record = {"workload": "deployment/app", "revision": 1, "undoRevision": 2, "startedAt": started}
+    record |= {"fingerprint": "a:b", "snapshot": "old", "undoSnapshot": "new"}
+    objects = [node("w1"), *claimed(annotations={storage.BUSY: f"{NEVER_EXPIRES} mark", ROLLBACK: json.dumps(record)})]
+    assert [each.reason for each in problems(user("data"), *objects)] == reasons
+    assert "orchestr8 rollback deployment/app -n shop --with-data" in why(user("data"), *objects)["text"]
 
 
 def test_current_backup_is_described():
