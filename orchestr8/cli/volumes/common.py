@@ -14,6 +14,7 @@ from orchestr8.errors import Unavailable
 
 VOLUMES_PATH = "/orchestr8/v1/volumes"
 IDLE_TIMEOUT_SECONDS = 120.0
+_PROGRESS_TIMEOUT_SECONDS = 30.0  # the master sends a line every second
 
 
 def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PATH) -> str:
@@ -23,13 +24,15 @@ def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PAT
     return f"{route}/{quote(cluster.namespace)}/{quote(name)}/{verb}"
 
 
-def run_with_progress(cluster: Cluster, path: str, body: dict[str, Any], done: str) -> Any:
+def run_with_progress(
+    cluster: Cluster, path: str, body: dict[str, Any], done: str, *, silent_seconds: float = _PROGRESS_TIMEOUT_SECONDS
+) -> Any:
     """Start a long operation (master/volumes/progress.py), show its progress on a terminal, and return its result.
 
     ``done`` follows the number of bytes, as in "5 MiB copied".
     """
     with output.ProgressLine() as progress:
-        chunks = cluster.api.stream(path, silent_seconds=IDLE_TIMEOUT_SECONDS, method="POST", body=body)
+        chunks = cluster.api.stream(path, silent_seconds=silent_seconds, method="POST", body=body)
         for line in split_lines(chunks):
             message = json.loads(line)
             if "result" in message:

@@ -15,7 +15,7 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.volumes.common import claim_path, format_size, run_with_progress
+from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, format_size, run_with_progress
 from orchestr8.client.failures import from_status
 from orchestr8.errors import NotFound, Unavailable
 
@@ -144,7 +144,9 @@ def move(cluster: Cluster, claim: str, node: str | None, storage_class: str | No
     # A released master rejects fields that it does not know, so send only those that are set.
     options = {"node": node, "storageClass": storage_class, "stopPods": stop_pods}
     body = {key: value for key, value in options.items() if value}
-    result = run_with_progress(cluster, claim_path(cluster, claim, "move"), body, "copied")
+    # A released master reports progress only while data flows.
+    path = claim_path(cluster, claim, "move")
+    result = run_with_progress(cluster, path, body, "copied", silent_seconds=IDLE_TIMEOUT_SECONDS)
     in_class = f" in class {storage_class}" if storage_class else ""
     click.echo(f"moved {claim} to {node or result['node']}{in_class}, {format_size(result['bytes'])}")
 

@@ -13,6 +13,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
@@ -39,7 +40,7 @@ _TOPIC = Key("PersistentVolume", "", "")
 
 async def run_pending_restores(deps: ApiDeps) -> None:
     """Restore marked volumes, one at a time, until cancelled."""
-    retry_at: dict[str, float] = {}
+    retry_at: dict[tuple[str, bool], float] = {}
     ready_since: float | None = None
     while True:
         view = deps.store.view()
@@ -52,18 +53,27 @@ async def run_pending_restores(deps: ApiDeps) -> None:
             continue
         if ready_since is None and any(node.is_ready for node in view.list(Node)):
             ready_since = trio.current_time()
+        has_waited = ready_since is not None and trio.current_time() - ready_since >= OWN_NODE_SECONDS
         for volume in pending:
             own = node_holding(volume, deps.store.view().list(Node))
+            if ready_since is None or (_may_return(own) and not has_waited):
+                continue
             own = own if own is not None and own.is_ready else None
-            has_waited = ready_since is not None and trio.current_time() - ready_since >= OWN_NODE_SECONDS
-            if (own is None and not has_waited) or trio.current_time() < retry_at.get(volume.metadata.name, 0):
+            # A restored state shows a lost node as ready at first, and that failure must not delay the restore.
+            attempt = volume.metadata.name, own is not None
+            if trio.current_time() < retry_at.get(attempt, 0):
                 continue
             try:
                 await _record(deps, volume, "Normal", "VolumeRestored", await _restore(deps, volume, own))
             except Orchestr8Error as error:
-                retry_at[volume.metadata.name] = trio.current_time() + _RETRY_SECONDS
+                retry_at[attempt] = trio.current_time() + _RETRY_SECONDS
                 await _record(deps, volume, "Warning", "VolumeRestoreFailed", error.message)
         await trio.sleep(_POLL_SECONDS)
+
+
+def _may_return(node: Node | None) -> bool:
+    """Return whether a node is down, but has been neither removed nor fenced."""
+    return node is not None and not node.is_ready and all(each.key != OUT_OF_SERVICE_TAINT for each in node.spec.taints)
 
 
 async def _restore(deps: ApiDeps, volume: PersistentVolume, own: Node | None) -> str:

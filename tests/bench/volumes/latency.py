@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from orchestr8.api.storage.layout import BTRFS, EXT4, VolumeLayout
-from orchestr8.worker.agent.host.volumes.disks.disk import Disk, unmount_below
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, unmount_below
 
 _PAGE_BYTES, _PAGES = 8192, 2048
 
@@ -58,7 +58,7 @@ def measure(parent: Path, commits: int) -> dict[tuple[str, str], list[float]]:
             generation = root / f"disk-{fs_type}"
             generation.mkdir()
             layout = VolumeLayout(fs_type=fs_type, size_bytes=1 << 30)
-            directories[f"disk, {fs_type}"] = Disk.create(generation, layout).files
+            directories[f"disk, {fs_type}"] = VolumeDisk.create(generation, layout).files
         for workload, prepare in (("8 KiB and fdatasync", _page_commits), ("SQLite commit", _sqlite_commits)):
             writers = {name: stack.enter_context(prepare(directory)) for name, directory in directories.items()}
             for number in range(commits):

@@ -9,7 +9,7 @@ import pytest
 from tests.cluster.cluster import Cluster
 from tests.cluster.space import Space
 from tests.cluster.space import space as new_space
-from tests.support.backup.servers import Garage
+from tests.support.backup.servers import Garage, Sshd
 
 
 @pytest.fixture
@@ -17,6 +17,12 @@ def space(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Space]:
     """Yield a namespace that is named after the test module, because trash entries outlive their namespace."""
     with new_space(cluster.api, request.path.stem.removeprefix("test_")) as namespace:
         yield namespace
+
+
+@pytest.fixture
+def sshd(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sshd]:
+    with Sshd(tmp_path_factory.mktemp("sshd"), cluster.lab) as server:
+        yield server
 
 
 @pytest.fixture

@@ -47,6 +47,8 @@ def test_cluster_and_database_return_from_the_target_and_the_recovery_key(lab_of
             new.api = Api(new.inside, new.kubeconfig)
             new.leader()
             new.start_workers()
+            until("w1 is missed", lambda: new.cli("get", "node", "w1"), holds=lambda row: "NotReady" in row, seconds=90)
+            new.cli("node", "fence", "w1")
             here = Space(new.api, "default")
             assert postgres.count_rows(new, here, "db") >= committed
             assert s3.address in new.cli("backup", "target", "show")

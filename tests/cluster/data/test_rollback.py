@@ -41,7 +41,7 @@ def test_migration_is_undone_and_redone(cluster: Cluster, space: Space) -> None:
     environment = [{"name": "PGCONNECT_TIMEOUT", "value": "2"}]
     containers = [{"name": "web", "image": WEB2}, container(_MIGRATE, image=client, env=environment)]
     space.patch("Deployment", "app", {"spec": {"template": {"spec": {"containers": containers}}}})
-    until("the migration has run", lambda: query(_COLUMNS) == "name")
+    until("the migration has run", lambda: query(_COLUMNS), holds=lambda columns: columns == "name")
     query("insert into users values ('bob')")
 
     command = ["rollback", "deploy/app", "-n", space.name, "--with-data"]

@@ -8,14 +8,23 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.storage.backup_policy import COMMAND
+from orchestr8.api.storage.backup_policy import COMMAND, RETENTION
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
+from tests.cluster.lab import Host
 from tests.cluster.lab.segment import LabFailed
 from tests.cluster.space import Space
 from tests.cluster.volumes.objects import claim, event_when, inside, node_of, runs, user, volume_of
 from tests.support.backup.servers import RESTIC, Garage
+
+
+def block_pruning(node: Host, namespace: str) -> None:
+    """Drop the node's requests to delete an index, which restic sends halfway through a prune."""
+    offset_bits = 8 * len(f"DELETE /backups/home/volumes/{namespace}/data/")
+    rule = f"meta l4proto tcp @ih,0,48 0x{b'DELETE'.hex()} @ih,{offset_bits},40 0x{b'index'.hex()} counter drop"
+    chain = f"chain out {{ type filter hook output priority 0; {rule}; }}"
+    node.run(["nft", "-f", "-"], input=f"table inet prune\ndelete table inet prune\ntable inet prune {{ {chain}; }}\n")
 
 
 def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, s3: Garage, tmp_path: Path) -> None:
@@ -34,7 +43,7 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
         cluster.kubectl("annotate", "--overwrite", "pv", stored["metadata"]["name"], f"{BACKUP_STATUS}={aged}")
 
     def restic_pids() -> set[str]:
-        return set(cluster.lab[node].run(["pgrep", "-f", "restic.* backup "], check=False).stdout.split())
+        return set(cluster.lab[node].run(["pgrep", "-f", "restic.* (backup|forget|prune)"], check=False).stdout.split())
 
     space.create(claim("data"), user("db", "data"))
     runs(space, "db")
@@ -74,6 +83,27 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
     assert (scheduled.split()[0], scheduled.split()[-2:]) == (done["last"]["id"], ["scheduled", "current"])
     assert manual.split()[-2:] == ["manual", "current"]
 
+    def start_pruning() -> None:
+        block_pruning(cluster.lab[node], space.name)
+        make_due()
+        until(
+            "restic is halfway through a prune",
+            lambda: cluster.lab[node].run(["nft", "list table inet prune"]).stdout,
+            holds=lambda rules: "packets 0 " not in rules,
+            seconds=120,
+        )
+
+    space.patch("PersistentVolumeClaim", "data", {"metadata": {"annotations": {RETENTION: "last=1"}}})
+    start_pruning()
+    cluster.kill(cluster.leader(), "master")
+    until("the node stops restic", restic_pids, holds=lambda pids: not pids, seconds=60)
+    cluster.repair()
+    start_pruning()
+    cluster.lab[node].power_off()
+    cluster.repair()
+    kept = [each["id"] for each in json.loads(volume("backups", "data", "-o", "json"))["backups"]]
+    assert (len(kept), kept[0]) == (3, manual.split()[0])
+
     key = tmp_path / "key"
     key.write_text(cluster.masters[0].run(["head", "-1", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout)
     restic_env, offline = (
@@ -83,12 +113,11 @@ def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, 
     credentials = [f"{name}={value}" for name, value in s3.credentials.items()]
 
     def plain_restic(variables: str, arguments: str) -> str:
-        return cluster.lab.outside(
-            ["env", *credentials, "sh", "-c", f"{variables}{RESTIC} --no-cache {arguments}"]
-        ).stdout
+        return cluster.lab.outside(["env", *credentials, "sh", "-c", f"{variables}{RESTIC} --no-cache {arguments}"])
 
     variables = cluster.cli(*restic_env, "data", *offline)
     assert variables == cluster.cli(*restic_env, "data")
-    plain_restic(variables, f"restore latest --host orchestr8 --target {tmp_path}/restored")
+    plain_restic(variables, "check --no-lock --read-data")
+    plain_restic(variables, f"restore --no-lock latest --host orchestr8 --target {tmp_path}/restored")
     assert (tmp_path / "restored" / "dump").read_text() == "dumped\n"
     assert "/cluster.o8b" in plain_restic(cluster.cli(*restic_env, *offline), "ls latest --host orchestr8")

@@ -1,4 +1,4 @@
-"""The reports about a database's backup, before and after its node loses power."""
+"""The reports about a database's backup on an SFTP server, before and after its node loses power."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, stateful_set
 from tests.cluster.space import space
 from tests.cluster.volumes.objects import claim, inside, mount, node_of, of_claim, runs, secret, volume_of
-from tests.support.backup.servers import Garage
+from tests.support.backup.servers import Sshd
 
 
-def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, garage: Garage) -> None:
+def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, sshd: Sshd) -> None:
     with space(cluster.api, "reports") as here:
 
         def cli(*arguments: str) -> str:
@@ -20,7 +20,7 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, g
 
         main = container(volumeMounts=[mount("data", "/data")])
         database = stateful_set("db", replicas=1, containers=[main], volumes=[of_claim("data")])
-        here.create(secret("keys", **garage.credentials), claim("data"), database)
+        here.create(secret("keys", **sshd.credentials), claim("data"), database)
         runs(here, "db-0")
         inside(cluster, here, "db-0", "echo precious > /data/rows")
         dead = node_of(volume_of(here, "data"))
@@ -28,7 +28,7 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, g
         assert "NOT backed up: set a target" in cli("status")
         assert not [each for each in cluster.status()["problems"] if each["reason"].startswith("Volume")]
 
-        cli("backup", "target", "set", garage.address, "--secret=keys")
+        cli("backup", "target", "set", sshd.address, "--secret=keys")
         try:
             cli("volume", "backup", "data")
             assert "old (live copy, " in cli("why", "pvc/data")
@@ -43,7 +43,7 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, g
             assert any(cause in line and command in line for line in cluster.status()["warnings"])
             assert f'restore_to="{spare}"' in cluster.kubectl("get", "--raw", "/metrics?objects=true")
 
-            cluster.cli(*shlex.split(command)[1:], timeout_seconds=180)
+            cluster.cli(*shlex.split(command)[1:], "--yes", timeout_seconds=180)
             here.pod_when("db-0", "runs on the spare node", lambda pod: pod["spec"].get("nodeName") == spare)
             runs(here, "db-0")
             assert inside(cluster, here, "db-0", "cat /data/rows") == "precious"

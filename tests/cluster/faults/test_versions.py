@@ -40,8 +40,9 @@ def test_rolling_upgrade_under_load_and_downgrade_of_one_master(
         cluster.programs = dict.fromkeys([*NAMES, *WORKERS], old)
         cluster.start_masters()
         cluster.start_workers()
-        cluster.api.request("POST", SETTINGS, settings(enabled=True))
+        # The Ingress comes first, because the release's Caddy can miss a change that is made while it starts.
         cluster.api.request("POST", _INGRESSES, ingress("old", ("old.lab", "/", "none")))
+        cluster.api.request("POST", SETTINGS, settings(enabled=True))
         kept = _backup(cluster)
         cluster.cli("create", "secret", "generic", "old", "--from-literal=password=hunter2")
         until(

@@ -13,7 +13,7 @@ from orchestr8.master.volumes.backups.runner import BackupRunner
 from orchestr8.master.volumes.progress import Progress
 
 _POLL_SECONDS = 5.0
-_CRASH_PAUSE_SECONDS = 60.0
+_PAUSE_SECONDS = 60.0
 
 
 async def run_volume_backups(leadership: TransactionProposer, deps: ApiDeps) -> None:
@@ -30,9 +30,11 @@ async def run_volume_backups(leadership: TransactionProposer, deps: ApiDeps) -> 
                 await runner.prune()
         except Orchestr8Error as error:
             get_logger().warning("cannot back up a volume", volume=run.bound.volume.metadata.name, why=error.message)
+            if run.is_verification:  # it is still due, and has no backoff of its own
+                await trio.sleep(_PAUSE_SECONDS)
         except Exception:  # noqa: BLE001 - one malformed response must not stop the leader's other tasks
             get_logger().exception("a volume backup crashed", volume=run.bound.volume.metadata.name)
-            await trio.sleep(_CRASH_PAUSE_SECONDS)
+            await trio.sleep(_PAUSE_SECONDS)
         finally:
             busy_nodes.discard(run.bound.node.metadata.name)
 

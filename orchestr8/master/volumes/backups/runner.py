@@ -21,7 +21,7 @@ from orchestr8.api.storage.backup_status import (
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, BackupRequest, PruneRequest, Repository, VerifyRequest
-from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error
+from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.state.backup_target import BackupTarget, read_target, target_repository
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
@@ -97,6 +97,9 @@ class BackupRunner:
             request = VerifyRequest(repository=repository, backup=backups[-1])
             await call_node(self._deps.sessions, self._node, "backup.verify", request)
             event = "Normal", "BackupVerified", f"Restored backup {backups[-1].id} to spare space and verified it"
+        except Unavailable as error:  # losing the node says nothing about the backup, so the verification stays due
+            await self._emit("Warning", "BackupVerificationInterrupted", f"The trial restore stopped: {error.message}")
+            raise
         except Orchestr8Error as error:
             why = error.message
             event = "Warning", "BackupVerificationFailed", f"The trial restore failed: {why}"

@@ -45,14 +45,14 @@ def test_cluster_without_a_target_is_told_so_but_has_no_problem():
     assert backup_coverage(holding(node("w1")), NOW) is None
 
 
-@pytest.mark.parametrize(("minutes", "reasons"), [(1, []), (6, ["VolumeRollbackUnfinished"])])
+@pytest.mark.parametrize(("minutes", "reasons"), [(1, ["VolumeLocked"]), (6, ["VolumeRollbackUnfinished"])])
 def test_rollback_that_does_not_finish_is_reported_with_its_command(minutes, reasons):
     started = (NOW - dt.timedelta(minutes=minutes)).isoformat()
     record = {"workload": "deployment/app", "revision": 1, "undoRevision": 2, "startedAt": started}
     record |= {"fingerprint": "a:b", "snapshot": "old", "undoSnapshot": "new"}
     objects = [node("w1"), *claimed(annotations={storage.BUSY: f"{NEVER_EXPIRES} mark", ROLLBACK: json.dumps(record)})]
     assert [each.reason for each in problems(user("data"), *objects)] == reasons
-    assert "orchestr8 rollback deployment/app -n shop --with-data" in why(user("data"), *objects)["text"]
+    assert "orchestr8 rollback deployment/app -n shop --with-data" in why(user("data"), *objects)
 
 
 def test_current_backup_is_described():

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 from contextlib import asynccontextmanager
 
-import pytest
 import trio
 
 from orchestr8.api.core.configuration import Secret
@@ -13,12 +12,12 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
 from orchestr8.master.volumes.pending_restores import OWN_NODE_SECONDS, run_pending_restores
 from tests.support.apiserver.local_api import Api
 from tests.support.problems.volumes import TARGET, claimed, node
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 PENDING = {storage.RESTORE_PENDING: "latest", storage.DIRECTORY_CREATED: "yes"}
 
 
@@ -74,19 +73,19 @@ class _Stream:
         await trio.lowlevel.checkpoint()
 
 
-async def test_data_that_the_node_still_has_is_not_replaced_by_an_older_backup():
+async def test_data_that_the_node_still_has_is_not_replaced_by_an_older_backup(autojump_clock):
     world = World(has_data=True)
     await world.lead(5)
     assert (world.restores, world.is_pending) == ([], False)
 
 
-async def test_reinstalled_node_gets_the_newest_backup_of_the_volume_itself():
+async def test_reinstalled_node_gets_the_newest_backup_of_the_volume_itself(autojump_clock):
     world = World(backups=("pv-data", "pv-data", "another volume"))
     await world.lead(5)
     assert (world.restores, world.is_pending) == ([("w1", "b1")], False)
 
 
-async def test_volume_waits_for_its_own_node_before_it_moves():
+async def test_volume_waits_for_its_own_node_before_it_moves(autojump_clock):
     world = World(w1_ready="Unknown")
     await world.lead(OWN_NODE_SECONDS - 5)
     assert (world.restores, world.is_pending) == ([], True)
@@ -95,7 +94,14 @@ async def test_volume_waits_for_its_own_node_before_it_moves():
     assert (storage.node_of(world.volume), storage.stale_nodes(world.volume)) == ("w2", {"w1"})
 
 
-async def test_volume_without_a_backup_keeps_its_pods_waiting():
+async def test_volume_does_not_wait_for_a_fenced_node(autojump_clock):
+    world = World()
+    world.store.put(node("w1", "Unknown", taints=[{"key": OUT_OF_SERVICE_TAINT, "effect": "NoExecute"}]))
+    await world.lead(5)
+    assert world.restores == [("w2", "b0")]
+
+
+async def test_volume_without_a_backup_keeps_its_pods_waiting(autojump_clock):
     world = World(backups=())
     await world.lead(5)
     assert (world.restores, world.is_pending) == ([], True)

@@ -20,7 +20,7 @@ from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.trash_entry import REPLACED, TrashOrigin
 from orchestr8.api.validation import syntax
 from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, VolumeFailed
-from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, Disk, files_in, is_disk, remove_generation
+from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, VolumeDisk, files_in, is_disk, remove_generation
 from orchestr8.worker.agent.host.volumes.disks.snapshots import remove_leftovers
 from orchestr8.worker.agent.host.volumes.durable import sync_directory, sync_file_system
 from orchestr8.worker.agent.host.volumes.trash import TrashDirectory
@@ -96,7 +96,7 @@ class VolumeDirectories:
         """Return the real path of the volume's files, mounting them if necessary. Raises VolumeFailed."""
         with self.lock(name):
             generation = self.generation(name)
-            if is_disk(generation) and not (disk := Disk(generation)).is_mounted:
+            if is_disk(generation) and not (disk := VolumeDisk(generation)).is_mounted:
                 disk.mount()
                 with contextlib.suppress(VolumeFailed):  # leftovers only waste space
                     remove_leftovers(disk)
@@ -113,7 +113,7 @@ class VolumeDirectories:
             staging.mkdir()
         try:
             if layout.fs_type:
-                Disk.create(staging, layout, self._volume_group)
+                VolumeDisk.create(staging, layout, self._volume_group)
             files_in(staging).chmod(0o777)
         except (OSError, VolumeFailed):
             self.discard(staging)
@@ -196,7 +196,7 @@ class VolumeDirectories:
                     remove_generation(entry)
             elif is_disk(entry):
                 with contextlib.suppress(OSError, VolumeFailed):
-                    remove_leftovers(Disk(entry))  # finds none unless it is still mounted
+                    remove_leftovers(VolumeDisk(entry))  # finds none unless it is still mounted
         with contextlib.suppress(OSError):
             if (directory / _DATA).is_symlink():
                 self._trash_superseded(directory, TrashOrigin(volume=directory.name, reason=REPLACED))

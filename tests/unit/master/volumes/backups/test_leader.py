@@ -50,6 +50,7 @@ class World:
         self.calls: list[tuple[str, str, dict[str, Any]]] = []
         self.backups: list[dict[str, Any]] = []
         self.failing: set[str] = set()
+        self.error: Exception = BadRequest("the target is down")
         self.exit_code, self.seconds = 0, 1
         key = {"key": RecoveryKey(bytes(32)).text().encode()}
         self.store.put(Secret(metadata=ObjectMeta(name=KEY_NAME, namespace="kube-system"), data=key))
@@ -115,7 +116,7 @@ class World:
         at = self.deps.clock.now().isoformat()
         await trio.sleep(self.seconds)
         if self.failing & {method, node}:
-            raise Unavailable("the target is down")
+            raise self.error
         result: Any = self.backups if method == "backup.list" else {}
         if method == "backup.create":
             result = {"id": f"b{len(self.backups)}", "at": at, "volumeUid": params["volumeUid"]}
@@ -204,6 +205,15 @@ async def test_failed_verification_is_reported_and_suspends_pruning(world: World
     await world.lead(3 * MINUTE)
     assert set(await world.lead(DAY)) == {"create", "verify"}
     assert world.health().state == "VerificationFailed"
+
+
+async def test_lost_connection_does_not_count_against_the_backup(world: World, autojump_clock: MockClock) -> None:
+    world.add("data")
+    world.failing, world.error = {"backup.verify"}, Unavailable("the connection was lost")
+    await world.lead(3 * MINUTE)
+    assert (world.health().state, world.health().verified) == ("Ok", None)
+    world.failing = set()
+    assert await world.lead(2 * MINUTE) == ["verify"]
 
 
 async def test_backup_to_an_earlier_target_does_not_count(world: World, autojump_clock: MockClock) -> None:

@@ -74,11 +74,11 @@ def files_in(generation: Path) -> Path:
 def remove_generation(generation: Path) -> None:
     """Permanently delete a generation of either class, if it exists."""
     if is_disk(generation) and (generation / _RECORD).exists():
-        Disk(generation).destroy()
+        VolumeDisk(generation).destroy()
     remove_tree(generation)
 
 
-class Disk:
+class VolumeDisk:
     """An existing file system. Callers must not change one generation from two threads at once."""
 
     def __init__(self, generation: Path) -> None:
@@ -97,7 +97,7 @@ class Disk:
         )
 
     @classmethod
-    def create(cls, generation: Path, layout: VolumeLayout, volume_group: str = "") -> Disk:
+    def create(cls, generation: Path, layout: VolumeLayout, volume_group: str = "") -> VolumeDisk:
         """Create and mount a file system in the empty directory ``generation``."""
         if layout.fs_type not in _FORMAT:
             raise VolumeFailed(f"fsType {layout.fs_type!r} is not supported: use {BTRFS} or {EXT4}")

@@ -21,7 +21,7 @@ from orchestr8.api.storage.snapshot_messages import (
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
-from orchestr8.worker.agent.host.volumes.disks.disk import Disk, files_in, is_disk, unmount_below
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in, is_disk, unmount_below
 
 T = TypeVar("T")
 _THREADS = 4
@@ -84,9 +84,9 @@ class LinuxDisks:
                     raise VolumeFailed(f"snapshot {snapshot_id!r} of persistentvolume {volume!r} is not on this node")
             else:
                 files, generation = self._directories.files(volume), self._directories.generation(volume)
-                if not is_disk(generation) or Disk(generation).fs_type != BTRFS:
+                if not is_disk(generation) or VolumeDisk(generation).fs_type != BTRFS:
                     return FrozenFiles(path=files), lambda: None
-            disk = Disk(generation)
+            disk = VolumeDisk(generation)
             if generation.parent.parent == self._directories.root:
                 self._directories.files(generation.parent.name)  # mounts it, and removes leftovers before ours exists
             disk.mount()
@@ -126,7 +126,7 @@ class LinuxDisks:
     def _delete_snapshot(self, snapshot: SnapshotReference) -> None:
         with self._directories.lock(snapshot.volume):
             if (generation := self._generation_with(snapshot)) is not None:
-                disk = Disk(generation)
+                disk = VolumeDisk(generation)
                 with disk.mounted():
                     snapshots.delete_snapshot(disk, snapshot.id)
 
@@ -145,12 +145,12 @@ class LinuxDisks:
                 return snapshots.trim_automatic(self._mounted(volume))
             return []
 
-    def _mounted(self, volume: str) -> Disk:
+    def _mounted(self, volume: str) -> VolumeDisk:
         self._directories.files(volume)  # mounts it
         generation = self._directories.generation(volume)
         if not is_disk(generation):
             raise VolumeFailed(f"persistentvolume {volume!r} is a plain directory, not a volume of the class disk")
-        return Disk(generation)
+        return VolumeDisk(generation)
 
     def _generation_with(self, wanted: SnapshotReference) -> Path | None:
         """Find a snapshot's generation, which may be in the trash or may have returned under another volume's name."""

@@ -22,7 +22,7 @@ from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotReques
 from orchestr8.api.validation import syntax
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.disks.disk import Disk, is_disk
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
 from orchestr8.worker.agent.host.volumes.durable import sync_directory, sync_file_system, write_durably
 
@@ -45,7 +45,7 @@ def has_snapshot(generation: Path, snapshot_id: str) -> bool:
     return _marker(generation, snapshot_id).is_file() and is_disk(generation)
 
 
-def create_snapshot(disk: Disk, request: SnapshotRequest) -> SnapshotInfo:
+def create_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
     """Take a snapshot, or return the existing one with the same ID."""
     marker, existing = _marker(disk.generation, request.id), list_snapshots(disk.generation)
     if same := [snapshot for snapshot in existing if snapshot.id == request.id]:
@@ -62,14 +62,14 @@ def create_snapshot(disk: Disk, request: SnapshotRequest) -> SnapshotInfo:
     return info
 
 
-def delete_snapshot(disk: Disk, snapshot_id: str) -> None:
+def delete_snapshot(disk: VolumeDisk, snapshot_id: str) -> None:
     marker = _marker(disk.generation, snapshot_id)
     marker.unlink()
     sync_directory(marker.parent)
     _delete_subvolume(_subvolume(disk, snapshot_id))
 
 
-def roll_back(disk: Disk, snapshot_id: str) -> None:
+def roll_back(disk: VolumeDisk, snapshot_id: str) -> None:
     """Replace the volume's data with a copy of a snapshot. One rename switches them, so a crash leaves either."""
     copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
     run_program("btrfs", "subvolume", "snapshot", _subvolume(disk, snapshot_id), copy)
@@ -80,7 +80,7 @@ def roll_back(disk: Disk, snapshot_id: str) -> None:
         _delete_subvolume(copy)
 
 
-def freeze(disk: Disk, snapshot_id: str = "") -> Path:
+def freeze(disk: VolumeDisk, snapshot_id: str = "") -> Path:
     """Return a temporary read-only copy of the files in a snapshot, or of the current ones. ``thaw`` deletes it."""
     source = _subvolume(disk, snapshot_id) if snapshot_id else disk.files.parent
     copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
@@ -92,7 +92,7 @@ def thaw(files: Path) -> None:
     _delete_subvolume(files.parent)
 
 
-def remove_leftovers(disk: Disk) -> None:
+def remove_leftovers(disk: VolumeDisk) -> None:
     """Delete the subvolumes that a crash left behind. No backup or clone of the volume may be running."""
     if disk.fs_type != BTRFS:
         return
@@ -104,7 +104,7 @@ def remove_leftovers(disk: Disk) -> None:
             _delete_subvolume(entry)
 
 
-def trim_automatic(disk: Disk) -> list[SnapshotInfo]:
+def trim_automatic(disk: VolumeDisk) -> list[SnapshotInfo]:
     """Delete the oldest automatic snapshots while there are too many or the volume is nearly full, and return them."""
     automatic = [snapshot for snapshot in list_snapshots(disk.generation) if snapshot.automatic]
     if automatic:  # a rollback first snapshots the present, which must not push out the snapshot that it restores
@@ -122,7 +122,7 @@ def trim_automatic(disk: Disk) -> list[SnapshotInfo]:
     return deleted
 
 
-def _is_nearly_full(disk: Disk) -> bool:
+def _is_nearly_full(disk: VolumeDisk) -> bool:
     status = os.statvfs(disk.mount_point)
     return status.f_bavail < status.f_blocks * _FREE_SHARE_MIN
 
@@ -133,7 +133,7 @@ def _marker(generation: Path, snapshot_id: str) -> Path:
     return generation / _MARKERS / snapshot_id
 
 
-def _subvolume(disk: Disk, snapshot_id: str) -> Path:
+def _subvolume(disk: VolumeDisk, snapshot_id: str) -> Path:
     return disk.mount_point / f"{_SNAPSHOT}{_marker(disk.generation, snapshot_id).name}"
 
 
