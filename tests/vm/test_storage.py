@@ -58,7 +58,10 @@ def grow(cluster: Cluster, claim: str, storage_class: str, size: str) -> None:
 def test_a_disk_volume_is_limited_grown_snapshotted_and_restored_after_a_reboot(cluster: Cluster) -> None:
     vm, allocate = cluster.vm, "fallocate -l 400M /data/big 2>/dev/null && echo fits || echo full; rm -f /data/big"
     cluster.apply(disk_claim("db"))
-    assert run_on(cluster, "db", f"echo first >/data/row; stat -f -c %T /data; {allocate}") == "btrfs\nfull"
+    assert (
+        run_on(cluster, "db", f"echo first >/data/row; grep ' /data ' /proc/mounts | cut -d' ' -f3; {allocate}")
+        == "btrfs\nfull"
+    )
     grow(cluster, "db", "disk", "512Mi")
     snapshot = {"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": {"name": "first"}}
     cluster.apply({**snapshot, "spec": {"source": {"persistentVolumeClaimName": "db"}}})

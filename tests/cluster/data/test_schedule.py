@@ -20,10 +20,10 @@ from tests.support.backup.servers import RESTIC, Garage
 
 
 def block_pruning(node: Host, namespace: str) -> None:
-    """Drop the node's requests to delete an index, which restic sends halfway through a prune."""
+    """Reject the node's requests to delete an index, which restic sends halfway through a prune."""
     offset_bits = 8 * len(f"DELETE /backups/home/volumes/{namespace}/data/")
-    rule = f"meta l4proto tcp @ih,0,48 0x{b'DELETE'.hex()} @ih,{offset_bits},40 0x{b'index'.hex()} counter drop"
-    chain = f"chain out {{ type filter hook output priority 0; {rule}; }}"
+    match = f"meta l4proto tcp @ih,0,48 0x{b'DELETE'.hex()} @ih,{offset_bits},40 0x{b'index'.hex()}"
+    chain = f"chain out {{ type filter hook output priority 0; {match} counter reject with tcp reset; }}"
     node.run(["nft", "-f", "-"], input=f"table inet prune\ndelete table inet prune\ntable inet prune {{ {chain}; }}\n")
 
 
