@@ -67,7 +67,12 @@ def test_a_disk_volume_is_limited_grown_snapshotted_and_restored_after_a_reboot(
     cluster.apply({**snapshot, "spec": {"source": {"persistentVolumeClaimName": "db"}}})
     is_ready = ("get", "volumesnapshot", "first", "-o", "jsonpath={.status.readyToUse}")
     until("the snapshot is ready", lambda: cluster.kubectl(*is_ready) == "true")
-    vm.run("mkdir -m 777 /srv/backups && orchestr8 backup target set file:///srv/backups && orchestr8 volume backup db")
+    settings = "/run/systemd/system/orchestr8-master.service.d"
+    vm.run(f"install -d -o orchestr8 /srv/backups && mkdir -p {settings}")
+    vm.run(f"cat >{settings}/backups.conf", "[Service]\nReadWritePaths=/srv/backups\n")
+    vm.run("systemctl daemon-reload && systemctl restart orchestr8-master")
+    cluster.wait_until_started()
+    vm.run("orchestr8 backup target set file:///srv/backups && orchestr8 volume backup db")
 
     vm.reboot()
     cluster.wait_until_started()
@@ -80,6 +85,7 @@ def test_a_disk_volume_is_limited_grown_snapshotted_and_restored_after_a_reboot(
     vm.run("orchestr8 volume restore db --from latest --yes")
     assert run_on(cluster, "db", "cat /data/row") == "first"
     cluster.kubectl("delete", "volumesnapshot", "first")
+    vm.run("orchestr8 backup target remove")
 
 
 @pytest.mark.parametrize("fs_type", ["btrfs", "ext4"])

@@ -109,7 +109,9 @@ def remove(cluster: Cluster) -> None:
 def restic_env(
     open_cluster: Callable[[], Cluster], claim: str | None, address: str | None, key_text: str | None
 ) -> None:
-    """Print the restic repository and password of a claim or of the cluster state.
+    """Print the repository and password for plain restic.
+
+    They are those of a claim's backups or, without CLAIM, of the cluster state.
 
     With --target and --recovery-key-file no cluster is needed, and the namespace is -n or "default". The target's own
     credentials, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, are not printed: set them yourself.

@@ -10,8 +10,8 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 import click
-import msgspec
 
+from orchestr8.api.encoding import codec
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.layout import TRASH_FEATURE
@@ -111,7 +111,7 @@ def _claims_deleted_with(cluster: Cluster, item: ResourceRef) -> Iterator[tuple[
 
 def _list_volumes(cluster: Cluster, is_wanted: Callable[[PersistentVolume], bool]) -> list[PersistentVolume]:
     documents = cluster.list(cluster.find("persistentvolumes"), None)
-    volumes = (msgspec.convert(each, PersistentVolume) for each in documents)
+    volumes = (codec.from_builtins(_VOLUME, each) for each in documents)
     return [each for each in volumes if is_wanted(each) and each.metadata.deletion_timestamp is None]
 
 

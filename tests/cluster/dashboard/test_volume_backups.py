@@ -30,7 +30,12 @@ def test_pages_show_backups_the_trash_and_restore_commands(cluster, visit, garag
         try:
             cluster.cli("volume", "backup", "books", "-n", here.name, timeout_seconds=180)
             expect(tiles).to_contain_text(re.compile("Volume backups[1-9]"))
-            until("the deleted volume is gone", lambda: drafts not in cluster.kubectl("get", "pv"), seconds=60)
+            until(
+                "the deleted volume is gone",
+                lambda: cluster.kubectl("get", "pv"),
+                holds=lambda it: drafts not in it,
+                seconds=60,
+            )
             tab.go("storage?namespace=ledger")
             restore = "orchestr8 volume restore books -n ledger --from latest"
             expect(row(tab, "Backups", "ledger/books")).to_contain_text(
