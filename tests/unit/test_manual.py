@@ -29,7 +29,8 @@ COMMANDS = sorted({part for part in PARTS if part.startswith("orchestr8 ")})
 ROW = re.compile(r"^\| `(\w+\.\w+)` \| ?(.*?) ?\|", flags=re.MULTILINE)
 _BLOCKS = re.findall(r"^```yaml\n(.*?)^```$", MANUAL, flags=re.MULTILINE | re.DOTALL)
 # Gateway API objects need its definitions, so master/ingress/gateway/test_installation.py checks them.
-YAML = [text for text in _BLOCKS if not text.startswith("apiVersion: gateway.networking.k8s.io/")]
+_CUSTOM_KINDS = ("apiVersion: gateway.networking.k8s.io/", "apiVersion: snapshot.storage.k8s.io/")
+YAML = [text for text in _BLOCKS if not text.startswith(_CUSTOM_KINDS)]
 CLUSTER_SETTINGS = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
 
 

@@ -151,10 +151,15 @@ class ClaimRestore:
 
     def _plan(self, volume: PersistentVolume, to: Destination) -> RestorePlan:
         view = self._deps.store.view()
+        is_on_old_worker = TRASH_FEATURE not in to.node.status.declared_features and placement.is_on(
+            view, volume, to.node
+        )
+        if is_on_old_worker:  # it rejects an upload while pods use the volume
+            lock_steps.check_unused(view, (volume,))
         lock_steps.check_replaceable(view, (volume,))
         return RestorePlan(
             node=to.node.metadata.name,
             previous_node=storage.node_of(volume),
             pods=[pod.metadata.name for pod in lock_steps.pods_using(view, (volume,))],
-            keeps_data=TRASH_FEATURE in to.node.status.declared_features or not placement.is_on(view, volume, to.node),
+            keeps_data=not is_on_old_worker,
         )

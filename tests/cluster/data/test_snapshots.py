@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+from tests import ROOT
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.space import Space
 from tests.cluster.volumes.objects import claim, ended, event_when, gone, inside, runs, user, volume_of
 
 GROUP = "snapshot.storage.k8s.io"
+EXAMPLE = (ROOT / "docs/guide/volumes.md").read_text().partition("```yaml\n")[2].partition("```")[0]
 
 
 def test_a_snapshot_outlives_its_claim_and_restores_its_data(cluster: Cluster, space: Space, tmp_path: Path) -> None:
@@ -18,10 +20,8 @@ def test_a_snapshot_outlives_its_claim_and_restores_its_data(cluster: Cluster, s
         return cluster.kubectl("-n", space.name, *arguments)
 
     def take_snapshot(name: str, claim_name: str) -> None:
-        spec = {"source": {"persistentVolumeClaimName": claim_name}}
-        manifest = {"apiVersion": f"{GROUP}/v1", "kind": "VolumeSnapshot", "metadata": {"name": name}, "spec": spec}
-        (tmp_path / "snapshot.json").write_text(json.dumps(manifest))
-        kubectl("apply", "-f", str(tmp_path / "snapshot.json"))
+        (tmp_path / "snapshot.yaml").write_text(EXAMPLE.replace("before-import", name).replace("data-db-0", claim_name))
+        kubectl("apply", "-f", str(tmp_path / "snapshot.yaml"))
 
     def size_kib() -> int:
         return int(inside(cluster, space, "writer", "df -Pk /data").splitlines()[-1].split()[1])

@@ -20,10 +20,11 @@ from tests.cluster.faults import previous
 from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import NAMES, WORKERS
 from tests.cluster.ingress.conftest import SETTINGS, settings
-from tests.cluster.lab import Lab, cgroups, registry
+from tests.cluster.lab import Lab, LabFailed, cgroups, registry
 from tests.cluster.lab.inside import entered
-from tests.cluster.manifests import container, pod
+from tests.cluster.manifests import container, pod, stateful_set
 from tests.cluster.space import Space
+from tests.cluster.volumes.objects import claim, gone, inside, mount, of_claim
 from tests.support.cluster.ingress.ingress import ingress, proxy_on, wait_for_response, without_haproxy
 
 _ENCODED = "aHVudGVyMg=="
@@ -93,7 +94,7 @@ def test_rolling_upgrade_under_load_and_downgrade_of_one_master(
         assert "restored to" in _restore(cluster, *kept)
 
 
-def test_upgrade_from_the_latest_release_keeps_pods_running(
+def test_upgrade_from_the_latest_release_keeps_pods_and_volumes(
     lab_of: Callable[..., AbstractContextManager[Lab]], tmp_path: Path
 ) -> None:
     old = previous.unpacked_latest(tmp_path / "latest")
@@ -106,6 +107,18 @@ def test_upgrade_from_the_latest_release_keeps_pods_running(
         here.create(pod("limited", container(), container(name="other"), resources={"limits": {"memory": "64Mi"}}))
         before = here.pod_when("limited", "runs", is_live)
         running = containers.running(w1, before)
+        main = container(volumeMounts=[mount("data", "/data")])
+        here.create(
+            claim("data", "64Mi"), stateful_set("db", replicas=1, containers=[main], volumes=[of_claim("data")])
+        )
+
+        def in_database(script: str) -> str:
+            return until(
+                "db-0 runs", lambda: inside(cluster, here, "db-0", script, check=False), holds=bool, seconds=60
+            )
+
+        in_database("echo released | tee /data/row")
+        cluster.cli("volume", "backup", "data", "-o", str(tmp_path / "data.tar"))
 
         # A new worker under old masters, then masters of both versions, then an old worker under new masters.
         steps = [("w1", "worker", [ORCHESTR8]), *((name, "master", [ORCHESTR8]) for name in NAMES)]
@@ -114,7 +127,19 @@ def test_upgrade_from_the_latest_release_keeps_pods_running(
             cluster.wait_nodes()
             here.create_with_retry(pod(f"step-{number}"))
             here.pod_when(f"step-{number}", "runs", is_live)
+            assert in_database("cat /data/row") == "released"
+            if step == ("w1", "worker", old):
+                in_database("echo damaged | tee /data/row")
+                restore = ["volume", "restore", "data", str(tmp_path / "data.tar"), "--yes"]
+                with pytest.raises(LabFailed, match="stop the workload first"):
+                    cluster.cli(*restore)
+                cluster.cli("scale", "statefulset/db", "--replicas=0")
+                gone(here, "Pod", "db-0")
+                cluster.cli(*restore)
+                cluster.cli("scale", "statefulset/db", "--replicas=1")
         assert containers.running(w1, before) == running
+        cluster.cli("volume", "move", "data", "--class", "disk", "--stop-pods")
+        assert in_database("cat /data/row") == "released"
 
         # A restarted container must join the old control group, where the pod's other container still is.
         containers.kill(w1, next(iter(running)))
