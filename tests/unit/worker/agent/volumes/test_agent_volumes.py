@@ -228,6 +228,8 @@ async def test_masters_can_read_and_replace_a_volume_unless_it_is_in_use(autojum
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         with pytest.raises(Conflict, match="pod web on this node is using the volume"):
             async with w.connection().stream("volume.write", {"name": "pv"}) as stream:
+                await stream.send(archive.replace(b"some", b"lost"))
+                await stream.send({"end": True})
                 await stream.receive()
         assert on(w).data["pv"] == b"some data of a claim"
 
