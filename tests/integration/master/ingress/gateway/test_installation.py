@@ -50,7 +50,7 @@ def test_crds_are_installed_only_when_enabled_and_existing_ones_are_kept(monkeyp
             "Accepted": "Accepted",
             "SupportedVersion": "not UnsupportedVersion",
         }
-        monkeypatch.delattr(installation, "PACKED")
+        monkeypatch.setattr(installation, "PACKED", None)
         assert lab.is_converged()
 
 

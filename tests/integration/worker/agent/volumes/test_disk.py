@@ -255,11 +255,11 @@ def test_concurrent_pods_create_a_volume_only_once(tmp_path: Path, monkeypatch: 
     directories, begun = VolumeDirectories(tmp_path), list[str]()
     both, make = threading.Barrier(2), directories.new_files
 
-    def next_beside_another(name: str) -> Path:
+    def next_beside_another(name: str, layout: object) -> Path:
         begun.append(name)
         with contextlib.suppress(threading.BrokenBarrierError):
             both.wait(0.2)  # times out if only one thread gets here
-        return make(name)
+        return make(name, layout)
 
     monkeypatch.setattr(directories, "new_files", next_beside_another)
     with ThreadPoolExecutor() as pool:
