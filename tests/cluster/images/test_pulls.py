@@ -62,7 +62,7 @@ def test_pull_fails_on_a_full_disk_and_succeeds_once_space_is_free(
         here.create(pod_with_image("no-room", f"{PLAIN}/public/layers:1", node="w2"))
         fails_with(here, "no-room", "no space left on device")
     finally:
-        host.run(["umount", directory])
+        host.run(["umount", "--lazy", directory])  # a retry of the pull may have a file open there
     here.create(pod_with_image("room", f"{PLAIN}/public/layers:1", node="w2"))
     here.pod_when("room", "runs once space is free", is_live)
 

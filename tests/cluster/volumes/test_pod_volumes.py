@@ -234,7 +234,7 @@ def test_mount_propagation_and_recursive_read_only(cluster: Cluster, here: Space
     write = "for d in shallow deep; do touch /$d/early/x 2>/dev/null && echo $d; done; true"
     assert inside(cluster, here, "propagates", write) == "shallow"
     ended(here, "propagates")
-    worker.run(["sh", "-c", "umount /run/lab/late /run/lab/early /run/lab"])
+    worker.run(["sh", "-c", "umount --lazy /run/lab/late /run/lab/early /run/lab"])
 
 
 def test_nfs_is_mounted_by_the_host_helper_and_unmounted_with_the_pod(cluster: Cluster, here: Space) -> None:
@@ -264,7 +264,7 @@ def test_nfs_is_mounted_by_the_host_helper_and_unmounted_with_the_pod(cluster: C
         holds=lambda mounts: called[1] not in mounts,
     )
     assert worker.run(["cat", "/run/nfs/export/f"]).stdout == "shared\n", "the share was emptied with the pod"
-    worker.run(["umount", "/usr/sbin"])
+    worker.run(["umount", "--lazy", "/usr/sbin"])  # the worker may be running a program from there
 
 
 def test_unsupported_volume_or_sysctl_is_reported_and_blocks_the_pod(cluster: Cluster, here: Space) -> None:
