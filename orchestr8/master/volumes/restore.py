@@ -1,4 +1,4 @@
-"""Resolves what `orchestr8 volume restore` asks for into a source and a destination, and carries it out."""
+"""Resolve the source and destination of an `orchestr8 volume restore` request, and run the restore."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ _REVISION_LABEL = "controller-revision-hash"
 
 
 class DataRollback:
-    """One attempt to carry out a plan. ``report`` is called with a description of each step."""
+    """One attempt to execute a plan. ``report`` is called with a description of each step."""
 
     def __init__(self, deps: ApiDeps, plan: RollbackPlan, identity: Identity, report: Callable[[str], None]) -> None:
         self._deps = deps

@@ -1,4 +1,4 @@
-"""Carry out the pending operations of operations.py on the leader, and retry each until it succeeds or is obsolete."""
+"""Run the pending snapshot operations on the leader, and retry each until it succeeds or is obsolete."""
 
 from __future__ import annotations
 

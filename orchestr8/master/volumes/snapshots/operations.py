@@ -1,4 +1,4 @@
-"""Derive the requests that nodes must carry out, and the writes that record their results. Pure.
+"""Derive the requests that nodes must execute, and the writes that record their results, without I/O.
 
 All pending work is visible in the objects, and every request may be repeated, so a new leader simply starts again.
 """
