@@ -1,8 +1,8 @@
 """Validate a node's reports about its pods, volumes and events, and turn them into writes. Pure.
 
 A node may only report on pods that are bound to it. Pods are matched by UID, so a report about a pod that was replaced
-under the same name is rejected; a mirror pod is matched by its static pod's uid. A late report cannot restart a
-finished pod. Rejections are returned rather than raised, so one bad report does not block the rest of the batch.
+under the same name is rejected; a mirror pod is matched by its static pod's uid. A late report cannot change a
+final phase. Rejections are returned rather than raised, so one bad report does not block the rest of the batch.
 
 A node removes a volume's directory when the volume is deleted and unclaimed, or has moved to another node. Apart from
 those, it only sees the volumes that its pods use, and it may only report on its own directories.
@@ -98,7 +98,7 @@ def pod_status_step(view: View, node: str, report: PodReport) -> StatusStep | Re
     try:
         pod = _own_pod(view, node, key, report.uid)
         status = _decode_status(report.status)
-        if pod.has_finished and not status.has_finished:
+        if pod.has_finished and status.phase != pod.status.phase:
             raise Conflict(f"pod {key.namespace}/{key.name} is already {pod.status.phase}, which is final")
         if report.deleted and pod.metadata.deletion_timestamp is None:  # a backup was restored in the meantime
             raise Conflict(f"pod {key.namespace}/{key.name} is no longer being deleted and will be restarted")

@@ -227,6 +227,19 @@ async def test_invalid_pod_report_is_rejected_and_the_rest_are_applied(
         assert get(made, Pod, "good").status.phase == "Running"
 
 
+@pytest.mark.parametrize(
+    ("final", "late"), [("Succeeded", "Running"), ("Succeeded", "Failed"), ("Failed", "Succeeded")]
+)
+async def test_a_late_report_cannot_change_a_final_phase(autojump_clock: trio.abc.Clock, final: str, late: str) -> None:
+    async with masters("m1") as made, made.worker("w1", "m1") as worker:
+        await register(worker)
+        made.store.put(pod("a"))
+        await worker.call("node.status", {"pods": [status("a", phase=final)]})
+        answer = await worker.call("node.status", {"pods": [status("a", phase=late)]})
+        assert [refused["code"] for refused in answer["refused"]] == ["Conflict"]
+        assert get(made, Pod, "a").status.phase == final
+
+
 async def test_status_write_is_retried_after_a_conflict(autojump_clock: trio.abc.Clock) -> None:
     async with masters("m1") as made, made.worker("w1", "m1") as worker:
         await register(worker)
