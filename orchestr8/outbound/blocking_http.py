@@ -6,8 +6,8 @@ import http.client
 import socket
 import ssl
 import urllib.request
-from collections.abc import Mapping
-from contextlib import closing
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
 from typing import IO
 from urllib.parse import SplitResult, urlsplit
 
@@ -32,11 +32,27 @@ def send_request(
     *,
     proxy: HttpProxy | None,
     tls: ssl.SSLContext | None = None,
-    sock: socket.socket | None = None,
     timeout_seconds: float,
     response_bytes: int,
 ) -> tuple[http.client.HTTPResponse, bytes]:
-    """Send one request and return the response with at most ``response_bytes`` of its body.
+    """Send one request and return the response with at most ``response_bytes`` of its body."""
+    with open_response(method, url, body, headers, proxy=proxy, tls=tls, timeout_seconds=timeout_seconds) as response:
+        return response, response.read(response_bytes) if response_bytes else b""  # read(0) can wait for a chunk
+
+
+@contextmanager
+def open_response(
+    method: str,
+    url: str,
+    body: bytes | IO[bytes] | None,
+    headers: Mapping[str, str],
+    *,
+    proxy: HttpProxy | None,
+    tls: ssl.SSLContext | None = None,
+    sock: socket.socket | None = None,
+    timeout_seconds: float,
+) -> Iterator[http.client.HTTPResponse]:
+    """Send one request and yield the response, whose body has not been read yet.
 
     ``sock`` replaces the connection to the server or to a plain HTTP proxy. It must already have its timeout and TLS.
     """
@@ -58,7 +74,7 @@ def send_request(
     with closing(connection):
         connection.request(method, target, body, dict(headers))
         with connection.getresponse() as response:
-            return response, response.read(response_bytes) if response_bytes else b""  # read(0) can wait for a chunk
+            yield response
 
 
 class UrllibProxyHandler(urllib.request.ProxyHandler):

@@ -16,6 +16,7 @@ from orchestr8.errors import BadRequest, Forbidden, NotFound
 
 _PATH = "/orchestr8/v1/notifications"
 _CLUSTER_NAMESPACE = "kube-system"
+_FORMATS = ("json", "text", "discord", "teams", "ntfy", "telegram")
 
 
 @click.group(
@@ -23,6 +24,7 @@ _CLUSTER_NAMESPACE = "kube-system"
 Examples:
   orchestr8 notify add chat https://chat.example.org/hooks/KEY          # Alert on all problems
   orchestr8 notify add team https://chat.example.org/hooks/KEY -n shop  # Alert on one namespace
+  orchestr8 notify add push https://jo:PASSWORD@push.example.org/alerts --format ntfy
   orchestr8 notify add ops smtp://mail.example.org --to ops@example.org \\
       --from cluster@example.org --username cluster --password-file -
   orchestr8 notify test chat
@@ -40,16 +42,20 @@ def notify() -> None:
 @click.argument("url")
 @click.option("--to", "recipients", multiple=True, metavar="ADDRESS", help="Email recipient.")
 @click.option("--from", "sender", default="", metavar="ADDRESS", help="Email sender.")
-@click.option("--username", default="", metavar="NAME", help="User name for the mail server.")
-@click.option(
-    "--password-file", "password", type=read_text, metavar="FILE", help="File with the mail server password, or -."
-)
+@click.option("--username", default="", metavar="NAME", help="User name for the webhook or mail server.")
+@click.option("--password-file", "password", type=read_text, metavar="FILE", help="File with the password, or -.")
 @click.option(
     "--ca-file", "authorities", type=read_text, metavar="FILE", help="CA certificate of the server, if private."
 )
 @click.option("--about", "namespaces", multiple=True, metavar="NAMESPACE", help="Alert only on these namespaces.")
 @click.option("--failures-only", is_flag=True, help="Alert only on failures of the cluster itself.")
-@click.option("--text-only", is_flag=True, help="Post only the `text` field, for webhooks that reject other fields.")
+@click.option(
+    "--format",
+    "format_",
+    type=click.Choice(_FORMATS, case_sensitive=False),
+    help="Format of a webhook's messages. Detected from the URL by default.",
+)
+@click.option("--text-only", is_flag=True, help="Same as --format text, for webhooks that reject other fields.")
 @with_cluster
 def add(
     cluster: Cluster,
@@ -62,13 +68,19 @@ def add(
     authorities: str | None,
     namespaces: tuple[str, ...],
     failures_only: bool,
+    format_: str | None,
     text_only: bool,
 ) -> None:
     """Add an alert channel.
 
     URL is a webhook URL, smtp://HOST:587 (STARTTLS), smtps://HOST:465 (TLS) or smtp+plain://HOST:25. Use - to read it
-    from standard input.
+    from standard input. It may contain USER:PASSWORD@ before the host.
+
+    Discord, Teams Workflows, ntfy and Telegram get their own formats. For Telegram, the URL is
+    https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT.
     """
+    if text_only and format_ not in (None, "text"):
+        raise click.UsageError("--text-only means --format text, so it cannot be combined with another format")
     keys = {
         "url": read_text(url) if url == "-" else url,
         "to": ",".join(recipients),
@@ -78,7 +90,7 @@ def add(
         "ca.crt": authorities or "",
         "namespaces": ",".join(namespaces),
         "severity": "failure" if failures_only else "",
-        "format": "text" if text_only else "",
+        "format": "text" if text_only else format_ or "",
     }
     _request(cluster, "POST", _path(cluster, name), keys)
     where = f" -n {cluster.explicit_namespace}" if cluster.explicit_namespace else ""
@@ -116,6 +128,8 @@ def test(cluster: Cluster, name: str) -> None:
             "fix the receiving server, or remove the channel and add it again",
         )
     click.echo(f"master {response['master']} sent a test message to channel {name}")
+    if note := response.get("note"):  # absent on older masters
+        click.echo(note, err=True)
 
 
 @notify.command()

@@ -17,6 +17,15 @@ import {
 
 const PATH = "/orchestr8/v1/notifications";
 const CLUSTER_NAMESPACE = "kube-system";
+const FORMATS = {
+  "": "Detect from the URL",
+  json: "JSON, compatible with Slack",
+  text: "JSON with only the text field",
+  discord: "Discord",
+  teams: "Teams Workflows",
+  ntfy: "ntfy",
+  telegram: "Telegram",
+};
 const TONES = { Working: "ok", Idle: "idle", Failing: "bad", Unusable: "bad" };
 
 /** @param {Page} page */
@@ -29,8 +38,9 @@ export default async function (page) {
 
   async function test(channel) {
     fill(outcome);
-    const { master, error } = await api.post(`${pathOf(channel)}/test`, {});
+    const { master, error, note } = await api.post(`${pathOf(channel)}/test`, {});
     if (error) fill(outcome, notice("bad", `Master ${master} could not send to ${channel.name}: ${error}.`));
+    else if (note) fill(outcome, notice("idle", note));
     return !error;
   }
 
@@ -137,14 +147,15 @@ function sharedFields(namespace) {
 }
 
 function webhookFields(namespace) {
+  const formats = Object.entries(FORMATS).map(([value, label]) => h("option", { value }, label));
   return [
     nameField(),
     field(
       "URL",
       input("url", { required: true }),
-      "The webhook URL from your chat service. It will not be shown again.",
+      "The webhook URL from your chat service, with USER:PASSWORD@ if it needs a login. It will not be shown again.",
     ),
-    checkbox("Post only the text, for services that reject other fields", "format", "text"),
+    field("Format", h("select", { name: "format" }, formats)),
     sharedFields(namespace),
   ];
 }

@@ -10,8 +10,8 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Mapping
-from typing import NamedTuple, NoReturn
-from urllib.parse import urlsplit
+from typing import NoReturn
+from urllib.parse import SplitResult, unquote, urlsplit
 
 import msgspec
 
@@ -19,34 +19,24 @@ from orchestr8 import limits
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.validation import syntax
 from orchestr8.errors import BadRequest
+from orchestr8.master.notifications.formats import FORMATS, HTTP, HTTPS, JSON, Address, check_url, select_format
 from orchestr8.problems import FAILURE, WARNING
 from orchestr8.store.view import View
 
 SECRET_TYPE = "orchestr8.io/notification-channel"
 CLUSTER_NAMESPACE = "kube-system"
-HTTP, HTTPS, SMTP, SMTPS, SMTP_PLAIN = "http", "https", "smtp", "smtps", "smtp+plain"
+SMTP, SMTPS, SMTP_PLAIN = "smtp", "smtps", "smtp+plain"
 _PORTS = {HTTP: 80, HTTPS: 443, SMTP: 587, SMTPS: 465, SMTP_PLAIN: 25}
-_EMAIL_KEYS, _WEBHOOK_KEYS = ("to", "from", "username", "password"), ("format",)
-_KEYS = ("url", *_EMAIL_KEYS, *_WEBHOOK_KEYS, "ca.crt", "severity", "namespaces")
+_EMAIL_KEYS, _WEBHOOK_KEYS = ("to", "from"), ("format",)
+_KEYS = ("url", *_EMAIL_KEYS, "username", "password", *_WEBHOOK_KEYS, "ca.crt", "severity", "namespaces")
 _URL = re.compile(r"[!-~]{1,2000}")
 _HOST = re.compile(r"(?:[a-z0-9_-]{1,63}\.){0,20}[a-z0-9_-]{1,63}\.?|[0-9a-f:.]{2,45}")
 _MAILBOX = re.compile(r"(?=.{3,254}$)[\w%'+=-]+(?:\.[\w%'+=-]+)*@[\w-]+(?:\.[\w-]+)*", re.ASCII)
-_LOGIN = re.compile(r"[ -~]{0,500}")
+_MAIL_LOGIN = re.compile(r"[ -~]{0,500}")
+_WEBHOOK_LOGIN_CHARS = 2_000
 _LIST_ITEM = re.compile(r"[^\s,]+")
 _MAX_RECIPIENTS = 20
-
-
-class Address(NamedTuple):
-    """The parts of a channel's ``url``. ``path`` includes the query string."""
-
-    scheme: str
-    host: str
-    port: int
-    path: str
-
-    @property
-    def is_mail(self) -> bool:
-        return self.scheme not in (HTTP, HTTPS)
+_ENCODING_HINT = "in a username or password, write / as %2F, ? as %3F, # as %23, [ as %5B and ] as %5D"
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,7 +50,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     password: str = ""
     authorities: str = ""
     failures_only: bool = False
-    text_only: bool = False
+    format: str = JSON
+
+    def __repr__(self) -> str:
+        return f"Settings({self.address!r})"  # omits the login
 
 
 class Channel(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,42 +119,74 @@ def parse_settings(namespace: str, data: Mapping[str, bytes]) -> Settings:
     """Parse the data of a channel's Secret. Raises BadRequest, which names the key but never quotes a value."""
     texts = {key: value.decode("utf-8-sig", errors="replace") for key, value in data.items()}
     texts = {key: text.rstrip("\r\n") if key == "password" else text.strip() for key, text in texts.items()}
-    address = _parse_address(texts.get("url", ""))
+    address, url = _parse_url(texts.get("url", ""))
     for key in filter(texts.get, texts):
         if key not in _KEYS:
             _reject(key[:64], f"unknown key; valid keys are {', '.join(_KEYS)}")
         if key in (_WEBHOOK_KEYS if address.is_mail else _EMAIL_KEYS):
             _reject(key, f"not allowed with {address.scheme}://, so remove it")
-    for key, choices in (("severity", (WARNING, FAILURE)), ("format", ("json", "text"))):
+    for key, choices in (("severity", (WARNING, FAILURE)), ("format", FORMATS)):
         if texts.get(key, "").lower() not in ("", *choices):
-            _reject(key, f"must be {' or '.join(choices)}")
+            _reject(key, f"must be {', '.join(choices[:-1])} or {choices[-1]}")
     authorities = texts.get("ca.crt", "")
     if authorities and not (authorities.isascii() and "-----BEGIN CERTIFICATE-----" in authorities):
         _reject("ca.crt", "must contain PEM certificates")
+    username, password = _parse_login(address, url, texts)
     settings = Settings(
         address=address,
         namespaces=_parse_namespaces(namespace, texts.get("namespaces", "")),
+        username=username,
+        password=password,
         authorities=authorities,
         failures_only=texts.get("severity", "").lower() == FAILURE,
-        text_only=texts.get("format", "").lower() == "text",
     )
     if settings.failures_only and settings.namespaces:
         _reject("severity", "not allowed for a namespace, which has only warnings: failures concern the cluster itself")
-    return _with_email_settings(settings, texts) if address.is_mail else settings
+    if address.is_mail:
+        return _with_email_settings(settings, texts)
+    format_ = select_format(address, texts.get("format", "").lower())
+    if why := check_url(address, format_):
+        _reject("url", why)
+    return msgspec.structs.replace(settings, format=format_)
 
 
-def _parse_address(url: str) -> Address:
+def _parse_url(url: str) -> tuple[Address, SplitResult]:
     try:
         parts = urlsplit(url)
         host, port = parts.hostname or "", parts.port
     except ValueError:
-        _reject("url", "invalid host or port")
+        _reject("url", f"invalid host or port; {_ENCODING_HINT}" if "@" in url else "invalid host or port")
     if not _URL.fullmatch(url) or parts.scheme not in _PORTS or not _HOST.fullmatch(host) or port == 0:
         _reject("url", "use https://HOST/PATH for a webhook, or smtp://HOST:587 or smtps://HOST:465 for email")
-    if "@" in parts.netloc:
-        _reject("url", "must not contain credentials: for email, set username and password instead")
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    return Address(parts.scheme, host, port or _PORTS[parts.scheme], path)
+    address = Address(parts.scheme, host, port or _PORTS[parts.scheme], path)
+    # An unencoded character has cut the login short. Its first part would be resolved and displayed as the host.
+    if "@" in parts.fragment or ("@" in path and (address.is_mail or parts.netloc.endswith(":"))):
+        _reject("url", _ENCODING_HINT)
+    return address, parts
+
+
+def _parse_login(address: Address, url: SplitResult, texts: Mapping[str, str]) -> tuple[str, str]:
+    """Return the username and password, from either the URL or their own keys."""
+    login = {key: texts.get(key, "") for key in ("username", "password")}
+    for key, encoded in (("username", url.username), ("password", url.password)):
+        if encoded and login[key]:
+            _reject(key, "is also in the URL, so remove one of them")
+        login[key] = login[key] or unquote(encoded or "", errors="surrogateescape")
+    if not address.is_mail:  # HTTP allows a token as either part, with the other part empty
+        if ":" in login["username"]:
+            _reject("username", "must not contain a colon")
+        if any(len(text) > _WEBHOOK_LOGIN_CHARS for text in login.values()):
+            _reject("password", f"username and password must each be at most {_WEBHOOK_LOGIN_CHARS} characters")
+        return login["username"], login["password"]
+    for key, text in login.items():
+        if not _MAIL_LOGIN.fullmatch(text):
+            _reject(key, "must be at most 500 ASCII characters")
+        if any(login.values()) and not text:
+            _reject(key, "username and password must be set together")
+    if login["username"] and address.scheme == SMTP_PLAIN:
+        _reject("url", "a password is never sent without TLS: use smtp:// or smtps://")
+    return login["username"], login["password"]
 
 
 def _parse_namespaces(own: str, text: str) -> tuple[str, ...]:
@@ -184,16 +209,8 @@ def _with_email_settings(settings: Settings, texts: Mapping[str, str]) -> Settin
         _reject("to", f"must be 1 to {_MAX_RECIPIENTS} comma-separated addresses, such as ops@example.org")
     if not _MAILBOX.fullmatch(sender):
         _reject("from", "must be a single address, such as cluster@example.org")
-    username, password = texts.get("username", ""), texts.get("password", "")
-    for key, text, other in (("username", username, password), ("password", password, username)):
-        if not _LOGIN.fullmatch(text):
-            _reject(key, "must be at most 500 ASCII characters")
-        if other and not text:
-            _reject(key, "username and password must be set together")
-    if username and settings.address.scheme == SMTP_PLAIN:
-        _reject("url", "a password is never sent without TLS: use smtp:// or smtps://")
-    return msgspec.structs.replace(settings, recipients=recipients, sender=sender, username=username, password=password)
+    return msgspec.structs.replace(settings, recipients=recipients, sender=sender)
 
 
 def _reject(key: str, remedy: str) -> NoReturn:
-    raise BadRequest(f"{key}: {remedy}")
+    raise BadRequest(f"{key}: {remedy}") from None  # the error of a parser may quote the URL

@@ -1,7 +1,7 @@
 """Deliver one message to a webhook or a mail server, with time and size limits.
 
 The hostname is resolved once, and the connection goes to an address that the guard has checked, even through an HTTP
-proxy. Redirects are not followed and only the response status is reported. A namespace user therefore cannot read from
+proxy. Redirects are not followed and the response body is never reported. A namespace user therefore cannot read from
 servers that only the master can reach.
 """
 
@@ -20,22 +20,28 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import Unavailable
-from orchestr8.master.notifications.channels import HTTP, HTTPS, SMTP, SMTPS, Settings, blocked_address_message
+from orchestr8.master.notifications.channels import SMTP, SMTPS, Settings, blocked_address_message
+from orchestr8.master.notifications.formats import HTTP, HTTPS
+from orchestr8.master.notifications.message import Message
+from orchestr8.master.notifications.responses import check_response
 from orchestr8.master.policy.address_guard import AddressGuard, AddressRefused, resolve
-from orchestr8.outbound.blocking_http import REQUEST_ERRORS, InvalidHttp, send_request
+from orchestr8.outbound.blocking_http import REQUEST_ERRORS, InvalidHttp, open_response
 from orchestr8.outbound.connections import connect_to_proxy, open_tunnel, proxy_for
 from orchestr8.outbound.proxies import DEFAULT_PORTS, HttpProxy, ProxyError
 from orchestr8.util.names import host_port
 from orchestr8.version import VERSION
 
-Deliver = Callable[[Settings, bytes, AddressGuard | None], Awaitable[None]]
+Deliver = Callable[[Settings, Message, AddressGuard | None], Awaitable[str]]
 _CONNECT_SECONDS = 5  # per IP address
 _REPLY_BYTES = 64 * limits.KIB
-_HEADERS = {"Content-Type": "application/json", "User-Agent": f"orchestr8/{VERSION}"}
+_BODY_SECONDS = 3  # a server that has sent its status has the message, even if it never ends the response
 
 
-async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None) -> None:
-    """Send the message. Raises Unavailable, whose text never includes the URL, because that may be a credential."""
+async def deliver(settings: Settings, message: Message, guard: AddressGuard | None) -> str:
+    """Send the message. Return "" or, if it was delivered only in part, a flaw that sending it again would not fix.
+
+    Raises Unavailable, whose text never includes the URL, because that may be a credential.
+    """
     try:
         with trio.fail_after(limits.NOTIFICATION_SECONDS):
             address = settings.address
@@ -49,7 +55,7 @@ async def deliver(settings: Settings, message: bytes, guard: AddressGuard | None
             with connection:
                 try:
                     send = _send_mail if address.is_mail else functools.partial(_post, forwarder)
-                    await trio.to_thread.run_sync(
+                    return await trio.to_thread.run_sync(
                         _send_blocking, send, connection.dup(), settings, message, abandon_on_cancel=True
                     )
                 finally:
@@ -84,15 +90,14 @@ def _detach(stream: trio.SocketStream) -> socket.socket:
 
 
 def _send_blocking(
-    send: Callable[[socket.socket, Settings, bytes], None], plain: socket.socket, settings: Settings, message: bytes
-) -> None:
+    send: Callable[[socket.socket, Settings, Message], str], plain: socket.socket, settings: Settings, message: Message
+) -> str:
     with plain:
         plain.settimeout(limits.NOTIFICATION_SECONDS)
         if settings.address.scheme not in (HTTPS, SMTPS):
-            send(plain, settings, message)
-            return
+            return send(plain, settings, message)
         with _tls_context(settings).wrap_socket(plain, server_hostname=settings.address.host) as secured:
-            send(secured, settings, message)
+            return send(secured, settings, message)
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:
@@ -102,28 +107,34 @@ def _tls_context(settings: Settings) -> ssl.SSLContext:
         raise Unavailable("ca.crt: the certificates cannot be parsed") from error
 
 
-def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Settings, body: bytes) -> None:
+def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Settings, message: Message) -> str:
     """POST the message. With a ``forwarder``, the connection goes to that proxy instead of the server."""
     address, seconds = settings.address, limits.NOTIFICATION_SECONDS
     server = host_port(address.host, address.port).removesuffix(f":{DEFAULT_PORTS[address.scheme]}")
-    url = f"{address.scheme}://{server}{address.path}"
-    response, _ = send_request(
-        "POST", url, body, _HEADERS, proxy=forwarder, sock=connection, timeout_seconds=seconds, response_bytes=0
-    )
-    if not 200 <= response.status < 300:
-        hint = ", and redirects are not followed" if 300 <= response.status < 400 else ""
-        raise Unavailable(f"the server responded with status {response.status}{hint}")
+    url = f"{address.scheme}://{server}{message.path}"
+    headers = {**message.headers, "User-Agent": f"orchestr8/{VERSION}", "Connection": "close"}
+    body = bytearray()
+    with open_response(
+        "POST", url, message.body, headers, proxy=forwarder, sock=connection, timeout_seconds=seconds
+    ) as response:
+        with contextlib.suppress(*REQUEST_ERRORS):
+            connection.settimeout(_BODY_SECONDS)
+            while len(body) < _REPLY_BYTES and (chunk := response.read1(_REPLY_BYTES - len(body))):
+                body += chunk
+        return check_response(settings, message, response.status, bytes(body))
 
 
-def _send_mail(connection: socket.socket, settings: Settings, message: bytes) -> None:
+def _send_mail(connection: socket.socket, settings: Settings, message: Message) -> str:
     with contextlib.closing(_MailClient(connection, settings.address.host)) as client:
         if settings.address.scheme == SMTP:
             client.starttls(context=_tls_context(settings))
         if settings.username:
             client.login(settings.username, settings.password)
-        client.sendmail(settings.sender, settings.recipients, message)  # succeeds if any recipient is accepted
+        refused = client.sendmail(settings.sender, settings.recipients, message.body)  # raises if all are refused
         with contextlib.suppress(OSError):
             client.quit()
+    listed = ", ".join(f"{recipient} ({code})" for recipient, (code, _) in refused.items())
+    return f"the server rejected some recipients: {listed}" if refused else ""
 
 
 class _MailClient(smtplib.SMTP):

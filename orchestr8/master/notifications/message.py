@@ -1,15 +1,11 @@
-"""Format a notice as JSON for a webhook, or as an email. Pure.
-
-A problem's cause may quote container output. Chat services interpret ``@channel``, ``<!everyone>`` and Markdown, so
-such text goes in a code block, and characters that could close the block or mention users are replaced.
-"""
+"""The text of a notice, and its form as an email. Pure. webhooks.py has the formats of webhooks."""
 
 from __future__ import annotations
 
 import datetime as dt
 import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from email.message import EmailMessage
 from email.policy import SMTP
 from email.utils import format_datetime
@@ -18,14 +14,12 @@ import msgspec
 
 from orchestr8.master.notifications.channels import Settings
 from orchestr8.master.notifications.decide import Notice
-from orchestr8.problems import problem_json, subject_of
 
-_CHAT_CHARS = 1_500  # for the problem list; some services accept only 2,000 characters in total
 _MAIL_CHARS = 50_000
 _LINE_CHARS = 600
-_CAUSE_CHARS = 2_000
+CAUSE_CHARS = 2_000
+_REMAINDER_CHARS = 20  # room for the last line, which counts the omitted problems
 _INVISIBLE = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200b-\u200f\u2028-\u202e\u2066-\u2069]")
-_DEFUSED = str.maketrans({"`": "'", "<": "\u2039", ">": "\u203a", "@": "@\u200b"})
 
 
 class Envelope(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,32 +31,32 @@ class Envelope(msgspec.Struct, frozen=True, kw_only=True):
     at: dt.datetime
 
 
-def webhook_body(settings: Settings, notice: Notice, envelope: Envelope) -> bytes:
-    block = _listing(notice, envelope.at, _CHAT_CHARS).translate(_DEFUSED)
-    text = "\n".join(filter(None, (_headline(notice, envelope), block and f"```\n{block}\n```", envelope.page)))
-    if settings.text_only:
-        return msgspec.json.encode({"text": text})
-    opened = ({**problem_json(id_, each), "cause": each.cause[:_CAUSE_CHARS]} for id_, each in notice.opened.items())
-    closed = ({"id": id_, "subject": subject_of(e.hurts), **msgspec.to_builtins(e)} for id_, e in notice.closed.items())
-    content = {"opened": list(opened), "closed": list(closed), "untold": notice.untold, "test": notice.is_test}
-    return msgspec.json.encode({"text": text, **msgspec.structs.asdict(envelope), **content})
+class Message(msgspec.Struct, frozen=True, kw_only=True):
+    """An encoded notice. Only a webhook's message has a ``path`` and ``headers``, which may contain credentials."""
+
+    body: bytes
+    path: str = ""
+    headers: Mapping[str, str] = {}
+
+    def __repr__(self) -> str:
+        return f"Message({len(self.body)} bytes)"
 
 
-def mail(settings: Settings, notice: Notice, envelope: Envelope) -> bytes:
+def mail(settings: Settings, notice: Notice, envelope: Envelope) -> Message:
     """Return a plain-text email. Headers never contain text from a problem."""
-    message, headline = EmailMessage(SMTP), _headline(notice, envelope)
+    message, headline = EmailMessage(SMTP), format_headline(notice, envelope)
     message["From"] = settings.sender
     message["To"] = ", ".join(settings.recipients)
     message["Subject"] = headline
     message["Date"] = format_datetime(envelope.at)
     message["Message-ID"] = f"<{envelope.id}@{settings.sender.rpartition('@')[2]}>"
     message["Auto-Submitted"] = "auto-generated"
-    parts = (headline, _listing(notice, envelope.at, _MAIL_CHARS), envelope.page)
+    parts = (headline, "\n".join(list_problems(notice, envelope.at, _MAIL_CHARS, len)), envelope.page)
     message.set_content("\n\n".join(filter(None, parts)) + "\n", cte="quoted-printable")
-    return message.as_bytes()
+    return Message(body=message.as_bytes())
 
 
-def _headline(notice: Notice, envelope: Envelope) -> str:
+def format_headline(notice: Notice, envelope: Envelope) -> str:
     count = len(notice.opened)
     parts = [
         "this is a test notification" if notice.is_test else "",
@@ -75,20 +69,23 @@ def _headline(notice: Notice, envelope: Envelope) -> str:
     return f"orchestr8 on {envelope.master}: {', '.join(filter(None, parts))}"
 
 
-def _listing(notice: Notice, now: dt.datetime, max_chars: int) -> str:
-    """Return one line per problem up to the size limit, followed by the number of omitted problems."""
-    lines = []
+def list_problems(notice: Notice, now: dt.datetime, max_size: int, measure: Callable[[str], int]) -> list[str]:
+    """Return one line per problem, followed by the number of omitted problems.
+
+    Together with their line breaks, the lines have at most ``max_size`` in the unit of ``measure``.
+    """
+    lines, left = [], max_size - _REMAINDER_CHARS
     for line in _lines(notice, now):
-        if (max_chars := max_chars - len(line) - 1) < 0:
+        if (left := left - measure(line) - 1) < 0:
             break
         lines.append(line)
     omitted = len(notice.opened) + len(notice.closed) - len(lines) + notice.untold
-    return "\n".join([*lines, f"and {omitted} more"] if omitted else lines)
+    return [*lines, f"and {omitted} more"] if omitted else lines
 
 
 def _lines(notice: Notice, now: dt.datetime) -> Iterator[str]:
     for problem in notice.opened.values():
-        cause = textwrap.shorten(problem.cause[:_CAUSE_CHARS], _LINE_CHARS // 2, placeholder=" ...")
+        cause = textwrap.shorten(problem.cause[:CAUSE_CHARS], _LINE_CHARS // 2, placeholder=" ...")
         yield _one_line(f"{problem.severity}: {msgspec.structs.replace(problem, cause=cause).text(now)}")
     for reported in notice.closed.values():
         yield _one_line(f"resolved: {reported.hurts} ({reported.reason})")

@@ -19,7 +19,7 @@ from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.notifications import decide, message, record
+from orchestr8.master.notifications import decide, message, record, webhooks
 from orchestr8.master.notifications.channels import Channel, Settings, channels
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.delivery import Deliver
@@ -67,15 +67,15 @@ class Notifier:
     def guard(self) -> AddressGuard:
         return cluster_guard(self._deps.store.view(), self._deps.masters.host_names(), self._ranges)
 
-    async def send(self, channel: Channel, settings: Settings, notice: Notice, id_: str) -> None:
-        """Make one delivery attempt. Raises Unavailable."""
+    async def send(self, channel: Channel, settings: Settings, notice: Notice, id_: str) -> str:
+        """Make one delivery attempt. Return the flaw of a partial delivery, or "". Raises Unavailable."""
         lock = trio.Lock() if channel.is_trusted else self._namespace_locks.setdefault(channel.namespace, trio.Lock())
         async with lock, self._senders[channel.is_trusted]:
             envelope = message.Envelope(id=id_, master=self.me, page=self._page, at=self._deps.clock.now())
-            write = message.mail if settings.address.is_mail else message.webhook_body
+            write = message.mail if settings.address.is_mail else webhooks.build_request
             guard = None if channel.is_trusted else self.guard()
             try:
-                await self._deliver(settings, write(settings, notice, envelope), guard)
+                return await self._deliver(settings, write(settings, notice, envelope), guard)
             except Unavailable:
                 raise
             # Users choose the receiver, so its response must not be able to crash one leader after another.
@@ -169,7 +169,8 @@ class Notifier:
             for wait_seconds in (0, *(_RETRY_DELAYS_SECONDS if failure is None else ())):
                 await trio.sleep(wait_seconds)
                 try:
-                    await self.send(state.channel, state.settings, notice, id_)
+                    if flaw := await self.send(state.channel, state.settings, notice, id_):
+                        get_logger().warning("notification partly delivered", channel=state.channel.typed, reason=flaw)
                 except Unavailable as error:
                     failure = ChannelFailure(failure.since if failure else self._deps.clock.now(), error.message)
                     get_logger().warning("notification failed", channel=state.channel.typed, reason=error.message)

@@ -32,7 +32,9 @@ from orchestr8.master.notifications.channels import (
     parse_settings,
 )
 from orchestr8.master.notifications.decide import Notice
+from orchestr8.master.notifications.formats import JSON, TEXT
 from orchestr8.master.notifications.notifier import Notifier
+from orchestr8.master.notifications.responses import describe_unconfirmed
 from orchestr8.store.view import View
 from orchestr8.util.addresses import parse_address
 
@@ -73,19 +75,24 @@ class NotificationRoute:
         return _without_secret(await call.api("POST", _secrets_path(namespace), body=msgspec.json.encode(secret)))
 
     async def _test(self, deps: ApiDeps, channel: Channel) -> Response:
-        """Send a test message. The request itself succeeds; ``error`` in the response is "" if delivery worked."""
+        """Send a test message.
+
+        The request itself succeeds. In the response, ``error`` is "" if delivery worked, and ``note`` says what the
+        service cannot confirm.
+        """
         if channel.namespace in self._testing:
             raise TooManyRequests("another channel test is in progress in this namespace")
-        error = channel.unusable
+        error, note = channel.unusable, ""
         self._testing.add(channel.namespace)
         try:
             if channel.settings is not None:
-                await self._notifier.send(channel, channel.settings, Notice(is_test=True), deps.names.uid())
+                error = await self._notifier.send(channel, channel.settings, Notice(is_test=True), deps.names.uid())
+                note = describe_unconfirmed(channel.settings)
         except Unavailable as failure:
             error = failure.message
         finally:
             self._testing.remove(channel.namespace)
-        return json_response({"master": self._notifier.me, "error": error})
+        return json_response({"master": self._notifier.me, "error": error, "note": note})
 
 
 async def _list(deps: ApiDeps, call: Call, namespace: str) -> Response:
@@ -116,7 +123,8 @@ def _describe_channel(view: View, channel: Channel) -> dict[str, Any]:
     }
     if settings is not None:
         address = settings.address
-        described["target"] = f"{', '.join(settings.recipients) or 'webhook'} at {address.host}:{address.port}"
+        service = "webhook" if settings.format in (JSON, TEXT) else settings.format
+        described["target"] = f"{', '.join(settings.recipients) or service} at {address.host}:{address.port}"
         everything = "cluster failures" if settings.failures_only else "the whole cluster"
         described["hears"] = ", ".join(settings.namespaces) or everything
     return described

@@ -11,6 +11,10 @@ from orchestr8.problems import Problem, by_id
 from tests.support.problems.listing import NOW, made
 
 HOOK = {"url": "https://chat.example.org/hooks/KEY"}
+DISCORD = "https://discord.com/api/webhooks/1/KEY"
+TEAMS = "https://prod-1.westus.logic.azure.com/workflows/1/triggers/manual/paths/invoke?sp=%2Ftriggers&sig=KEY"
+NTFY = "https://ntfy.sh/KEY"
+TELEGRAM = "https://api.telegram.org/bot1:KEY/sendMessage?chat_id=-100"
 MAIL = {"url": "smtp://mail.example.org", "to": "ops@example.org, dev@example.org", "from": "cluster@example.org"}
 ENVELOPE = message.Envelope(id="1", master="m1", page="https://m1:6443/ui/#/problems", at=NOW)
 

@@ -34,8 +34,8 @@ def server_tls(directory: Path) -> tuple[ssl.SSLContext, str]:
 class Webhook(ThreadingHTTPServer):
     """A server that responds to a path such as ``/404`` with that status, else with 200. ``got`` lists (path, body)."""
 
-    def __init__(self, address: str = "127.0.0.1") -> None:
-        super().__init__((address, 0), _Hook)
+    def __init__(self, address: str = "127.0.0.1", handler: type[BaseHTTPRequestHandler] | None = None) -> None:
+        super().__init__((address, 0), handler or _Hook)
         self.place = f"{address}:{self.server_port}"
         self.got = []
 

@@ -17,6 +17,21 @@ def test_add_reads_secrets_from_stdin_and_defaults_to_cluster_scope(cli, api, mo
     assert all(each in str(mail) for each in ("a@x,b@x", "s3cret")) and "https://chat/KEY" in str(hook)
 
 
+def test_add_sends_the_format_and_rejects_two_formats(cli, api, monkeypatch):
+    sent = []
+    monkeypatch.setattr(api, "answer", lambda method, target, body, *_: (sent.append(body), (201, {}))[1])
+    cli.ok("notify add push https://push/KEY --format ntfy")
+    assert "cannot be combined" in cli("notify add push https://push/KEY --format ntfy --text-only").stderr
+    (body,) = sent
+    assert "ntfy" in str(body)
+
+
+def test_an_unconfirmed_test_says_so(cli, api):
+    api.canned["POST", f"{PATH}/kube-system/chat/test"] = 200, {"master": "m1", "error": "", "note": "Check Teams."}
+    result = cli("notify test chat")
+    assert (result.exit_code, result.stderr) == (0, "Check Teams.\n")
+
+
 def test_errors_suggest_a_fix(cli, api):
     test = ("POST", f"{PATH}/kube-system/chat/test")
     for answer, words in (

@@ -13,13 +13,13 @@ from hypothesis import strategies as st
 
 from orchestr8 import limits
 from orchestr8.errors import BadRequest
-from orchestr8.master.notifications import message
+from orchestr8.master.notifications import message, webhooks
 from orchestr8.master.notifications.channels import channels
 from orchestr8.master.policy.address_guard import cluster_guard
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.util.addresses import parse_address
 from tests.support.master.status import holding
-from tests.support.notifications.channels import ENVELOPE, HOOK, MAIL, notice_of, parsed, secret
+from tests.support.notifications.channels import ENVELOPE, HOOK, MAIL, TELEGRAM, notice_of, parsed, secret
 from tests.support.problems.listing import NOW, made
 
 LOUD = "```\n<!channel> @everyone <@U1> [x](https://example.org) \x1b[2J\u202e\r\nBcc: all@example.org"
@@ -32,7 +32,17 @@ LOUD = "```\n<!channel> @everyone <@U1> [x](https://example.org) \x1b[2J\u202e\r
         ({"url": "file:///KEY"}, "url: use https://"),
         ({"url": "https://example.org/KEY\r\nHost: other"}, "url: use https://"),
         ({"url": "https://example.org:99999/KEY"}, "url: invalid host or port"),
-        ({"url": "https://jo:KEY@example.org"}, "url: must not contain credentials"),
+        ({"url": "https://jo:KEY/1@example.org"}, "url: invalid host or port; in a username or password, write /"),
+        ({"url": "https://jo:1#KEY@example.org"}, "url: in a username or password"),
+        ({"url": "https://jo:/KEY@example.org"}, "url: in a username or password"),
+        ({"url": "https://jo:KEY@example.org", "password": "KEY"}, "password: is also in the URL"),
+        ({"url": "https://a%3AKEY@example.org"}, "username: must not contain a colon"),
+        ({"url": "https://ntfy.sh"}, "url: ntfy needs a topic"),
+        ({"url": "https://api.telegram.org/bot1:KEY/sendMessage"}, "url: Telegram needs a bot and a chat"),
+        ({"url": "https://api.telegram.org/bot1:KEY/getMe?chat_id=1"}, "url: Telegram needs a bot and a chat"),
+        ({"url": f"{TELEGRAM}&message_thread_id=KEY"}, "url: message_thread_id must be a number"),
+        (HOOK | {"format": "KEY"}, "format: must be json, text, discord, teams, ntfy or telegram"),
+        (MAIL | {"url": "smtp+plain://jo:KEY@a"}, "url: a password is never sent"),
         (HOOK | {"to": "ops@example.org"}, "to: not allowed"),
         (HOOK | {"severty": "failure"}, "severty: unknown key"),
         (HOOK | {"severity": "all"}, "severity: must be warning or failure"),
@@ -89,18 +99,22 @@ def test_guard_blocks_cluster_and_special_purpose_addresses(what, addresses):
 
 
 def test_container_output_cannot_inject_mentions_or_formatting():
-    body = json.loads(message.webhook_body(parsed(HOOK), notice_of(LOUD), ENVELOPE))
+    body = json.loads(webhooks.build_request(parsed(HOOK), notice_of(LOUD), ENVELOPE).body)
     head, opening, line, closing, page = body["text"].split("\n")
     assert (head, opening, closing, page) == ("orchestr8 on m1: 1 new problem", "```", "```", ENVELOPE.page)
     assert "everyone" in line and not any(each in line for each in ("`", "<", "@e", "@U", "\x1b", "\u202e", "\r"))
     assert body["opened"][0]["cause"] == LOUD
-    mail = email.message_from_bytes(message.mail(parsed(MAIL), notice_of(LOUD), ENVELOPE), policy=email.policy.SMTP)
+    mail = email.message_from_bytes(
+        message.mail(parsed(MAIL), notice_of(LOUD), ENVELOPE).body, policy=email.policy.SMTP
+    )
     assert (mail["Subject"], mail["Bcc"], mail.get_content_type()) == (head, None, "text/plain")
     assert "<!channel>" in mail.get_content() and "\x1b" not in mail.get_content()
 
 
 def test_long_list_is_truncated_for_chat_with_a_remainder_count():
-    body = json.loads(message.webhook_body(parsed(HOOK | {"format": "text"}), notice_of(*["x " * 900] * 50), ENVELOPE))
+    body = json.loads(
+        webhooks.build_request(parsed(HOOK | {"format": "text"}), notice_of(*["x " * 900] * 50), ENVELOPE).body
+    )
     assert list(body) == ["text"] and len(body["text"]) < 2000
     assert f"and {50 - body['text'].count('warning: ')} more" in body["text"]
 
@@ -114,4 +128,6 @@ def test_long_list_is_truncated_for_chat_with_a_remainder_count():
 def test_accepted_addresses_always_produce_a_valid_email(local, domain, cause):
     with contextlib.suppress(BadRequest):
         accepted = parsed(MAIL | {"to": f"{local}@{domain}", "from": f"{local}@{domain}"})
-        assert message.mail(accepted, notice_of(cause), ENVELOPE).startswith(f"From: {accepted.sender}\r\n".encode())
+        assert message.mail(accepted, notice_of(cause), ENVELOPE).body.startswith(
+            f"From: {accepted.sender}\r\n".encode()
+        )

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import socket
 import threading
+from http.server import BaseHTTPRequestHandler
 
 import pytest
 import trio
 
 from orchestr8 import limits
+from orchestr8.master.notifications import delivery
 from orchestr8.master.policy.address_guard import AddressGuard
 from tests.support.notifications.channels import MAIL
 from tests.support.notifications.delivery import outcome
@@ -33,6 +36,39 @@ async def test_a_webhook_gets_the_message_and_no_redirect_is_followed():
     assert [path for path, _ in hook.got] == ["/KEY?a=b", "/404", "/307"]
     assert "pod a/p0: it is odd" in hook.got[0][1]["text"]
     assert "connection refused" in await outcome(f"http://127.0.0.1:{free_port()}/KEY")
+
+
+async def test_receivers_that_need_discords_format_or_a_login_get_them():
+    class Receiver(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            if self.path == "/alerts":
+                status = 200 if self.headers["Authorization"] == "Basic am86b3Blbg==" else 401
+            else:
+                status = 204 if "content" in body else 400
+            self.send_response(status)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+    with Webhook(handler=Receiver).serving() as hook:
+        assert await outcome(f"http://{hook.place}/api/webhooks/1/KEY") == ""
+        assert "set --format" in await outcome(f"http://{hook.place}/KEY")
+        assert await outcome(f"http://{hook.place}/KEY", format="discord") == ""
+        assert await outcome(f"http://jo:open@{hook.place}/alerts") == ""
+        assert "check the credentials" in await outcome(f"http://jo:KEY@{hook.place}/alerts")
+
+
+async def test_a_response_that_never_ends_counts_as_delivered(monkeypatch):
+    class Receiver(BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b"ok")
+            self.rfile.read()  # until the client disconnects
+
+    monkeypatch.setattr(delivery, "_BODY_SECONDS", 0.3)
+    with Webhook(handler=Receiver).serving() as hook:
+        assert await outcome(f"http://{hook.place}/KEY") == ""
 
 
 async def test_https_webhook_certificate_is_verified(tls):
@@ -78,6 +114,14 @@ async def test_email_is_sent_over_tls_with_authentication(tls, scheme):
     assert (
         b"Subject: orchestr8 on m1: 1 new problem\r\n" in envelope.content and b"it is odd . QUIT" in envelope.content
     )
+
+
+async def test_a_rejected_recipient_is_reported_although_the_others_get_the_email(tls):
+    with Mailbox().serving(auth_required=True, tls_context=tls[0]) as box:
+        url, keys = f"smtp://cluster:%20s3cret%20@127.0.0.1:{box.port}", {"ca.crt": tls[1]}
+        flaw = await outcome(url, **keys, to="ops@example.org,ops@example.com")
+    assert flaw == "the server rejected some recipients: ops@example.com (550)"
+    assert [envelope.rcpt_tos for envelope, *_ in box.got] == [["ops@example.org"]]
 
 
 async def test_cleartext_email_requires_the_smtp_plain_scheme():

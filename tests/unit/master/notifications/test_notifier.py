@@ -25,7 +25,7 @@ from orchestr8.store.command import Key, Put, Txn
 from tests.simulation.cluster.world import world_of
 from tests.support.apiserver.local_api import ADMIN, Api
 from tests.support.metrics.endpoint import samples
-from tests.support.notifications.channels import HOOK, secret
+from tests.support.notifications.channels import HOOK, TEAMS, secret
 from tests.support.problems.listing import NOW, made
 from tests.support.problems.shared import grant, problem
 
@@ -37,14 +37,15 @@ class Outside:
     """A fake for all receivers. ``got`` holds (URL path, body, whether an address guard was used)."""
 
     def __init__(self):
-        self.got, self.tries, self.refused = [], [], set()
+        self.got, self.tries, self.refused, self.flaw = [], [], set(), ""
 
     async def __call__(self, settings, message, guard):
         await trio.lowlevel.checkpoint()
         self.tries.append(settings.address.path)
         if settings.address.path in self.refused:
             raise Unavailable("the server responded with status 500")
-        self.got.append((settings.address.path, json.loads(message), guard is not None))
+        self.got.append((settings.address.path, json.loads(message.body), guard is not None))
+        return self.flaw
 
     def story(self, path):
         """Return the opened (+) and closed (-) problems of each message sent to ``path``."""
@@ -158,7 +159,7 @@ async def test_slow_receivers_and_exceptions_do_not_block_other_channels(autojum
             raise KeyError("unforeseen")
         if "slow" in settings.address.path:
             await trio.sleep_forever()
-        await take(outside, settings, *more)
+        return await take(outside, settings, *more)
 
     monkeypatch.setattr(Outside, "__call__", receive)
     monkeypatch.setattr("orchestr8.master.notifications.notifier.get_logger", lambda: log)
@@ -208,6 +209,37 @@ async def test_routes_require_secret_permissions_and_reveal_no_credentials():
     assert (await api.call("DELETE", f"{PATH}/default/plain")).status == 404
     for namespace, status in (("default", 400), ("kube-system", 201)):
         assert (await api.call("POST", f"{PATH}/{namespace}/near", {"url": "http://127.0.0.1/"})).status == status
+
+
+async def test_a_partial_delivery_fails_a_test_but_is_not_repeated(autojump_clock):
+    async with leading() as leader:
+        await leader.add("all")
+        leader.outside.flaw = "the server rejected some recipients"
+        await leader.having(10, "node w1")
+        assert leader.outside.story("/all") == [["+node w1"]]
+        assert (await leader.api.request("POST", f"{PATH}/kube-system/all/test"))["error"] == leader.outside.flaw
+
+
+async def test_a_test_says_when_the_service_cannot_confirm_delivery():
+    leader = Leader()
+    await leader.add("plain")
+    await leader.add("teams", url=TEAMS)
+    plain, teams = [await leader.api.request("POST", f"{PATH}/kube-system/{name}/test") for name in ("plain", "teams")]
+    assert (plain["note"], teams["error"]) == ("", "") and "delivery is not confirmed" in teams["note"]
+
+
+async def test_a_login_in_the_url_appears_in_no_list_problem_record_or_log(autojump_clock, monkeypatch):
+    log = CapturingLogger()
+    monkeypatch.setattr("orchestr8.master.notifications.notifier.get_logger", lambda: log)
+    async with leading() as leader:
+        await leader.add("all", url="https://KEY:KEY@example.org/KEY", format="discord")
+        leader.outside.refused.add("/KEY")
+        await leader.having(6, "node w1")
+        (listed,) = (await leader.api.request("GET", PATH))["channels"]
+    view = leader.api.store.view()
+    assert (listed["state"], listed["target"]) == ("Failing", "discord at example.org:443")
+    shown = listed, list(state_problems(view, NOW)), [each.json for each in view.stored_list("ConfigMap")], log.calls
+    assert all(shown) and "KEY" not in repr(shown)
 
 
 async def test_status_metrics_and_notifications_agree_during_leader_and_quorum_loss(autojump_clock):
