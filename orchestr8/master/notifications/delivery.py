@@ -22,7 +22,7 @@ from orchestr8 import limits
 from orchestr8.errors import Unavailable
 from orchestr8.master.notifications.channels import SMTP, SMTPS, Settings, blocked_address_message
 from orchestr8.master.notifications.formats import HTTP, HTTPS
-from orchestr8.master.notifications.message import Message
+from orchestr8.master.notifications.message import EncodedNotice
 from orchestr8.master.notifications.responses import check_response
 from orchestr8.master.policy.address_guard import AddressGuard, AddressRefused, resolve
 from orchestr8.outbound.blocking_http import REQUEST_ERRORS, InvalidHttp, open_response
@@ -31,13 +31,13 @@ from orchestr8.outbound.proxies import DEFAULT_PORTS, HttpProxy, ProxyError
 from orchestr8.util.names import host_port
 from orchestr8.version import VERSION
 
-Deliver = Callable[[Settings, Message, AddressGuard | None], Awaitable[str]]
+Deliver = Callable[[Settings, EncodedNotice, AddressGuard | None], Awaitable[str]]
 _CONNECT_SECONDS = 5  # per IP address
 _REPLY_BYTES = 64 * limits.KIB
 _BODY_SECONDS = 3  # a server that has sent its status has the message, even if it never ends the response
 
 
-async def deliver(settings: Settings, message: Message, guard: AddressGuard | None) -> str:
+async def deliver(settings: Settings, message: EncodedNotice, guard: AddressGuard | None) -> str:
     """Send the message. Return "" or, if it was delivered only in part, a flaw that sending it again would not fix.
 
     Raises Unavailable, whose text never includes the URL, because that may be a credential.
@@ -90,7 +90,10 @@ def _detach(stream: trio.SocketStream) -> socket.socket:
 
 
 def _send_blocking(
-    send: Callable[[socket.socket, Settings, Message], str], plain: socket.socket, settings: Settings, message: Message
+    send: Callable[[socket.socket, Settings, EncodedNotice], str],
+    plain: socket.socket,
+    settings: Settings,
+    message: EncodedNotice,
 ) -> str:
     with plain:
         plain.settimeout(limits.NOTIFICATION_SECONDS)
@@ -107,7 +110,7 @@ def _tls_context(settings: Settings) -> ssl.SSLContext:
         raise Unavailable("ca.crt: the certificates cannot be parsed") from error
 
 
-def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Settings, message: Message) -> str:
+def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Settings, message: EncodedNotice) -> str:
     """POST the message. With a ``forwarder``, the connection goes to that proxy instead of the server."""
     address, seconds = settings.address, limits.NOTIFICATION_SECONDS
     server = host_port(address.host, address.port).removesuffix(f":{DEFAULT_PORTS[address.scheme]}")
@@ -124,7 +127,7 @@ def _post(forwarder: HttpProxy | None, connection: socket.socket, settings: Sett
         return check_response(settings, message, response.status, bytes(body))
 
 
-def _send_mail(connection: socket.socket, settings: Settings, message: Message) -> str:
+def _send_mail(connection: socket.socket, settings: Settings, message: EncodedNotice) -> str:
     with contextlib.closing(_MailClient(connection, settings.address.host)) as client:
         if settings.address.scheme == SMTP:
             client.starttls(context=_tls_context(settings))

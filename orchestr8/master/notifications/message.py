@@ -31,7 +31,7 @@ class Envelope(msgspec.Struct, frozen=True, kw_only=True):
     at: dt.datetime
 
 
-class Message(msgspec.Struct, frozen=True, kw_only=True):
+class EncodedNotice(msgspec.Struct, frozen=True, kw_only=True):
     """An encoded notice. Only a webhook's message has a ``path`` and ``headers``, which may contain credentials."""
 
     body: bytes
@@ -39,10 +39,10 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
     headers: Mapping[str, str] = {}
 
     def __repr__(self) -> str:
-        return f"Message({len(self.body)} bytes)"
+        return f"EncodedNotice({len(self.body)} bytes)"
 
 
-def mail(settings: Settings, notice: Notice, envelope: Envelope) -> Message:
+def mail(settings: Settings, notice: Notice, envelope: Envelope) -> EncodedNotice:
     """Return a plain-text email. Headers never contain text from a problem."""
     message, headline = EmailMessage(SMTP), format_headline(notice, envelope)
     message["From"] = settings.sender
@@ -53,7 +53,7 @@ def mail(settings: Settings, notice: Notice, envelope: Envelope) -> Message:
     message["Auto-Submitted"] = "auto-generated"
     parts = (headline, "\n".join(list_problems(notice, envelope.at, _MAIL_CHARS, len)), envelope.page)
     message.set_content("\n\n".join(filter(None, parts)) + "\n", cte="quoted-printable")
-    return Message(body=message.as_bytes())
+    return EncodedNotice(body=message.as_bytes())
 
 
 def format_headline(notice: Notice, envelope: Envelope) -> str:

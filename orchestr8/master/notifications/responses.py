@@ -14,7 +14,7 @@ import msgspec
 from orchestr8.errors import Unavailable
 from orchestr8.master.notifications.channels import Settings
 from orchestr8.master.notifications.formats import DISCORD, FORMATS, JSON, NTFY, TEAMS, TELEGRAM, TEXT
-from orchestr8.master.notifications.message import Message
+from orchestr8.master.notifications.message import EncodedNotice
 
 _TEAMS_CONNECTOR_ERROR = b"Webhook message delivery failed"
 _DISCORD_FORUM_WITHOUT_THREAD = 220001
@@ -37,7 +37,7 @@ _HINTS: dict[tuple[str, int], str] = {
 }
 
 
-def check_response(settings: Settings, message: Message, status: int, body: bytes) -> str:
+def check_response(settings: Settings, message: EncodedNotice, status: int, body: bytes) -> str:
     """Raise Unavailable if the message was not delivered. Return the flaw of a delivered message, or ""."""
     fields = _parse_object(body)
     if not 200 <= status < 300:

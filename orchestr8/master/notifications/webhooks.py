@@ -18,7 +18,7 @@ from orchestr8.master.notifications import formats
 from orchestr8.master.notifications.channels import Settings
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.formats import Address
-from orchestr8.master.notifications.message import CAUSE_CHARS, Envelope, Message, format_headline, list_problems
+from orchestr8.master.notifications.message import CAUSE_CHARS, EncodedNotice, Envelope, format_headline, list_problems
 from orchestr8.problems import FAILURE, problem_json, subject_of
 
 _TEXT_CHARS = 2_000  # Discord's limit, which also applies to its Slack-compatible endpoint
@@ -31,7 +31,7 @@ _NTFY_PRIORITY_PARAMETERS = frozenset({"priority", "prio", "p"})
 _DEFUSED = str.maketrans({"`": "'", "<": "\u2039", ">": "\u203a", "@": "@\u200b"})
 
 
-def build_request(settings: Settings, notice: Notice, envelope: Envelope) -> Message:
+def build_request(settings: Settings, notice: Notice, envelope: Envelope) -> EncodedNotice:
     request = _BUILDERS[settings.format](settings.address, notice, envelope)
     if not (settings.username or settings.password):
         return request
@@ -39,11 +39,11 @@ def build_request(settings: Settings, notice: Notice, envelope: Envelope) -> Mes
     return msgspec.structs.replace(request, headers={**request.headers, "Authorization": f"Basic {login}"})
 
 
-def _build_text(address: Address, notice: Notice, envelope: Envelope) -> Message:
+def _build_text(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
     return _json_request(address.path, {"text": _format_markdown(notice, envelope)})
 
 
-def _build_json(address: Address, notice: Notice, envelope: Envelope) -> Message:
+def _build_json(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
     opened = ({**problem_json(id_, each), "cause": each.cause[:CAUSE_CHARS]} for id_, each in notice.opened.items())
     closed = ({"id": id_, "subject": subject_of(e.hurts), **msgspec.to_builtins(e)} for id_, e in notice.closed.items())
     content = {"opened": list(opened), "closed": list(closed), "untold": notice.untold, "test": notice.is_test}
@@ -52,7 +52,7 @@ def _build_json(address: Address, notice: Notice, envelope: Envelope) -> Message
     return _json_request(address.path, {"text": text, **msgspec.structs.asdict(envelope), **content, **card})
 
 
-def _build_discord(address: Address, notice: Notice, envelope: Envelope) -> Message:
+def _build_discord(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
     body = {
         "content": _format_markdown(notice, envelope),
         "allowed_mentions": {"parse": []},
@@ -62,7 +62,7 @@ def _build_discord(address: Address, notice: Notice, envelope: Envelope) -> Mess
     return _json_request(_edit_query(address, remove={"wait"}, add=("wait=true",)), body)
 
 
-def _build_teams(address: Address, notice: Notice, envelope: Envelope) -> Message:
+def _build_teams(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
     """Teams' own flows post the card. ``text`` is for flows that were written for the formats json and text."""
     return _json_request(address.path, {**_card_fields(notice, envelope), "text": _format_markdown(notice, envelope)})
 
@@ -88,17 +88,17 @@ def _card_fields(notice: Notice, envelope: Envelope) -> dict[str, Any]:
     return {"type": "message", "attachments": [attachment]}
 
 
-def _build_ntfy(address: Address, notice: Notice, envelope: Envelope) -> Message:
+def _build_ntfy(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
     headline = format_headline(notice, envelope)
     lines = list_problems(notice, envelope.at, _NTFY_BYTES, lambda line: len(line.encode()))
     headers = {"Content-Type": "text/plain; charset=utf-8", "X-Title": headline, "X-Click": envelope.page}
     has_failure = any(each.severity == FAILURE for each in notice.opened.values())
     if has_failure and _NTFY_PRIORITY_PARAMETERS.isdisjoint(address.parameters):
         headers["X-Priority"] = "high"
-    return Message(body=("\n".join(lines) or headline).encode(), path=address.path, headers=headers)
+    return EncodedNotice(body=("\n".join(lines) or headline).encode(), path=address.path, headers=headers)
 
 
-def _build_telegram(address: Address, notice: Notice, envelope: Envelope) -> Message:
+def _build_telegram(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
     headline, parameters = format_headline(notice, envelope), address.parameters
     block = _format_block(notice, envelope, _TELEGRAM_CHARS - _utf16_length(f"{headline}\n\n{envelope.page}"))
     body: dict[str, Any] = {
@@ -139,11 +139,11 @@ def _edit_query(address: Address, remove: set[str], add: tuple[str, ...] = ()) -
     return f"{address.bare_path}?{query}" if query else address.bare_path
 
 
-def _json_request(path: str, body: dict[str, Any]) -> Message:
-    return Message(body=msgspec.json.encode(body), path=path, headers={"Content-Type": "application/json"})
+def _json_request(path: str, body: dict[str, Any]) -> EncodedNotice:
+    return EncodedNotice(body=msgspec.json.encode(body), path=path, headers={"Content-Type": "application/json"})
 
 
-_BUILDERS: dict[str, Callable[[Address, Notice, Envelope], Message]] = {
+_BUILDERS: dict[str, Callable[[Address, Notice, Envelope], EncodedNotice]] = {
     formats.JSON: _build_json,
     formats.TEXT: _build_text,
     formats.DISCORD: _build_discord,
