@@ -6,11 +6,13 @@ The caller opens and closes the stream, and sets the timeout with a cancel scope
 from __future__ import annotations
 
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 
 import h11
 
 from orchestr8 import limits
+from orchestr8.outbound.response_budget import BYTES_PER_HEADER_STEP, ResponseBudget
 
 
 def unverified_tls() -> ssl.SSLContext:
@@ -36,6 +38,7 @@ class HttpClientConnection:
         self._send = send
         self._receive = receive
         self._read_bytes = read_bytes
+        self._budget: ResponseBudget | None = None
 
     def encode_request(self, head: h11.Request, body: bytes = b"") -> bytes:
         events = (head, h11.Data(data=body), h11.EndOfMessage()) if body else (head, h11.EndOfMessage())
@@ -50,8 +53,9 @@ class HttpClientConnection:
 
     async def read_response(self) -> h11.Response | h11.InformationalResponse:
         """Return the final response, or a 101 that switches protocols. h11 raises if the stream ends first."""
-        while isinstance(event := await self._next_event(), h11.InformationalResponse) and event.status_code != 101:
-            pass
+        with self._budgeted() as budget:
+            while isinstance(event := await self._next_event(), h11.InformationalResponse) and event.status_code != 101:
+                budget.spend(sum(1 + len(value) // BYTES_PER_HEADER_STEP for _, value in event.headers))
         assert isinstance(event, h11.Response | h11.InformationalResponse)
         return event
 
@@ -65,9 +69,27 @@ class HttpClientConnection:
         body = bytearray()
         while len(body) < stop_bytes and (chunk := await self.read_chunk()):
             body += chunk
+            if self._budget is not None:
+                self._budget.body_bytes = len(body)
         return bytes(body)
 
+    async def read_untrusted_body(self, stop_bytes: int) -> bytes:
+        """Like ``read_body``, but reject a body in many tiny chunks, which is normal only for logs and watches."""
+        with self._budgeted():
+            return await self.read_body(stop_bytes)
+
+    @contextmanager
+    def _budgeted(self) -> Iterator[ResponseBudget]:
+        self._budget = ResponseBudget(h11.RemoteProtocolError)
+        try:
+            yield self._budget
+        finally:
+            self._budget = None
+
     async def _next_event(self) -> object:
-        while (event := self.state.next_event()) is h11.NEED_DATA:
+        while True:
+            if self._budget is not None:
+                self._budget.spend()
+            if (event := self.state.next_event()) is not h11.NEED_DATA:
+                return event
             self.state.receive_data(bytes(await self._receive(self._read_bytes)))
-        return event

@@ -3,20 +3,29 @@
 from __future__ import annotations
 
 import http.client
+import io
 import socket
 import ssl
+import time
 import urllib.request
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
-from typing import IO
+from typing import IO, Any
 from urllib.parse import SplitResult, urlsplit
 
 from orchestr8.config import proxy_environment
 from orchestr8.outbound.proxies import DEFAULT_PORTS, HttpProxy, select_proxy
+from orchestr8.outbound.response_budget import BYTES_PER_HEADER_STEP, ResponseBudget
 from orchestr8.util.names import host_port
 
 InvalidHttp = http.client.HTTPException
 REQUEST_ERRORS = (OSError, InvalidHttp)  # raised by this module and by urllib
+_READ_BYTES = 65_536
+_BODY_BYTES_PER_SECOND = 1_024  # a body that arrives at least this fast extends the timeout
+
+
+class ResponseTooCostly(InvalidHttp):
+    """The response exceeded its ResponseBudget."""
 
 
 def proxy_for_url(url: SplitResult) -> HttpProxy | None:
@@ -71,10 +80,69 @@ def open_response(
         connection.default_port, connection.sock = DEFAULT_PORTS.get(parts.scheme, 80), sock
         if proxy is not None:
             target, headers = url, {**headers, **proxy.headers}
+    connection.response_class = _BudgetedResponse
     with closing(connection):
         connection.request(method, target, body, dict(headers))
         with connection.getresponse() as response:
             yield response
+
+
+class _BudgetedResponse(http.client.HTTPResponse):
+    """A response with a budget. http.client itself reads any number of interim responses, chunks and trailers."""
+
+    def __init__(self, sock: socket.socket, *args: Any, **kwargs: Any) -> None:
+        super().__init__(sock, *args, **kwargs)
+        budget = ResponseBudget(ResponseTooCostly)
+        self.fp = _BudgetedReader(_BudgetedSocketIO(self.fp.detach(), budget, sock.gettimeout()), budget)
+
+
+class _BudgetedSocketIO(io.RawIOBase):
+    """Charges each read from the socket, and applies its timeout to the whole response instead of to each read."""
+
+    def __init__(self, raw: io.RawIOBase, budget: ResponseBudget, timeout_seconds: float | None) -> None:
+        self._raw = raw
+        self._budget = budget
+        self._deadline = time.monotonic() + (timeout_seconds or float("inf"))
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int | None:
+        self._budget.spend()
+        if time.monotonic() > self._deadline + self._budget.body_bytes / _BODY_BYTES_PER_SECOND:
+            raise TimeoutError("timed out")
+        return self._raw.readinto(buffer)
+
+    def close(self) -> None:
+        self._raw.close()
+        super().close()
+
+
+class _BudgetedReader(io.BufferedReader):
+    """Charges the lines of a response, and credits its body. http.client reads everything but the body as lines."""
+
+    def __init__(self, raw: io.RawIOBase, budget: ResponseBudget) -> None:
+        super().__init__(raw, _READ_BYTES)
+        self._budget = budget
+
+    def readline(self, size: int | None = -1, /) -> bytes:
+        line = super().readline(size)
+        self._budget.spend(1 + len(line) // BYTES_PER_HEADER_STEP)
+        return line
+
+    def read(self, size: int | None = -1, /) -> bytes:
+        if size is None or size < 0:  # http.client would read without a limit
+            raise InvalidHttp("the response has a chunk with a negative size")
+        data = bytearray()
+        while len(data) < size and (piece := self.read1(size - len(data))):
+            data += piece
+        return bytes(data)
+
+    def read1(self, size: int = -1, /) -> bytes:
+        self.peek(1)  # fill the buffer, or a small read would cost a read from the socket
+        data = super().read1(min(size, _READ_BYTES))
+        self._budget.body_bytes += len(data)
+        return data
 
 
 class UrllibProxyHandler(urllib.request.ProxyHandler):

@@ -96,7 +96,7 @@ async def _post(webhook: WebhookConnection, query: str, body: bytes) -> bytes:
         if http.state.trailing_data[1]:  # the server closed the connection
             raise Unavailable("EOF") from error
         raise
-    received = await http.read_body(limits.HTTP_BODY_BYTES + 1)
+    received = await http.read_untrusted_body(limits.HTTP_BODY_BYTES + 1)
     if len(received) > limits.HTTP_BODY_BYTES:
         raise WebhookCallFailed(f"the response is larger than {limits.HTTP_BODY_BYTES} bytes")
     if not 200 <= status <= 206:

@@ -25,7 +25,7 @@ from orchestr8.master.notifications.formats import HTTP, HTTPS
 from orchestr8.master.notifications.message import EncodedNotice
 from orchestr8.master.notifications.responses import check_response
 from orchestr8.master.policy.address_guard import AddressGuard, AddressRefused, resolve
-from orchestr8.outbound.blocking_http import REQUEST_ERRORS, InvalidHttp, open_response
+from orchestr8.outbound.blocking_http import REQUEST_ERRORS, InvalidHttp, ResponseTooCostly, open_response
 from orchestr8.outbound.connections import connect_to_proxy, open_tunnel, proxy_for
 from orchestr8.outbound.proxies import DEFAULT_PORTS, HttpProxy, ProxyError
 from orchestr8.util.names import host_port
@@ -172,7 +172,7 @@ class _BoundedLines:
 
 def _describe_error(error: Exception) -> str:
     match error:
-        case ProxyError():
+        case ProxyError() | ResponseTooCostly():
             return str(error)
         case socket.gaierror():
             return "the hostname cannot be resolved"

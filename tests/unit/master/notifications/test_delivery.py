@@ -139,6 +139,12 @@ async def test_server_with_another_protocol_is_disconnected_and_not_quoted(schem
         assert await trio.to_thread.run_sync(gone.wait, 30)
 
 
+async def test_a_webhook_that_repeats_100_continue_is_disconnected():
+    with endless_server(b"HTTP/1.1 100 Continue\r\n\r\n") as (port, gone):
+        assert "too many interim responses" in await outcome(f"http://127.0.0.1:{port}")
+        assert await trio.to_thread.run_sync(gone.wait, 30)
+
+
 async def test_silent_server_is_disconnected_after_the_timeout(monkeypatch, mock_clock, nursery):
     asked = threading.Event()
 
