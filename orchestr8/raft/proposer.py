@@ -11,7 +11,7 @@ from __future__ import annotations
 import functools
 from collections import deque
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Any, NamedTuple
 
 import msgspec
@@ -31,6 +31,7 @@ from orchestr8.raft import faultpoints
 from orchestr8.raft.core.messages import take_batch
 from orchestr8.raft.core.proposals import BATCH_BYTES, AppliedEntry, LeadershipLost, Proposal, ProposalOutcome
 from orchestr8.raft.driver import Driver
+from orchestr8.raft.share_admission import ShareAdmission
 from orchestr8.raft.timeouts import NO_LIMIT, Answer, TimeLimit, Waits
 from orchestr8.raft.transport import PeerTransport
 from orchestr8.rpc.service import RpcPeer
@@ -52,22 +53,24 @@ class LocalProposer:
         self._transport = transport
         self._in_flight = 0
         self.refusal: Callable[[bytes], Result | None] = lambda _command: None  # see write_admission.py
+        self._shares = ShareAdmission(lambda: driver.replica.state.view())
 
     async def commit(self, command: bytes, limit: TimeLimit = NO_LIMIT) -> tuple[int, Result]:
         """Return the index of the entry and the command's result.
 
         Raises NotLeader (not applied), OutcomeUnknown (leadership was lost) or trio.TooSlowError.
         """
-        if (refusal := self.refusal(command)) is not None:
-            return 0, refusal
         settled: Answer[tuple[ProposalOutcome, int]] = Answer()
-        proposal = Proposal(command, lambda outcome, position: settled.set((outcome, position)))
-        self._driver.propose(proposal)
-        try:
-            await self._waits.wait(settled, limit)
-        finally:
-            if not settled.is_set:
-                self._driver.withdraw([proposal])
+        with ExitStack() as pending:
+            if (refusal := self._admit(command, pending)) is not None:
+                return 0, refusal
+            proposal = Proposal(command, lambda outcome, position: settled.set((outcome, position)))
+            self._driver.propose(proposal)
+            try:
+                await self._waits.wait(settled, limit)
+            finally:
+                if not settled.is_set:
+                    self._driver.withdraw([proposal])
         match settled.value:
             case AppliedEntry(index, results), position:
                 return index, results[position]
@@ -75,6 +78,10 @@ class LocalProposer:
                 raise OutcomeUnknown("this master lost leadership before the write was confirmed")
             case _:
                 raise NotLeader(f"{self._node_id} is not the leader", self._driver.replica.leader)
+
+    def _admit(self, command: bytes, pending: ExitStack) -> Result | None:
+        """Return the command's rejection, or count it towards its namespaces' shares until ``pending`` is closed."""
+        return self.refusal(command) or pending.enter_context(self._shares.admit(command))
 
     async def read_index(self, limit: TimeLimit = NO_LIMIT) -> int:
         """Return the index to apply before a linearizable read. Raises NotLeader or trio.TooSlowError."""
@@ -123,11 +130,11 @@ class LocalProposer:
             if not unsettled:
                 all_settled.set()
 
-        proposals = []
+        proposals, pending = [], ExitStack()
         self.take_slots(len(commands))
         try:
             for number, command in enumerate(commands):
-                if (refusal := self.refusal(command)) is not None:
+                if (refusal := self._admit(command, pending)) is not None:
                     settle(number, AppliedEntry(0, [refusal]), 0)
                 else:
                     proposals.append(Proposal(command, functools.partial(settle, number)))
@@ -136,6 +143,7 @@ class LocalProposer:
             if commands:
                 await all_settled.wait()
         finally:
+            pending.close()
             self.free_slots(len(commands))
             if unsettled:
                 self._driver.withdraw(set(proposals))

@@ -102,8 +102,9 @@ class ReplicatedStore:
         request ID is not retried if it may have been applied.
 
         Raise the error with which the state machine rejected it (Conflict, AlreadyExists, NotFound, Invalid,
-        LimitExceeded), TooManyRequests immediately if limits.PROPOSALS_IN_FLIGHT writes are in progress, Unavailable if
-        it was not applied by the deadline, and OutcomeUnknown if it may have been.
+        LimitExceeded), Forbidden if a namespace would exceed its share of the store, TooManyRequests immediately if
+        limits.PROPOSALS_IN_FLIGHT writes are in progress, Unavailable if it was not applied by the deadline, and
+        OutcomeUnknown if it may have been.
         """
         if self._clock is not None and isinstance(txn, Txn):
             txn = msgspec.structs.replace(txn, unix_millis=self._clock.unix_millis())

@@ -16,7 +16,7 @@ from collections.abc import Collection
 
 from orchestr8.api import kinds
 from orchestr8.api.encoding import codec
-from orchestr8.errors import BadRequest, Conflict, OlderMasters, Orchestr8Error, StorageFull, Unavailable
+from orchestr8.errors import BadRequest, Conflict, Forbidden, OlderMasters, Orchestr8Error, StorageFull, Unavailable
 from orchestr8.store.command import Command, Put, Result, StageChunk, SwapState, Txn, decode_command
 
 _RESTORING = "a backup is being restored: try again in a minute"  # other masters match this text: do not change it
@@ -78,8 +78,8 @@ def is_paused(result: Result) -> bool:
 
 
 def was_refused(result: Result) -> bool:
-    """Return whether the result came from this module rather than from the state machine."""
-    return result.error in (Unavailable.code, StorageFull.code, OlderMasters.code)
+    """Return whether the result came from this module or share_admission.py rather than from the state machine."""
+    return result.error in (Unavailable.code, StorageFull.code, OlderMasters.code, Forbidden.code)
 
 
 def _unsupported_feature(command: Command, level: int) -> str:

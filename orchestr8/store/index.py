@@ -11,7 +11,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
@@ -29,15 +29,29 @@ _Derived = TypeVar("_Derived")
 _Member = TypeVar("_Member")
 
 
+class Usage(NamedTuple):
+    """A number of objects and the total size of their JSON."""
+
+    objects: int
+    bytes: int
+
+    def plus(self, objects: int, size: int) -> Usage:
+        return Usage(self.objects + objects, self.bytes + size)
+
+
+NO_USAGE = Usage(0, 0)
+
+
 class NamespaceObjects:
     """The objects of one kind in one namespace."""
 
-    __slots__ = ("by_label", "objects", "sorted_names")
+    __slots__ = ("by_label", "json_bytes", "objects", "sorted_names")
 
     def __init__(self) -> None:
         self.objects: dict[str, StoredObject] = {}
         self.sorted_names: list[str] = []
         self.by_label: dict[tuple[str, str], Names] = {}
+        self.json_bytes = 0
 
     def in_order(self) -> Iterator[StoredObject]:
         return map(self.objects.__getitem__, self.sorted_names)
@@ -45,7 +59,7 @@ class NamespaceObjects:
     def copy(self) -> NamespaceObjects:
         clone = NamespaceObjects()
         clone.objects, clone.sorted_names = self.objects.copy(), self.sorted_names.copy()
-        clone.by_label = _copy_groups(self.by_label)
+        clone.by_label, clone.json_bytes = _copy_groups(self.by_label), self.json_bytes
         return clone
 
 
@@ -65,6 +79,7 @@ class ObjectIndex:
         self._derived_from: dict[str, dict[object, None]] = {}
         self.count = 0
         self.json_bytes = 0
+        self.usage_by_namespace: dict[str, Usage] = {}
 
     def copy(self) -> ObjectIndex:
         """Return an independent copy of the index. The objects are immutable, so they are shared."""
@@ -76,6 +91,7 @@ class ObjectIndex:
         clone._by_node, clone._by_owner = _copy_groups(self._by_node), _copy_groups(self._by_owner)
         clone._by_service_entry = _copy_groups(self._by_service_entry)
         clone.count, clone.json_bytes = self.count, self.json_bytes
+        clone.usage_by_namespace = self.usage_by_namespace.copy()
         return clone
 
     # -- queries --------------------------------------------------------------------------------------
@@ -164,11 +180,10 @@ class ObjectIndex:
         siblings.objects[stored.name] = stored
         if before is None:
             insort(siblings.sorted_names, stored.name)
-            self.count += 1
-            self.json_bytes += len(stored.json)
+            self._add_usage(siblings, stored.namespace, 1, len(stored.json))
             self._add_to_indexes(siblings, stored)
         else:
-            self.json_bytes += len(stored.json) - len(before.json)
+            self._add_usage(siblings, stored.namespace, 0, len(stored.json) - len(before.json))
             self._update_indexes(siblings, before, stored)
         return before
 
@@ -180,14 +195,23 @@ class ObjectIndex:
         if siblings is None or before is None:
             return None
         del siblings.sorted_names[bisect_left(siblings.sorted_names, key.name)]
-        self.count -= 1
-        self.json_bytes -= len(before.json)
+        self._add_usage(siblings, key.namespace, -1, -len(before.json))
         self._remove_from_indexes(siblings, before)
         if not siblings.objects:
             del self._by_kind[key.kind][key.namespace]
             if not self._by_kind[key.kind]:
                 del self._by_kind[key.kind]
         return before
+
+    def _add_usage(self, siblings: NamespaceObjects, namespace: str, objects: int, size: int) -> None:
+        self.count += objects
+        self.json_bytes += size
+        siblings.json_bytes += size
+        usage = self.usage_by_namespace[namespace] = self.usage_by_namespace.get(namespace, NO_USAGE).plus(
+            objects, size
+        )
+        if not usage.objects:
+            del self.usage_by_namespace[namespace]
 
     def _drop_derived(self, kind: str) -> None:
         for make in self._derived_from.pop(kind, ()):

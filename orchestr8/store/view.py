@@ -28,7 +28,7 @@ from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Expired
 from orchestr8.store.command import Key
-from orchestr8.store.index import ObjectIndex, ServiceEntry, node_of, owner_uids, service_entries
+from orchestr8.store.index import NO_USAGE, ObjectIndex, ServiceEntry, Usage, node_of, owner_uids, service_entries
 from orchestr8.store.stored import StoredObject
 
 
@@ -163,6 +163,22 @@ class View:
 
     def count(self, kind: str, namespace: str | None = None) -> int:
         return self._index.count_of(kind, namespace)
+
+    @property
+    def total_usage(self) -> Usage:
+        """Return the size of the store. All usage is that of the latest revision, even in a view of an earlier one."""
+        return Usage(self._index.count, self._index.json_bytes)
+
+    def usage(self, namespace: str) -> Usage:
+        return self._index.usage_by_namespace.get(namespace, NO_USAGE)
+
+    def usage_by_kind(self, namespace: str) -> dict[str, Usage]:
+        groups = ((kind, self._index.namespace_objects(kind, namespace)) for kind in self._index.kinds())
+        return {kind: Usage(len(each.objects), each.json_bytes) for kind, each in groups if each is not None}
+
+    def used_namespaces(self) -> builtins.list[str]:
+        """Return the namespaces that have objects, including "" for cluster-scoped objects."""
+        return sorted(self._index.usage_by_namespace)
 
     def stored_matching(self, kind: str, namespace: str, selector: selectors.Selector) -> builtins.list[StoredObject]:
         """Return the same objects as ``matching``, in their stored form.

@@ -26,6 +26,7 @@ from orchestr8.api.cluster.network_settings import (
 from orchestr8.api.cluster.node_settings import DEFAULT_EVICTION_HARD, NodeSettings, check_node_settings
 from orchestr8.api.cluster.release_settings import ReleaseSettings, check_releases
 from orchestr8.api.cluster.security_settings import KUBERNETES, SecuritySettings, check_security
+from orchestr8.api.cluster.store_settings import StoreSettings, check_store
 from orchestr8.api.fields import ApiStruct, about, always, empty
 from orchestr8.api.machinery.kind import STATUS, Conversion, Kind
 from orchestr8.api.machinery.shape import fields_of
@@ -54,6 +55,7 @@ class ClusterSettingsSpec(ApiStruct, frozen=True, kw_only=True):
     gateway: Annotated[GatewaySettings, about("Whether and where Gateway API is served.")] = GatewaySettings()
     security: Annotated[SecuritySettings, about("Security settings of the cluster.")] = SecuritySettings()
     releases: Annotated[ReleaseSettings, about("Download location of orchestr8 releases.")] = ReleaseSettings()
+    store: Annotated[StoreSettings, about("Share of the store that a namespace may use.")] = StoreSettings()
 
 
 class ClusterSettingsStatus(ApiStruct, frozen=True, kw_only=True):
@@ -172,6 +174,7 @@ def check_settings(errors: FieldErrors, settings: ClusterSettings) -> None:
     check_ingress_settings(errors, settings.spec.ingress, "spec.ingress")
     check_security(errors, settings.spec.security, "spec.security")
     check_releases(errors, settings.spec.releases)
+    check_store(errors, settings.spec.store)
 
 
 def check_settings_update(errors: FieldErrors, old: ClusterSettings, new: ClusterSettings) -> None:

@@ -19,6 +19,7 @@ from orchestr8.api.cluster.runtime_class import HANDLERS, RuntimeClass
 from orchestr8.api.cluster.security_settings import HARDENED
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.core.service_account import ServiceAccount
+from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
@@ -30,12 +31,15 @@ from orchestr8.api.validation.metadata import template_problem
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.access import service_accounts
 from orchestr8.master.policy.namespace_limits import limit_ranges
-from orchestr8.master.policy.namespace_limits.quota_enforcement import has_limits, limit_violation
+from orchestr8.master.policy.namespace_limits.quota_enforcement import has_limits, is_short_of_store, limit_violation
 from orchestr8.master.state import cluster_settings
+from orchestr8.store import shares
+from orchestr8.store.index import Usage
 from orchestr8.store.view import View
 
 _DEFAULT_ACCOUNT = "default"
 _PREVIOUS_VERSION = "v0.1.0"
+_ADDED_TO_TEMPLATE_BYTES = 2_048  # a pod also has an owner, a token volume and tolerations
 
 
 def apply_admission(pod: Pod, view: View, eviction_seconds: int = EVICTION_SECONDS) -> Pod:
@@ -56,6 +60,7 @@ def rejection_reason(template: PodTemplateSpec, namespace: str, view: View) -> s
         or missing_account(spec, namespace, view)
         or class_problem(spec, view)
         or security_problem(spec, namespace, view, "enforce")
+        or _share_problem(template, namespace, view)
         or _limits_problem(spec, namespace, view)
     )
 
@@ -109,6 +114,12 @@ def security_problem(spec: PodSpec, namespace: str, view: View, mode: str) -> st
     return violation or host_paths.describe_violations(
         spec, cluster_settings.cluster_settings(view).spec.nodes.host_path_prefixes
     )
+
+
+def _share_problem(template: PodTemplateSpec, namespace: str, view: View) -> str:
+    if not is_short_of_store(view, namespace):
+        return ""
+    return shares.growth_problem(view, namespace, Usage(1, codec.size(template) + _ADDED_TO_TEMPLATE_BYTES))
 
 
 def _limits_problem(spec: PodSpec, namespace: str, view: View) -> str:

@@ -6,6 +6,7 @@ Each class is one controller, listed in master/controller_registry.py.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from datetime import timedelta
 
 import msgspec
 
@@ -20,19 +21,24 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.master.access import trust_record
 from orchestr8.master.controllers import Moment
+from orchestr8.master.policy.namespace_limits.quota_enforcement import limit_violation
 from orchestr8.master.state.object_state import new_kinds_at
 from orchestr8.pki.trust import Trust
+from orchestr8.store import shares
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Update, Write
 from orchestr8.store.view import Change, View
 
 NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 _ALL_NAMESPACES = Key("Namespace", "", "")
+_REJECTED_RETRY = timedelta(seconds=10)
 _STORAGE_CLASSES = {storage.LOCAL_CLASS: storage.PROVISIONER, storage.DISK_CLASS: storage.DISK_PROVISIONER}
 
 
 class InitialObjects:
     """Controller for the initial namespaces, each namespace's default ServiceAccount and the system PriorityClasses.
+
+    It also records which namespaces exceed their share of the store when a cluster first runs a version with shares.
 
     Source: Kubernetes, "Namespaces" (initial namespaces) and "Service Accounts".
     """
@@ -44,14 +50,21 @@ class InitialObjects:
         for name in NAMESPACES:
             if view.get(Namespace, "", name) is None:
                 writes.append(Create(apply_defaults(Namespace(metadata=ObjectMeta(name=name)))))
+        if view.stored(*shares.BASELINES) is None:
+            writes.append(Create(shares.new_baselines(view)))
+        retry_at = None
         for namespace in view.list(Namespace):
             name = namespace.metadata.name
             if namespace.metadata.deletion_timestamp is None and view.get(ServiceAccount, name, "default") is None:
-                writes.append(Create(ServiceAccount(metadata=ObjectMeta(name="default", namespace=name))))
+                account = ServiceAccount(metadata=ObjectMeta(name="default", namespace=name))
+                if limit_violation(view, account):  # a rejected write would block those for other namespaces
+                    retry_at = now.wall + _REJECTED_RETRY
+                else:
+                    writes.append(Create(account))
         if (wake_at := new_kinds_at(view, now.wall)) is not None:  # older masters cannot decode PriorityClasses
-            return Plan(tuple(writes), wake_at=wake_at)
+            return Plan(tuple(writes), wake_at=min(wake_at, retry_at or wake_at))
         missing = [each for each in SYSTEM_CLASSES if view.get(PriorityClass, "", each.metadata.name) is None]
-        return Plan((*writes, *(Create(each) for each in missing)))
+        return Plan((*writes, *(Create(each) for each in missing)), wake_at=retry_at)
 
     @staticmethod
     def affected(change: Change, view: View) -> Iterator[Key]:

@@ -4,6 +4,9 @@ A write that consumes quota also updates the quota's status, conditional on the 
 compete for the last free amount therefore cannot both commit, even through different masters, and ``status.used`` is
 never lower than the real usage. It can be higher, because a controller subtracts deleted objects later, so usage is
 recounted before a write is rejected.
+
+New objects are also checked against their namespace's share of the store. The leader enforces the share, but checking
+it here as well makes dry runs accurate and lets a controller create the part of its plan that fits.
 """
 
 from __future__ import annotations
@@ -12,7 +15,9 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
+from orchestr8 import limits
 from orchestr8.api.cluster.resource_quota import COMPUTE, ResourceQuota, ResourceQuotaStatus
+from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object
 from orchestr8.api.pods import resources as pod_resources
@@ -20,7 +25,12 @@ from orchestr8.api.pods.pod import Pod, ResourceRequirements
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.master.policy.namespace_limits import limit_ranges
 from orchestr8.master.policy.namespace_limits.quota_usage import applies_to, total_usage, usage_of
+from orchestr8.store import shares
+from orchestr8.store.index import NO_USAGE, Usage
 from orchestr8.store.view import View
+
+_LARGEST_OBJECT = Usage(1, limits.OBJECT_BYTES_DATA)
+_ASSIGNED_METADATA_BYTES = 256  # the UID, timestamp and versions that a new object may still lack
 
 
 class QuotaCharges:
@@ -29,6 +39,7 @@ class QuotaCharges:
     def __init__(self, view: View) -> None:
         self._view = view
         self._accounts: dict[str, list[_QuotaAccount]] = {}
+        self._created: dict[str, Usage] = {}
 
     @property
     def charged_quotas(self) -> tuple[ResourceQuota, ...]:
@@ -38,12 +49,18 @@ class QuotaCharges:
     def charge(self, old: Object | None, new: Object) -> str:
         """Charge the replacement of ``old`` by ``new``. Return "", or the reason why a quota forbids it."""
         namespace = new.metadata.namespace
+        created = self._created.get(namespace, NO_USAGE)
+        if old is None and is_short_of_store(self._view, namespace):
+            created = created.plus(1, codec.size(new) + _ASSIGNED_METADATA_BYTES)
+            if over_share := shares.growth_problem(self._view, namespace, created):
+                return over_share
         if namespace not in self._accounts:
             quotas = self._view.list(ResourceQuota, namespace) if namespace else []
             self._accounts[namespace] = [_QuotaAccount(self._view, quota) for quota in quotas]
         charges = [(account, account.usage_increase(old, new)) for account in self._accounts[namespace]]
         problems = [problem for account, increase in charges if (problem := account.problem(old, new, increase))]
         if not problems:
+            self._created[namespace] = created
             for account, increase in charges:
                 pod_resources.add(account.charged, increase)
         return problems[0] if len(problems) == 1 else f"[{', '.join(problems)}]" if problems else ""
@@ -137,7 +154,12 @@ LIMIT_KINDS = ("LimitRange", "ResourceQuota")
 
 
 def has_limits(view: View, namespace: str) -> bool:
-    return any(view.stored_list(kind, namespace) for kind in LIMIT_KINDS)
+    return any(view.stored_list(kind, namespace) for kind in LIMIT_KINDS) or is_short_of_store(view, namespace)
+
+
+def is_short_of_store(view: View, namespace: str) -> bool:
+    """Return whether the namespace uses enough of its share that measuring its new objects is worth the cost."""
+    return shares.used_fraction(view, namespace, _LARGEST_OBJECT) > 0.5
 
 
 def limit_violation(view: View, obj: Object, charges: QuotaCharges | None = None) -> str:

@@ -14,6 +14,7 @@ from orchestr8.master.status.problems import (
     proxies,
     sources,
     stale,
+    store_usage,
     upgrade,
     workloads,
 )
@@ -28,6 +29,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     availability.data_problems,
     workloads.failed_images,
     workloads.unserved_addresses,
+    store_usage.large_namespaces,
     workloads.rejected_pods,
     workloads.pending_claims,
     cluster.cluster_problems,

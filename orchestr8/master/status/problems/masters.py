@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from orchestr8 import limits
 from orchestr8.doctor.host_checks import recommended_free_bytes, slow_disk
+from orchestr8.master.status.problems.store_usage import FULL_WARNING_FRACTION
 from orchestr8.problems import CLUSTER, FAILURE, WARNING, Problem, Severity
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.core.quorum import RECOVER_COMMAND, recovery_host
@@ -17,7 +18,6 @@ from orchestr8.raft.membership.members import INVITED, Members
 Replication = Mapping[str, FollowerProgress] | None
 STATE_DIFFERS = "StateDiffers"
 OLD_COPY_OF_DISK = "OldCopyOfDisk"
-_FULL_WARNING_SHARE = 0.9
 _FREE_SPACE = "du -x -d3 -h /var | sort -h | tail  # free up space on the disk that holds the state directory"
 
 
@@ -81,7 +81,7 @@ def store_problems(raft: RaftStatus) -> Iterator[Problem]:
         cause = f"No space left on the disk of the state directory{free}: this master leads only if no other master can"
         yield _master_problem(name, "LowOnSpace", cause, _FREE_SPACE, FAILURE, on_host=True)
     full = max(stats.objects / limits.STORE_OBJECTS, stats.store_bytes / limits.STORE_BYTES)
-    if full > _FULL_WARNING_SHARE:
+    if full > FULL_WARNING_FRACTION:
         size = f"{stats.objects} objects, {stats.store_bytes // limits.MIB} MiB"
         cause = f"the store is {full:.0%} full ({size}): at 100% no more objects can be created"
         yield _cluster_problem("StoreFull", cause, "orchestr8 get all,configmaps,secrets -A  # delete unused objects")
