@@ -26,13 +26,16 @@ class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
     """The ports and addresses reserved for hosts and masters.
 
     ``ports`` holds the protocol and number of the ports reserved on every host. ``nodes`` and ``masters`` hold
-    addresses; a host that is both counts as a node. ``external_ranges`` are the CIDRs allowed in ``spec.externalIPs``.
+    addresses; a host that is both counts as a node, and its name is in ``master_nodes``. ``external_ranges`` are the
+    CIDRs allowed in ``spec.externalIPs``.
+
     The ``*_problem`` methods return why a port or address is rejected, or "" if it is allowed.
     """
 
     ports: frozenset[tuple[str, int]] = frozenset({("TCP", _SSH), ("TCP", _API), ("TCP", _RPC)})
     nodes: frozenset[str] = frozenset()
     masters: frozenset[str] = frozenset()
+    master_nodes: frozenset[str] = frozenset()
     external_ranges: tuple[str, ...] = ()
 
     def port_problem(self, protocol: str, port: int) -> str:
@@ -65,6 +68,11 @@ class HostReservations(msgspec.Struct, frozen=True, kw_only=True):
             "spec.network.externalIPRanges with: orchestr8 edit clustersettings cluster"
         )
 
+    def is_assigned_to_services(self, address: str) -> bool:
+        """Return whether an operator set the address aside for ``spec.externalIPs``, rather than allowing any."""
+        ranges = (parse_network(each) for each in self.external_ranges)
+        return bool(_canonical(address)) and any(each.prefixlen and parse_address(address) in each for each in ranges)
+
     def is_host(self, address: str) -> bool:
         return _canonical(address) in self.nodes | self.masters
 
@@ -88,11 +96,13 @@ def host_reservations(
     served = {port.number for port in (api.ports if api is not None else ()) if port.number}
     endpoints = api.endpoints if api is not None else ()
     hosts = {_canonical(host) for host in (*masters, *(ip for each in endpoints for ip in each.addresses))}
-    own = frozenset(_canonical(address) for node in nodes for address in node.internal_addresses)
+    addresses = {node.metadata.name: set(map(_canonical, node.internal_addresses)) for node in nodes}
+    own = frozenset[str]().union(*addresses.values())
     return HostReservations(
         ports=HostReservations().ports | overlay | {("TCP", port) for port in (*served, *own_ports)},
         nodes=own,
         masters=frozenset(hosts - own - {""}),
+        master_nodes=frozenset(name for name, each in addresses.items() if (each & hosts) - {""}),
         external_ranges=network.external_ip_ranges or (() if is_hardened else _EVERYWHERE),
     )
 

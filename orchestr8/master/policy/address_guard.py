@@ -16,8 +16,9 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.network.reservations import API_SERVICE
+from orchestr8.api.network.reservations import API_SERVICE, HostReservations, host_reservations
 from orchestr8.api.network.service import EndpointSlice, Service
+from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.store.view import View
 from orchestr8.util.addresses import Address, Network, is_routable_unicast, parse_address, parse_network
 
@@ -52,14 +53,15 @@ def cluster_guard(view: View, masters: Iterable[str], ranges: Iterable[str]) -> 
 
     ``masters`` are the masters' hosts (DNS names are ignored); ``ranges`` are the pod and Service CIDRs.
     """
-    nodes, api = view.list(Node), view.get(EndpointSlice, *API_SERVICE)
+    nodes, api, masters = view.list(Node), view.get(EndpointSlice, *API_SERVICE), tuple(masters)
+    services = _service_addresses(view, host_reservations(cluster_settings(view), nodes, api, masters))
     node_addresses = (each.address for node in nodes for each in node.status.addresses)
     api_addresses = (address for each in (api.endpoints if api is not None else ()) for address in each.addresses)
     hosts, networks = set(), set()
     for text in (*masters, *node_addresses, *api_addresses):
         with contextlib.suppress(ValueError):
             hosts.add(parse_address(text))
-    for text in (*ranges, *(each for node in nodes for each in node.spec.pod_cidrs), *_service_addresses(view)):
+    for text in (*ranges, *(each for node in nodes for each in node.spec.pod_cidrs), *services):
         with contextlib.suppress(ValueError):
             networks.add(parse_network(text, strict=False))
     return AddressGuard(frozenset(hosts), tuple(networks))
@@ -91,12 +93,22 @@ def _describe_if_local(family: int, sockaddr: Any) -> str:
     return ""
 
 
-def _service_addresses(view: View) -> Iterator[str]:
+def _service_addresses(view: View, reserved: HostReservations) -> Iterator[str]:
     """Yield the IP addresses of all Services, which may lie outside the configured Service CIDR."""
     for service in view.list(Service):
         yield from service.spec.held_cluster_ips
-        yield from service.spec.external_ips
+        yield from (each for each in service.spec.external_ips if _leads_to_service(each, reserved))
         yield from (each.ip for each in service.status.load_balancer.ingress if each.ip)
+
+
+def _leads_to_service(external_ip: str, reserved: HostReservations) -> bool:
+    """Return whether a master's connection to an external IP would reach the Service.
+
+    Any user can name any address, such as that of the chat or git server, so naming it must not be enough to block it.
+    """
+    if reserved.master_nodes and not reserved.external_ip_problem(external_ip):
+        return True  # the worker on the master's host diverts the connection
+    return reserved.is_assigned_to_services(external_ip)
 
 
 def _unwrap_ipv4(address: Address) -> Address:

@@ -98,6 +98,24 @@ def test_guard_blocks_cluster_and_special_purpose_addresses(what, addresses):
         assert what in refusal and bool(what) == bool(refusal), address
 
 
+@pytest.mark.parametrize(
+    ("spec", "master", "is_blocked"),
+    [
+        ({}, "192.0.2.1", False),
+        ({"network": {"externalIPRanges": ["0.0.0.0/0"]}}, "192.0.2.1", False),
+        ({"network": {"externalIPRanges": ["198.51.100.0/24"]}}, "192.0.2.11", False),
+        ({"security": {"defaults": "hardened"}}, "192.0.2.11", False),
+        ({"network": {"externalIPRanges": ["203.0.113.0/24"]}}, "192.0.2.1", True),
+        ({}, "192.0.2.11", True),
+    ],
+)
+def test_a_service_cannot_block_a_server_by_naming_it_as_an_external_ip(spec, master, is_blocked):
+    node = made("Node", "w1", status={"addresses": [{"type": "InternalIP", "address": "192.0.2.11"}]})
+    claim = made("Service", spec={"externalIPs": ["203.0.113.7"]})
+    guard = cluster_guard(holding(node, claim, made("ClusterSettings", "cluster", spec=spec)), [master], [])
+    assert bool(guard.refusal(parse_address("203.0.113.7"))) == is_blocked
+
+
 def test_container_output_cannot_inject_mentions_or_formatting():
     body = json.loads(webhooks.build_request(parsed(HOOK), notice_of(LOUD), ENVELOPE).body)
     head, opening, line, closing, page = body["text"].split("\n")
