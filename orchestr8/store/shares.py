@@ -7,7 +7,7 @@ The state machine does not know about shares, so masters of all versions compute
 writes before it appends them (raft/share_admission.py).
 
 A namespace that was already too large when shares were introduced has a baseline, and may stay at that size plus a
-margin. Otherwise it could not replace its pods.
+margin. Otherwise it could not replace its pods. Shares apply only once a leader has recorded the baselines.
 """
 
 from __future__ import annotations
@@ -53,6 +53,11 @@ class Share(NamedTuple):
     update_limit: Usage
 
 
+def are_enforced(view: View) -> bool:
+    """Return whether shares apply. They do not until a version with shares has led the cluster."""
+    return view.stored(*BASELINES) is not None
+
+
 def share_of(view: View, namespace: str) -> Share:
     """Return the current limits of a namespace that is not in SYSTEM_NAMESPACES."""
     used, total, percent = view.usage(namespace), view.total_usage, _percent(view)
@@ -72,7 +77,7 @@ def share_of(view: View, namespace: str) -> Share:
 
 def growth_problem(view: View, namespace: str, growth: Usage, *, is_small_update: bool = False) -> str:
     """Return why the namespace may not grow by this much, or ""."""
-    if namespace in SYSTEM_NAMESPACES:
+    if namespace in SYSTEM_NAMESPACES or not are_enforced(view):
         return ""
     used, share = view.usage(namespace), share_of(view, namespace)
     limit = share.update_limit if is_small_update else share.limit

@@ -58,11 +58,13 @@ def deployment(replicas, variable_bytes=0):
 class Leader(World):
     """A state with the initial namespaces plus ``namespaces``, and the leader's check in front of it."""
 
-    def __init__(self, *namespaces):
+    def __init__(self, *namespaces, is_upgrading=False):
         super().__init__()
         self.admission = ShareAdmission(self.state.view)
         for name in ("kube-system", *namespaces):
             self.put(Namespace(metadata=ObjectMeta(name=name)))
+        if not is_upgrading:
+            self.put(shares.new_baselines(self.view))
 
     def write(self, *writes, author="jo"):
         """Return the rejection's message, or "" if the writes were applied."""
@@ -100,7 +102,7 @@ def test_the_number_of_objects_is_shared_too(monkeypatch):
     monkeypatch.setattr(limits, "STORE_OBJECTS", 163)
     leader = Leader("a")
     leader.fill("a", size=1)
-    assert "(127 of 127 objects used)" in leader.write(config_map("a", "more", 1))
+    assert "(126 of 126 objects used)" in leader.write(config_map("a", "more", 1))
     assert leader.write(config_map("default", "first", 1)) == ""
 
 
@@ -134,10 +136,11 @@ def test_growing_an_object_in_small_steps_cannot_take_the_room_of_the_others():
 
 
 def test_an_upgraded_namespace_above_its_share_can_replace_objects_but_not_grow_without_end():
-    leader = Leader("a", "b")
+    leader = Leader("a", "b", is_upgrading=True)
     leader.fill_unchecked("a", 0.55)
     leader.fill_unchecked("b", 0.37)
-    assert leader.write(config_map("a", "new", 20_000)) != ""
+    assert shares.used_fraction(leader.view, "a") > 1
+    assert leader.write(config_map("a", "under-an-older-leader", 20_000)) == ""
     leader.run_initial_controller()
     assert leader.write(config_map("a", "new", 20_000)) == leader.write(config_map("b", "new", 20_000)) == ""
     leader.fill("a")
@@ -148,7 +151,7 @@ def test_an_upgraded_namespace_above_its_share_can_replace_objects_but_not_grow_
 
 
 def test_a_baseline_is_granted_once_and_not_to_a_later_namespace_of_the_same_name():
-    leader = Leader("a")
+    leader = Leader("a", is_upgrading=True)
     leader.fill_unchecked("a", 0.85)
     leader.run_initial_controller()
     record = leader.view.stored(*shares.BASELINES)
@@ -213,6 +216,7 @@ async def test_a_namespace_far_above_its_share_can_still_be_cleaned_up():
     async def patch(path, body, manager):
         return (await api.call("PATCH", f"{path}?fieldManager={manager}", body, content_type=MERGE)).status
 
+    api.store.put(shares.new_baselines(api.store.view()))
     api.store.refuse, web = refuse, f"{DEPLOYMENTS}/web"
     await api.request("POST", DEPLOYMENTS, deployment(5))
     await api.request("POST", CONFIG_MAPS, {"metadata": {"name": "kept", "finalizers": ["a.example/b"]}})

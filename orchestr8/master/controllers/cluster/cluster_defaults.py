@@ -50,7 +50,7 @@ class InitialObjects:
         for name in NAMESPACES:
             if view.get(Namespace, "", name) is None:
                 writes.append(Create(apply_defaults(Namespace(metadata=ObjectMeta(name=name)))))
-        if view.stored(*shares.BASELINES) is None:
+        if not shares.are_enforced(view):
             writes.append(Create(shares.new_baselines(view)))
         retry_at = None
         for namespace in view.list(Namespace):

@@ -25,7 +25,7 @@ def large_namespaces(view: View, now: dt.datetime) -> Iterator[Problem]:
             if (fraction := _store_fraction(view.usage(namespace))) >= _NEGLIGIBLE_FRACTION:
                 yield _problem(view, namespace, f"{fraction:.0%} of the store, which is nearly full", "")
         return
-    for namespace in namespaces:
+    for namespace in namespaces if shares.are_enforced(view) else ():
         if (fraction := shares.used_fraction(view, namespace)) >= _SHARE_WARNING_FRACTION:
             amount = f"{fraction:.0%} of its share of the store, and cannot create objects at 100%"
             yield _problem(view, namespace, amount, f", or {shares.CHANGE_SETTING}")
