@@ -128,7 +128,7 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo .tmp/restic .tmp/garage .tmp/sshd
+test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo .tmp/restic .tmp/garage .tmp/ntfy .tmp/sshd
 	@.ci/packages $(TEST_PACKAGES)
 
 # These are unpacked, not installed, so that they replace nothing on the host. Debian's kubectl serves as an old client.
@@ -158,7 +158,7 @@ bench-packages:
 
 # The newest builds from conda-forge, for programs that Debian lacks or has only in an old version.
 kubernetes-server: .tmp/kubernetes-server
-.tmp/actionlint .tmp/k9s .tmp/traefik .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose .tmp/restic .tmp/garage: | venv
+.tmp/actionlint .tmp/k9s .tmp/traefik .tmp/kubernetes-server .tmp/prometheus .tmp/docker-compose .tmp/restic .tmp/garage .tmp/ntfy: | venv
 	@echo "installing $(@F) from conda-forge"
 	@mkdir -p $(@D) && rm -rf $@.new && $(BIN)/python -m tests.kubernetes.install $(@F) $@.new
 	@mv $@.new $@
