@@ -13,7 +13,8 @@ user input, and one that triggers a bug must not crash one leader after another.
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from itertools import chain
 
 import structlog
 import trio
@@ -33,7 +34,7 @@ from orchestr8.errors import (
 )
 from orchestr8.master.controllers import Controller, Moment
 from orchestr8.master.controllers.key_queue import KeyQueue
-from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
+from orchestr8.master.controllers.transactions import lazy_transactions, within_namespace_limits
 from orchestr8.master.state import events
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.store.command import Key, Txn
@@ -205,14 +206,15 @@ class _Worker:
     async def _run_round(self) -> None:
         view, now = self._context.store.view(), self._context.now()
         started = trio.current_time()
-        decided: list[tuple[Key, Plan, list[Txn]]] = []
+        decided: list[tuple[Key, Plan, Iterator[Txn] | None]] = []
         while len(decided) < KEYS_AT_ONCE and trio.current_time() - started < _ROUND_SECONDS:
             key = self._queue.pop(now.monotonic_seconds)
             if key is None:
                 break
             try:
                 plan = within_namespace_limits(view, key, self._controller.decide(view, key, now), now.wall)
-                txns = transactions(view, key, plan, now.wall, self._context.names, self._context.eviction_seconds)
+                txns = lazy_transactions(view, key, plan, now.wall, self._context.names, self._context.eviction_seconds)
+                first = next(txns, None)  # encoding all of a large plan at once would block the event loop
             except Exception as error:  # noqa: BLE001 - see the module docstring
                 self._record_error(view, key, now, error)
                 continue
@@ -220,11 +222,11 @@ class _Worker:
             if plan.wake_at is not None:
                 seconds = max(0.0, (plan.wake_at - now.wall).total_seconds())
                 self._queue.add_at(key, now.monotonic_seconds + seconds)
-            decided.append((key, plan, txns))
+            decided.append((key, plan, None if first is None else chain([first], txns)))
         async with trio.open_nursery() as nursery:
-            for key, plan, txns in decided:
-                if txns:
-                    nursery.start_soon(self._execute, key, plan, txns)
+            for key, plan, pending in decided:
+                if pending is not None:
+                    nursery.start_soon(self._execute, key, plan, pending, now)
                 else:
                     self._succeeded(key, plan)
 
@@ -238,9 +240,17 @@ class _Worker:
         self._queue.done(key, now.monotonic_seconds)
         self._queue.add_at(key, now.monotonic_seconds + _BACKOFF_SECONDS_MAX)
 
-    async def _execute(self, key: Key, plan: Plan, txns: list[Txn]) -> None:
+    async def _execute(self, key: Key, plan: Plan, txns: Iterator[Txn], now: Moment) -> None:
         try:
-            for txn in txns:
+            while True:
+                try:
+                    txn = next(txns, None)
+                except Exception as error:  # noqa: BLE001 - see the module docstring
+                    self._record_error(self._context.store.view(), key, now, error)
+                    self._woken.set()
+                    return
+                if txn is None:
+                    break
                 await self._context.propose(await self._context.admit(self._controller.name, txn))
         except _STALE_PLAN_ERRORS as error:
             self._failed(key, error, _BACKOFF_SECONDS_FIRST)

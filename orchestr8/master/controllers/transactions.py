@@ -76,17 +76,22 @@ def transactions(
 
     ``subject`` is the reconciled key. ``eviction_seconds`` is the cluster setting, applied to new pods.
     """
+    return list(lazy_transactions(view, subject, plan, now, names, eviction_seconds))
+
+
+def lazy_transactions(
+    view: View, subject: Key, plan: Plan, now: datetime, names: NameGenerator, eviction_seconds: int
+) -> Iterator[Txn]:
+    """Like ``transactions``, but encode each one only when it is needed. A plan can encode to hundreds of megabytes."""
     guard = view.stored(*subject)
     first: tuple[Compare, ...] = (Compare(subject, guard.revision),) if guard is not None else ()
     first += tuple(unchanged(write.obj) for write in plan.writes if isinstance(write, UpdateQuota))
     max_cost = (limits.TXN_WRITES, limits.TXN_BYTES, GUARDED_WRITES)
-    txns: list[Txn] = []
     for part in batches(_steps(view, plan.writes, now, names, eviction_seconds), _cost, max_cost):
         compares = {compare.key: compare for compare in first}
         for step in part:
             compares.update({compare.key: compare for compare in step.compares})
-        txns.append(Txn(names.uid(), tuple(compares.values()), tuple(step.write for step in part)))
-    return txns
+        yield Txn(names.uid(), tuple(compares.values()), tuple(step.write for step in part))
 
 
 def _cost(step: _Step) -> tuple[int, int, int]:

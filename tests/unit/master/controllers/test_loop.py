@@ -17,7 +17,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.errors import Conflict, Expired, LimitExceeded, OutcomeUnknown, Unavailable
 from orchestr8.master.controller_registry import run_controllers
-from orchestr8.master.controllers import Controller, loop
+from orchestr8.master.controllers import Controller, loop, transactions
 from orchestr8.store.command import Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent
 from orchestr8.util.clock import Clock
@@ -307,3 +307,17 @@ async def test_exception_in_a_reconcile_is_retried_without_stopping_the_loop(aut
     async with running(World(), recording):
         await trio.sleep(20)
         assert recording.looks == [("default", 0.0), ("default", 10.0)]
+
+
+async def test_large_plan_is_encoded_one_transaction_at_a_time(autojump_clock, monkeypatch):
+    pods = [with_metadata(pod(f"p{number}"), annotations={"a": "x" * 200_000}) for number in range(40)]
+    plans, world, ahead, encode = [Plan(tuple(map(Create, pods)))], World(), [], transactions.put
+
+    def put(obj):
+        ahead.append(len(ahead) - world.state.view().count("Pod"))
+        return encode(obj)
+
+    monkeypatch.setattr(transactions, "put", put)
+    async with running(world, Recording(lambda: plans.pop() if plans else Plan())):
+        await trio.sleep(1)
+    assert world.state.view().count("Pod") == 40 and max(ahead) <= 10
