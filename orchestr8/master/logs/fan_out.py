@@ -101,7 +101,10 @@ class StreamShare:
 
 
 class FanOut:
-    """Serves one client. With ``stays``, following continues even when no pods are left."""
+    """Serves one client. With ``stays``, following continues even when no pods are left.
+
+    A search for deleted pods asks every node. Without ``sees_nodes``, only the nodes of selected pods are named.
+    """
 
     def __init__(
         self,
@@ -111,12 +114,16 @@ class FanOut:
         worker_streams: StreamShare,
         *,
         stays: bool,
+        sees_nodes: bool,
     ) -> None:
         self._deps = deps
         self._search = search
         self._workload = workload
         self._worker_streams = worker_streams
         self._stays = stays
+        self._sees_nodes = sees_nodes
+        self._pod_nodes: set[str] = set()
+        self._hidden_notes: set[LogNote] = set()
         self._started_at = float(int(deps.clock.now().timestamp()))  # same precision as a creationTimestamp
         self._merger = LogMerger(HOLD_SECONDS)
         self._nodes: dict[str, _Node] = {}
@@ -140,6 +147,7 @@ class FanOut:
         view = self._deps.store.view()
         pods = selected_pods(view, self._search)
         nodes = _nodes_of(pods)
+        self._pod_nodes |= nodes
         if self._search.deleted:
             nodes |= {stored.key.name for stored in view.stored_list("Node")}
         with self._out:
@@ -159,6 +167,7 @@ class FanOut:
             if view.revision != revision:
                 revision, pods = view.revision, selected_pods(view, self._search)
                 nodes, keep_following = _nodes_of(pods), self._stays or expects_more(view, pods, self._workload)
+                self._pod_nodes |= nodes
             for name in sorted(nodes):
                 node = self._nodes.get(name, _Node())
                 if node.wanted_until is None and node.retry_at <= trio.current_time():
@@ -240,8 +249,20 @@ class FanOut:
         )
 
     async def _send_events(self, *events: LogSource | LogNote) -> None:
-        if events:
-            await self._write(msgspec.to_builtins(events))
+        if shown := [each for event in events if (each := self._without_hidden_node(event)) is not None]:
+            await self._write(msgspec.to_builtins(shown))
+
+    def _without_hidden_node(self, event: LogSource | LogNote) -> LogSource | LogNote | None:
+        """Return the event as the client may see it. Each kind of failure is reported once, to hide the node count."""
+        if self._sees_nodes or not event.node or event.node in self._pod_nodes:
+            return event
+        if isinstance(event, LogSource):
+            return msgspec.structs.replace(event, node="")
+        note = LogNote("logs of deleted pods may be missing, because a node could not be read", event.code)
+        if not event.code or note in self._hidden_notes:
+            return None
+        self._hidden_notes.add(note)
+        return note
 
     async def _write(self, objects: Iterable[dict[str, Any]]) -> None:
         await self._out.send("".join(f"{json.dumps(each)}\n" for each in objects).encode())

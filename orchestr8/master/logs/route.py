@@ -67,7 +67,8 @@ class LogsRoute:
         if search.tail_lines is None and (shared := query.number("tailShared")) is not None:
             search = msgspec.structs.replace(search, tail_lines=_lines_per_pod(shared, count, search))
         share = StreamShare(call.identity.user, self._worker_streams)
-        fan_out = FanOut(deps, search, workload, share, stays=query.flag("stay"))
+        sees_nodes = call.may(Attributes("list", resource="nodes"))
+        fan_out = FanOut(deps, search, workload, share, stays=query.flag("stay"), sees_nodes=sees_nodes)
         if request.upgrade:
             protocol = choose_subprotocol(request, (_SUBPROTOCOL,), "logs")
             return call.stream(SocketResponse(lambda socket: write_to_socket(socket, fan_out.run), protocol), needed)

@@ -236,3 +236,16 @@ def test_cron_job_filter_matches_only_pods_of_its_jobs():
     is_wanted = LogSearch(namespace="", namespace_uid="", cron_job="tidy").pod_filter()
     jobs = ("tidy-29000000", "tidy-up-29000000", "tidy", "")
     assert [is_wanted("p", {"job-name": job}) for job in jobs] == [True, False, False, False]
+
+
+async def test_search_for_deleted_pods_names_other_nodes_only_to_users_who_may_list_them(autojump_clock):
+    async with site("w1", "w2", "w3", "w4") as s:
+        await s.start("here", "w1", "echo alive; serve")
+        await s.delete(await s.start("gone", "w2", "echo last words; serve"))
+        await until(lambda: s.worlds["w2"].host.deleted_logs.files)
+        s.away |= {"w3", "w4"}
+        assert sorted((await s.read("deleted")).of("note", "node")) == ["w3", "w4"]
+        read = await s.read("deleted", who=s.user("jo", rule("pods", "list"), rule("pods/log", "get")))
+        assert sorted(read.texts) == ["alive", "last words"]
+        assert read.of("note", "code") == ["Unavailable"]
+        assert [name for name in s.worlds if name in str(read.events)] == ["w1"]
