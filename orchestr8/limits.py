@@ -40,10 +40,16 @@ HTTP_IDLE_SECONDS = 300
 HTTP_CONNECTIONS = 4_000  # 429 above this
 HTTP_UNAUTHENTICATED_CONNECTIONS = 256  # connections without a valid credential; above this, one is closed
 HTTP_BODIES_BYTES = 64 * MIB  # total size of all request bodies in memory; 429 above this
+HTTP_BODIES_BYTES_PER_ACCOUNT = 24 * MIB  # an account is a user, or all service accounts of one namespace
+HTTP_UNCHARGED_BODY_BYTES = 4 * KIB  # a smaller body counts only towards the total
 HTTP_BODY_SECONDS = 60  # deadline for receiving a body
 HTTP_REQUEST_SECONDS = 60  # 504 after this, as in Kubernetes; a small host can be busy for a long time
 NO_LEADER_SECONDS = 5  # a request fails after this long without a leader, so that the client can try another master
 HTTP_REQUESTS_PER_USER = 512  # in progress on one master; 429 for that user above this
+HTTP_CPU_SECONDS = 30  # per request, including threads; deleting 10,000 objects at once is the most expensive
+HTTP_MEMORY_BYTES_PER_ACCOUNT = 320 * MIB  # estimated, across its requests; a revert may decode the whole history
+ROUTE_CPU_SECONDS = 10  # the default for a route below /orchestr8/v1 (apiserver/own_routes.py)
+ROUTE_BODY_BYTES = 256 * KIB
 HTTP_QUEUE_PER_USER = 50  # requests waiting for CPU time; 429 above this
 HTTP_QUEUE_SECONDS = 5  # 429 after waiting this long
 HTTP_ROUND_SECONDS = 0.01  # time slice for requests, after which the event loop serves heartbeats and other tasks
@@ -63,6 +69,8 @@ WATCH_SECONDS = 3_600  # default timeout of a watch, after which the client star
 WATCH_BOOKMARK_SECONDS = 60  # how often an idle watch is sent its current revision
 YAML_BYTES = 256 * KIB  # parsing YAML is slow, and most clients convert it to JSON themselves
 YAML_NODES = 20_000
+MANIFEST_VALUES = 30_000  # across all YAML documents in an edit or a what-if: about 0.12 s to parse
+JSON_CONTAINERS = 300_000  # lists and maps in one body, which block the event loop for about 50 ms
 SECONDS_MAX = 2**31 - 1  # the longest duration in an object: 68 years, so that now + duration is a valid date
 JSON_DEPTH = 56  # 400 above this, as deep nesting exhausts the stack; CRD schemas are the deepest real input
 STORED_JSON_DEPTH = 64  # must never change: masters of different versions must reject the same objects
@@ -190,13 +198,14 @@ LOGIN_LINK_SECONDS = 15 * 60
 LOGIN_LINKS = 2_000  # unused links on one master; above either limit, the oldest link expires
 LOGIN_LINKS_PER_USER = 50
 LOGOUTS_KEPT = 5_000  # within the last SESSION_IDLE_SECONDS; they are stored in one object
-LOGOUTS_PER_USER = 200
+LOGOUTS_PER_USER = 200  # above either limit, a logout ends all of the user's logins
 LIVE_WATCHES = 60  # distinct lists that the tabs of one browser may watch
 LIVE_SECONDS = 300  # the browser must then reopen its stream, which fails with an expired credential
 
 # -- what-if and git sources ---------------------------------------------------------------------------
 WHATIF_SECONDS = 20  # after this, the response reports how far the simulation got
 WHATIF_WRITES = 30_000  # writes to the copy of the state, which use memory; a new pod needs three
+WHATIF_MEMORY_BYTES = 192 * MIB  # estimated size of those writes and the request
 WHATIF_OBJECTS = 1_000  # per request
 WHATIF_PODS_SHOWN = 2_000
 WHATIF_AT_ONCE = 2  # concurrent copies on one master; further requests wait, as does a user's second
@@ -238,6 +247,8 @@ assert OBJECT_BYTES < OBJECT_BYTES_DATA < TXN_BYTES < LOG_ENTRY_BYTES < APPEND_B
 # more transaction.
 assert LOG_ENTRY_BYTES + TXN_BYTES + 64 * KIB < RPC_FRAME_BYTES
 assert OBJECT_BYTES_DATA < HTTP_BODY_BYTES
+assert HTTP_BODIES_BYTES_PER_ACCOUNT + HTTP_CONNECTIONS * HTTP_UNCHARGED_BODY_BYTES < HTTP_BODIES_BYTES
+assert 4 * REVISIONS_BYTES < HTTP_MEMORY_BYTES_PER_ACCOUNT
 assert PROXY_REQUESTS_PER_NODE < RPC_STREAMS_UNANNOUNCED
 assert LOG_WORKER_STREAMS < RPC_STREAMS_PER_CONNECTION
 assert 2 * (LOG_LINE_BYTES + LOG_MERGE_BYTES) < RPC_FRAME_BYTES

@@ -11,6 +11,7 @@ import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any
 
 from orchestr8.errors import Orchestr8Error
@@ -21,6 +22,7 @@ FILE_BYTES = 16 * 1024 * 1024
 SUFFIXES = (".yaml", ".yml", ".json")
 _MAX_DEPTH = 64
 _MAX_VALUES = 200_000
+_DOCUMENT_VALUES = 2
 # Masters parse untrusted input, so these patterns must not backtrack.
 _SEPARATOR = re.compile(r"^---(?=\s)|^---\Z", re.MULTILINE)
 _EMPTY_DOCUMENT = re.compile(r"(?:[ \t]*+(?:[%#].*+)?\n)*+[ \t]*+(?:#.*)?")  # only comments and YAML directives
@@ -37,6 +39,10 @@ class ManifestError(Orchestr8Error):
 
     def __init__(self, where: str, message: str) -> None:
         super().__init__(f"{where}: {message}")
+
+
+class ManifestTooLarge(ManifestError):
+    """The text exceeds a limit on the whole file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +69,10 @@ class Manifest:
         return str(self.document["metadata"].get("namespace") or "")
 
 
-def parse(text: bytes, source: str, max_bytes: int = FILE_BYTES) -> list[Manifest]:
-    """Return the objects in one file, expanding each ``List`` into its items."""
+def parse(
+    text: bytes, source: str, max_bytes: int = FILE_BYTES, usage: yaml_values.Usage | None = None
+) -> list[Manifest]:
+    """Return the objects in one file, expanding each ``List`` into its items. Files can share one ``usage``."""
     if len(text) > max_bytes:
         raise ManifestError(source, f"the file is larger than {max_bytes // 1024 // 1024} MiB")
     try:
@@ -72,10 +80,14 @@ def parse(text: bytes, source: str, max_bytes: int = FILE_BYTES) -> list[Manifes
     except ValueError as error:
         raise ManifestError(source, str(error)) from error
     manifests: list[Manifest] = []
+    usage = usage or yaml_values.Usage()
     try:
-        for line, document in _documents(decoded, source):
-            if document is not None:
-                manifests += _objects(f"{source}:{line}", document)
+        for line, document in _documents(decoded, source, usage):
+            for manifest in _objects(f"{source}:{line}", document) if document is not None else ():
+                _count_document(usage, source, line)
+                manifests.append(manifest)
+    except ManifestTooLarge:
+        raise
     except ManifestError as error:
         if hint := recognize_text(decoded):
             raise ManifestError(source, hint) from error
@@ -88,7 +100,7 @@ def parse(text: bytes, source: str, max_bytes: int = FILE_BYTES) -> list[Manifes
 def value(text: bytes, source: str) -> Any:
     """Parse text that holds a single value other than a manifest, such as a patch. Raises ManifestError."""
     try:
-        values = [each for _, each in _documents(text_files.decode(text), source)]
+        values = [each for _, each in _documents(text_files.decode(text), source, yaml_values.Usage())]
     except ValueError as error:
         raise ManifestError(source, str(error)) from error
     if len(values) != 1:
@@ -119,17 +131,26 @@ def _objects(where: str, document: Any) -> Iterator[Manifest]:
 # -- text -> values -----------------------------------------------------------------------------------------
 
 
-def _documents(text: str, source: str) -> Iterator[tuple[int, Any]]:
+def _documents(text: str, source: str, usage: yaml_values.Usage) -> Iterator[tuple[int, Any]]:
     """Yield each document's line and value. JSON objects may follow each other without a separator."""
-    start, line, repeated = 0, 1, yaml_values.Repetitions()
-    for end in [*(match.start() for match in _SEPARATOR.finditer(text)), len(text)]:
+    start, line = 0, 1
+    for end in chain((match.start() for match in _SEPARATOR.finditer(text)), [len(text)]):
+        _count_document(usage, source, line)
         part = text[start:end]
         if not _EMPTY_DOCUMENT.fullmatch(part.removeprefix("---")):
-            yield from _values(part, source, line, repeated)
+            yield from _values(part, source, line, usage)
         start, line = end, line + part.count("\n")
 
 
-def _values(part: str, source: str, line: int, repeated: yaml_values.Repetitions) -> Iterator[tuple[int, Any]]:
+def _count_document(usage: yaml_values.Usage, source: str, line: int) -> None:
+    """Count the fixed cost of a document or object, so that the limit also covers empty ones and JSON."""
+    try:
+        usage.add_values(_DOCUMENT_VALUES, line)
+    except yaml_values.YamlTooLarge as error:
+        raise ManifestTooLarge(f"{source}:{line}", str(error)) from error
+
+
+def _values(part: str, source: str, line: int, usage: yaml_values.Usage) -> Iterator[tuple[int, Any]]:
     """Yield the values in one part of a file, parsing JSON for as long as possible and the rest as YAML.
 
     The YAML parser alone is not enough, because only JSON combines two escapes into a surrogate pair.
@@ -145,21 +166,21 @@ def _values(part: str, source: str, line: int, repeated: yaml_values.Repetitions
             if part.find("\\u", begin, end) >= 0:
                 json.dumps(value, ensure_ascii=False).encode()  # rejects lone surrogates, which cannot be encoded
         except (ValueError, RecursionError):
-            yield from _yaml(part[begin:], source, line, repeated)
+            yield from _yaml(part[begin:], source, line, usage)
             return
+        _count_document(usage, source, line)
         yield line, value
         begin = end
 
 
-def _yaml(text: str, source: str, first_line: int, repeated: yaml_values.Repetitions) -> Iterator[tuple[int, Any]]:
+def _yaml(text: str, source: str, first_line: int, usage: yaml_values.Usage) -> Iterator[tuple[int, Any]]:
     try:
-        read = yaml_values.documents(
-            text, depth=_MAX_DEPTH, values=_MAX_VALUES, object_of=_object_of, repeated=repeated
-        )
+        read = yaml_values.documents(text, depth=_MAX_DEPTH, values=_MAX_VALUES, object_of=_object_of, usage=usage)
         for line, value in read:
             yield first_line + line - 1, value
     except yaml_values.YamlError as error:
-        raise ManifestError(f"{source}:{first_line + error.line - 1}", str(error)) from error
+        kind = ManifestTooLarge if isinstance(error, yaml_values.YamlTooLarge) else ManifestError
+        raise kind(f"{source}:{first_line + error.line - 1}", str(error)) from error
 
 
 def _json_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

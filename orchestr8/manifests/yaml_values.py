@@ -15,6 +15,7 @@ import re
 import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any
 
 import yaml
@@ -75,6 +76,10 @@ _FLOAT_WITHOUT_ZERO = re.compile(r"\.[0-9]+(_[0-9]+)*([eE][-+]?[0-9]+)?")
 _ONE_LINE = 1 << 30  # characters
 _INT64, _UINT64 = 2**63, 2**64
 _REPEATED_CHARS, _VALUE_CHARS = 16 * 1024 * 1024, 16  # each value costs _VALUE_CHARS in addition to its text
+# Nested merges copy the same keys at every level, so the number of values does not bound their cost.
+_MERGED_KEYS = 100_000
+# libyaml compares each directive with all earlier ones, without releasing the GIL.
+_TAG_DIRECTIVES, _TAG_DIRECTIVE = 100, re.compile("%TAG[ \t]+!")
 Pairs = list[tuple[str, Any, int]]  # key, value, line
 
 
@@ -86,11 +91,39 @@ class YamlError(ValueError):
         self.line = line
 
 
-@dataclass(slots=True)
-class Repetitions:
-    """The amount of data that aliases have expanded to in one file, across all its documents."""
+class YamlTooLarge(YamlError):
+    """Raised for text that exceeds a limit on the whole file."""
 
-    chars: int = 0
+
+@dataclass(slots=True)
+class Usage:
+    """The limits on all documents of one or more files, and how much of them has been used.
+
+    Values and keys count again each time that an alias or a merge repeats them. The methods raise YamlTooLarge.
+    """
+
+    max_values: float = math.inf
+    max_repeated_chars: int = _REPEATED_CHARS
+    values: int = 0
+    repeated_chars: int = 0
+    merged_keys: int = 0
+
+    def add_values(self, count: int, line: int) -> None:
+        self.values += count
+        if self.values > self.max_values:
+            raise YamlTooLarge(line, f"the text exceeds the limit of {self.max_values} YAML values: split it up")
+
+    def add_repeated(self, chars: int, line: int) -> None:
+        self.repeated_chars += chars
+        if self.repeated_chars > self.max_repeated_chars:
+            limit = f"{self.max_repeated_chars >> 20} MiB"
+            raise YamlTooLarge(line, f"aliases expand to more than {limit}: check them for mistakes")
+
+    def add_merged(self, keys: int, line: int) -> None:
+        self.add_values(keys, line)
+        self.merged_keys += keys
+        if self.merged_keys > _MERGED_KEYS:
+            raise YamlTooLarge(line, f"<< exceeds the limit of {_MERGED_KEYS} merged keys: use fewer nested merges")
 
 
 def documents(
@@ -100,17 +133,20 @@ def documents(
     values: int,
     aliases: bool = True,
     object_of: Callable[[Pairs], dict[str, Any]],
-    repeated: Repetitions | None = None,
+    usage: Usage | None = None,
 ) -> Iterator[tuple[int, Any]]:
     """Yield the line number and value of each document. Raises YamlError.
 
     ``depth`` and ``values`` limit a document's nesting and number of values, after aliases are expanded. ``object_of``
-    builds an object from its pairs and handles duplicate keys. ``repeated`` is shared between the parts of a file that
+    builds an object from its pairs and handles duplicate keys. ``usage`` is shared between the parts of a file that
     is parsed incrementally.
     """
+    if (directive := next(islice(_TAG_DIRECTIVE.finditer(text), _TAG_DIRECTIVES, None), None)) is not None:
+        line = text.count("\n", 0, directive.start()) + 1
+        raise YamlTooLarge(line, f"the text exceeds the limit of {_TAG_DIRECTIVES} %TAG directives: remove them")
     try:
         events = yaml.parse(text, Loader=yaml.CSafeLoader)
-        yield from _Reader(events, depth, values, aliases, object_of, repeated or Repetitions()).documents()
+        yield from _Reader(events, depth, values, aliases, object_of, usage or Usage()).documents()
     except yaml.MarkedYAMLError as error:
         raise YamlError(*explain_error(text, error, depth)) from error
     except yaml.reader.ReaderError as error:
@@ -186,12 +222,12 @@ class _Reader:
         values: int,
         aliases: bool,
         object_of: Callable[[Pairs], dict[str, Any]],
-        repeated: Repetitions,
+        usage: Usage,
     ) -> None:
         self._events = events
         self._depth, self._values, self._aliases = depth, values, aliases
         self._object_of = object_of
-        self._repeated = repeated
+        self._usage = usage
         self._anchors: dict[str, tuple[Any, int, int]] = {}  # the value, and its size in values and characters
         self._counted = self._chars = 0
 
@@ -233,16 +269,18 @@ class _Reader:
                 and key.value == "<<"
                 and (key.tag == f"{_CORE}merge" or (key.tag is None and key.implicit[0]))
             )
-            name = _key(self._value(key, depth + 1), _line(key))
+            line = _line(key)
+            name = _key(self._value(key, depth + 1), line)
             value = self._value(next(self._events), depth + 1)
-            added = _merged(value, _line(key)) if merges else {name: value}
+            added = _merged(value, line) if merges else {name: value}
             if merges or name in merged_keys:
                 valid_from |= dict.fromkeys(added, len(pairs))
             if merges:
+                self._usage.add_merged(len(added), line)
                 merged_keys.update(added)
             else:
                 merged_keys.discard(name)
-            pairs += [(each, item, _line(key)) for each, item in added.items()]
+            pairs += [(each, item, line) for each, item in added.items()]
         if valid_from:
             pairs = [pair for at, pair in enumerate(pairs) if at >= valid_from.get(pair[0], 0)]
         return self._object_of(pairs)
@@ -257,14 +295,11 @@ class _Reader:
         value, count, chars = self._anchors[event.anchor]
         self._count(event, count)
         self._chars += chars
-        self._repeated.chars += chars + count * _VALUE_CHARS
-        if self._repeated.chars > _REPEATED_CHARS:
-            raise YamlError(
-                _line(event), f"aliases expand to more than {_REPEATED_CHARS >> 20} MiB: check them for mistakes"
-            )
+        self._usage.add_repeated(chars + count * _VALUE_CHARS, _line(event))
         return value
 
     def _count(self, event: Any, more: int) -> None:
+        self._usage.add_values(more, event.start_mark.line + 1)
         self._counted += more
         if self._counted > self._values:
             hint = ": check the aliases for mistakes" if self._aliases else ""

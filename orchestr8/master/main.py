@@ -27,6 +27,7 @@ from orchestr8.errors import Unauthenticated, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.service_accounts import verify_token
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.kubelet_access import kubelet_access_service
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
@@ -324,6 +325,7 @@ def _api_deps(
         certificates=CertificateOperations(keeper, nodes.workers, context.names),
         audit=context.audit,
         before_update=snapshot_before_update,
+        executor=FairExecutor(context.clock.processor_seconds),
     )
 
 

@@ -41,6 +41,8 @@ _ZERO_VALUES: dict[str, Any] = {
     "integer": 0,
     "quantity": 0,
 }
+_PATH_CHARS = 1_024  # a path is copied for every child, so one huge key would make reading a body quadratic
+_DUPLICATES_REPORTED = 10_000
 _UTC_SECONDS_CHARS = len("2026-01-02T03:04:05Z")
 
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw])
@@ -222,7 +224,9 @@ def _clean(shape: Shape, value: Any, path: str, unknown: list[str]) -> Any:
         return [_clean_item(shape.item, item, f"{path}[{index}]", unknown) for index, item in enumerate(value)]
     if shape.form == "map" and isinstance(value, dict):
         assert shape.item is not None
-        return {key: _clean_item(shape.item, item, f"{path}.{key}", unknown) for key, item in value.items()}
+        return {
+            key: _clean_item(shape.item, item, f"{path}.{key}"[:_PATH_CHARS], unknown) for key, item in value.items()
+        }
     if shape.form == "scalar" and shape.scalar == "time":
         return _to_utc(value, shape.micro)
     if shape.form == "scalar" and shape.scalar == "quantity":
@@ -300,8 +304,9 @@ def _finite_float(text: str) -> float:
 def _check_nesting(value: Any, path: str, depth: int, duplicates: list[str]) -> None:
     if depth > JSON_DEPTH + 1:
         raise BadRequest(f"{path[:200]}: nested deeper than {JSON_DEPTH} levels")
+    path = path[:_PATH_CHARS]
     if isinstance(value, dict):
-        if isinstance(value, _ObjectWithDuplicates):
+        if isinstance(value, _ObjectWithDuplicates) and len(duplicates) < _DUPLICATES_REPORTED:
             duplicates += [f"{path}.{key}" if path else key for key in value.duplicate_keys]
         for key, item in value.items():
             if isinstance(item, dict | list):

@@ -6,6 +6,7 @@ import datetime as dt
 
 import msgspec
 
+from orchestr8.api import kinds
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, SocketResponse
 from orchestr8.master.apiserver.own_routes import OWN_API
 from orchestr8.master.apiserver.routes import PROXY, ResourceTarget
@@ -14,6 +15,7 @@ _READING = ("GET", "HEAD")
 _CONNECTING = ("attach", "exec", "portforward")  # may start as a GET, but can modify state
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete", "GET": "get", "HEAD": "get"}
 _MAX_NAME_CHARS = 256  # a name can be as long as a header
+_SMALL_BODY_BYTES = 1_024
 _IMPERSONATED = "impersonate-user"
 
 
@@ -67,6 +69,12 @@ def is_recorded(request: Request, target: ResourceTarget | None) -> bool:
     return request.method not in _READING or target.subresource in _CONNECTING or target.kind.kind == "Secret"
 
 
+def may_parse_body(request: Request, target: ResourceTarget | None, response: AnyResponse) -> bool:
+    """Return whether to look for a dry run in the body. A request that failed may never have been authorized."""
+    status = 101 if isinstance(response, SocketResponse) else response.status
+    return (target is not None and status < 300) or (status != 403 and len(request.body) <= _SMALL_BODY_BYTES)
+
+
 def audit_entry(
     request: Request,
     target: ResourceTarget | None,
@@ -118,16 +126,25 @@ def _own_api_action(request: Request) -> _Action | None:
     match request.path.removeprefix(OWN_API).rstrip("/").split("/"):
         case ["volumes", namespace, claim, verb]:
             return _Action(verb, "volumes", namespace, claim)
-        case ["history", "object" | "revert" as verb] if verb == "object" or request.method == "POST":
+        case ["history", endpoint]:
             resource, namespace, name = map(request.query.text, ("resource", "namespace", "name"))
-            return _Action(
-                "get" if verb == "object" else verb, f"{resource[:_MAX_NAME_CHARS]}/history", namespace, name
-            )
+            resource, is_revert = _resource_name(resource), (endpoint, request.method) == ("revert", "POST")
+            if is_revert or endpoint == "object" or resource == "secrets":
+                return _Action("revert" if is_revert else "get", f"{resource}/history", namespace, name)
         case ["backups", name]:
             return _Action("get", "backups", name=name)
         case ["backups" | "masters" | "nodes" as resource, name, verb]:
             return _Action(verb, resource, name=name)
     return None
+
+
+def _resource_name(text: str) -> str:
+    """Return the name that searches use for a built-in kind. The history also accepts the singular, in any case."""
+    name, _, group = text.lower().partition(".")
+    for kind in kinds.KINDS:
+        if name in (kind.plural, kind.kind.lower()) and group in ("", kind.group):
+            return f"{kind.plural}.{kind.group}" if kind.group else kind.plural
+    return text[:_MAX_NAME_CHARS]
 
 
 def _is_denied_impersonation(request: Request) -> bool:

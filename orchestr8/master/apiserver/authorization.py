@@ -8,7 +8,7 @@ controllers/cluster/default_roles.py.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator
+from collections.abc import Collection, Hashable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -31,6 +31,9 @@ from orchestr8.store.view import View
 
 _CACHE_ENTRIES, _CACHE_ENTRY_CHARS = 2_048, 512  # cache of allowed requests: number of entries, and size of each
 _SCANNED_RULES = 32  # up to this many rules, a linear scan is faster than an index
+_PUBLIC_RESOURCES = frozenset(
+    {"selfsubjectaccessreviews", "selfsubjectrulesreviews", "selfsubjectreviews", "clustertrustbundles"}
+)
 
 
 def check(identity: Identity, attributes: Attributes, view: View) -> None:
@@ -71,6 +74,19 @@ def reason_allowed(identity: Identity, attributes: Attributes, view: View) -> st
 def is_admin(identity: Identity, view: View) -> bool:
     """Return whether the identity has full access. Required for equally powerful actions, such as reading backups."""
     return is_allowed(identity, Attributes(ALL, ALL, ALL), view)
+
+
+def has_any_permission(identity: Identity, verbs: Collection[str], view: View) -> bool:
+    """Return whether the identity may use one of the verbs anywhere, on a resource that is not open to everyone."""
+    subjects = {("User", identity.user), *(("Group", group) for group in identity.groups)}
+    by_subject, wanted = view.derived(_KINDS, _by_subject), {ALL, *verbs}
+    # Many bindings share one role, whose rules need to be scanned only once.
+    roles = {_Rules(grant.rules or ()) for key, own in by_subject.items() if key[:2] in subjects for grant in own}
+    return ADMINS in identity.groups or any(
+        not wanted.isdisjoint(rule.verbs) and not _PUBLIC_RESOURCES.issuperset(rule.resources)
+        for role in roles
+        for rule in role.rules
+    )
 
 
 def denial_message(identity: Identity, attributes: Attributes, view: View) -> str:

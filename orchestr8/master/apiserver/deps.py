@@ -18,6 +18,7 @@ from orchestr8.api.meta import Object
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.audit import AuditEntry
+from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
@@ -146,6 +147,7 @@ class ApiDeps:
     - ``admin_routes`` also serve /orchestr8/v1/NAME, but only after RBAC has allowed the path (non_resource_paths.py).
     - ``before_update`` runs between the admission of an update and its write. It returns warnings, or None if it had
       nothing to do.
+    - ``executor`` queues the requests of clients and background jobs. Without it, each handler has its own.
     - ``real`` is set if ``store`` is only a copy (master/whatif/). Webhooks are called through it, as dry runs.
     """
 
@@ -177,6 +179,7 @@ class ApiDeps:
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
     audit: AuditRecorder | None = None
     before_update: Callable[[ApiDeps, Object, Object], Awaitable[list[str] | None]] | None = None
+    executor: FairExecutor | None = None
     real: ApiDeps | None = None
     routes: Mapping[str, OwnRoute] = field(default_factory=dict)
     admin_routes: Mapping[str, AdminRoute] = field(default_factory=dict)

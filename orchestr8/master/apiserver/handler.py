@@ -16,17 +16,16 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.metrics import GROUP as METRICS
 from orchestr8.api.custom.kind import CustomKind
-from orchestr8.errors import DeadlineExceeded, MasterReplaced, NotFound, Orchestr8Error, Unauthenticated
+from orchestr8.errors import MasterReplaced, NotFound, Orchestr8Error, Unauthenticated
 from orchestr8.logs import get_logger
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.aggregation import requests as aggregated
 from orchestr8.master.apiserver.aggregation.handler import Aggregator
-from orchestr8.master.apiserver.audit import audit_entry, is_recorded
+from orchestr8.master.apiserver.audit import audit_entry, is_recorded, may_parse_body
 from orchestr8.master.apiserver.authentication import (
     ANONYMOUS,
     authenticate,
@@ -36,15 +35,15 @@ from orchestr8.master.apiserver.authentication import (
 )
 from orchestr8.master.apiserver.deadline import RequestDeadline
 from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder
+from orchestr8.master.apiserver.fairness.budget import account_of, current_budget, decoded_size
 from orchestr8.master.apiserver.fairness.classify import classify, is_stream
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
-from orchestr8.master.apiserver.fairness.queues import RequestFlow
 from orchestr8.master.apiserver.fairness.streams import StreamLimiter, StreamReauthorizer
 from orchestr8.master.apiserver.formats import tables
 from orchestr8.master.apiserver.formats.metadata import requested_metadata
 from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, RelayedResponse, Request, Response
 from orchestr8.master.apiserver.non_resource_paths import PathHandler
-from orchestr8.master.apiserver.own_routes import OWN_API, Call
+from orchestr8.master.apiserver.own_routes import OWN_API, Call, allowance_of
 from orchestr8.master.apiserver.routes import (
     NO_SUCH_RESOURCE,
     PROXY,
@@ -92,49 +91,46 @@ class ApiHandler:
 
     @cached_property
     def _executor(self) -> FairExecutor:
-        """Return the executor, creating it lazily: trio never releases it, and inner requests do not need it."""
-        return FairExecutor(self._deps.clock.processor_seconds)
+        """Return the executor, creating it lazily: trio never releases it, and inner requests may not need it."""
+        return self._deps.executor or FairExecutor(self._deps.clock.processor_seconds)
 
     async def handle(self, request: Request, *, inner: bool = False) -> AnyResponse:
         """Return the response to a request. No request content can make this raise.
 
-        A stream in the response may raise Orchestr8Error or ClientGone while it runs. An ``inner`` request is made on
-        behalf of another request, and is scheduled as part of it.
+        A stream in the response may raise Orchestr8Error or ClientGone while it runs. An ``inner`` request is made by
+        this master. It is part of the request in progress, if there is one. Otherwise it comes from a stream or a
+        background job, and gets its own budget and place in the queues, but is not rejected when those are full.
         """
         started = trio.current_time()
         target: ResourceTarget | None = None
-        run = _run_directly if inner else self._executor.run
+        is_nested = inner and (outer := current_budget.get()) is not None and outer.is_open
         try:
             self._reject_if_replaced(request)
-            with RequestDeadline():
+            with RequestDeadline() as deadline:
                 identity = authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust)
                 identity = impersonate(identity, request.headers, self._deps.store.view())
                 request = msgspec.structs.replace(request, identity=identity)
                 is_aggregated = self._aggregator.concerns(request)
                 target = None if is_aggregated else await self._parse_target(request.path)
                 flow = classify(request, target, self._deps.store.view())
-                if is_aggregated:
-                    response = await run(flow, self._handle_aggregated(request))
-                elif target is None:
-                    response = await run(flow, self._handle_path(request))
+                is_long_running = target is not None and is_stream(request, target)
+                if (timeout := request.query.text("timeout")) and not is_long_running and not is_aggregated:
+                    deadline.shorten(timeout)
+                if is_nested:
+                    response = await self._dispatch(request, target, is_aggregated)
                 else:
-                    # When another master stops, all its watches reconnect here at once, and none of them may be
-                    # rejected.
-                    refusable = not is_stream(request, target)
-                    work = self._handle_resource(request, target, identity)
-                    response = await run(flow, work, refusable=refusable)
+                    allowance = allowance_of(self._route_name(request))
+                    budget = deadline.open_budget(identity.user, allowance, self._executor.held_bytes)
+                    budget.hold_memory(decoded_size(request.body))
+                    # When another master stops, all its watches reconnect here at once, and none may be rejected.
+                    work = self._dispatch(request, target, is_aggregated)
+                    response = await self._executor.run(flow, work, refusable=not is_long_running and not inner)
                 if target is not None and isinstance(target.kind, CustomKind) and target.kind.deprecation:
                     response = with_headers(response, warning_headers((target.kind.deprecation,)))
                 if accepts_stale(request):
                     response = with_staleness(response, self._deps.staleness_fn(), self._deps.store.revision)
         except Orchestr8Error as error:
             response = error_response(error, target.status_subject if target is not None else NO_SUBJECT)
-        except trio.TooSlowError:
-            timeout = DeadlineExceeded(
-                f"the request timed out after {limits.HTTP_REQUEST_SECONDS} s; a write may still have been applied, "
-                "so check before retrying"
-            )
-            response = error_response(timeout, target.status_subject if target is not None else NO_SUBJECT)
         except Exception as error:  # noqa: BLE001 - see the module docstring
             response = error_response(self._internal_error(request, error))
         if request.headers.get("user-agent", "").startswith(_OUR_CLIENT):
@@ -158,8 +154,12 @@ class ApiHandler:
         """
         return bool(self._deps.replaced_fn()) or self._is_anonymous(request)
 
+    def account(self, request: Request) -> str:
+        """Return the account that a request is charged to. Raises Unauthenticated."""
+        return account_of(authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust).user)
+
     def _is_anonymous(self, request: Request) -> bool:
-        return authenticate(request, self._deps.verifier, self._deps.is_master, self._deps.trust).user == ANONYMOUS
+        return self.account(request) == ANONYMOUS
 
     def _reject_if_replaced(self, request: Request) -> None:
         """Direct the client to another master if this master's state is obsolete.
@@ -174,15 +174,29 @@ class ApiHandler:
                 raise MasterReplaced(reason)
         raise MasterReplaced("this master was replaced: use another master")
 
+    def _dispatch(
+        self, request: Request, target: ResourceTarget | None, is_aggregated: bool
+    ) -> Coroutine[Any, Any, AnyResponse]:
+        if is_aggregated:
+            return self._handle_aggregated(request)
+        if target is None:
+            return self._handle_path(request)
+        return self._handle_resource(request, target, request.identity)
+
+    def _route_name(self, request: Request) -> str:
+        """Return the request's key in ``deps.routes``, or "" if it is for another path."""
+        if not request.path.startswith(OWN_API):
+            return ""
+        name = request.path.removeprefix(OWN_API).partition("/")[0]
+        return name if name in self._deps.routes else ""
+
     async def _handle_path(self, request: Request) -> AnyResponse:
         if self._deps.dashboard_fn is not None and is_dashboard_path(request.path):
             return await self._deps.dashboard_fn(request)
-        name, *rest = request.path.removeprefix(OWN_API).rstrip("/").split("/")
-        route = self._deps.routes.get(name)
-        if route is None:
+        if not (name := self._route_name(request)):
             return await self._paths.answer(request, request.identity)
         stream, inner = partial(self._as_stream, request), partial(self.handle, inner=True)
-        return await route(self._deps, Call(request, rest, stream, self._deps.store.view, inner))
+        return await self._deps.routes[name](self._deps, Call(request, stream, self._deps.store.view, inner))
 
     # -- resources ------------------------------------------------------------------------------------
 
@@ -317,7 +331,8 @@ class ApiHandler:
         if authenticated_user == ANONYMOUS:  # anonymous clients could otherwise push other entries out of the log
             return response
         deps, id_ = self._deps, self._deps.names.uid()
-        now, revision, dry_run = deps.clock.now(), deps.store.revision, await is_dry_run(request)
+        now, revision = deps.clock.now(), deps.store.revision
+        dry_run = await is_dry_run(request if may_parse_body(request, target, response) else _without_body(request))
         audit.record(
             audit_entry(
                 request,
@@ -365,10 +380,8 @@ _AUDIT_ID_HEADER = "audit-id"
 _MASTERS_HEADER = "orchestr8-masters"  # a changed value makes our CLI refresh its list of masters
 
 
-async def _run_directly(
-    flow: RequestFlow, work: Coroutine[Any, Any, AnyResponse], *, refusable: bool = True
-) -> AnyResponse:
-    return await work
+def _without_body(request: Request) -> Request:
+    return msgspec.structs.replace(request, body=b"")
 
 
 def _attributes(target: ResourceTarget, verb: str, request: Request) -> Attributes:

@@ -44,6 +44,10 @@ class HttpError(Orchestr8Error):
         self.reason = reason
 
 
+def too_large(message: str) -> HttpError:
+    return HttpError(413, "RequestEntityTooLarge", message)
+
+
 ClientCertificate = PeerCertificate
 
 
@@ -111,7 +115,7 @@ class Request(msgspec.Struct, frozen=True):
 
     ``path`` is decoded and excludes the query. Header names are in lower case. ``upgrade`` means that the client
     requests a WebSocket, and ``spdy`` that it requests SPDY/3.1, as older versions of kubectl do. The handler fills in
-    ``identity``.
+    ``identity``. If ``withheld_body`` is set, ``body`` is empty and only ``json`` can read it (see own_routes.py).
     """
 
     method: str
@@ -124,12 +128,14 @@ class Request(msgspec.Struct, frozen=True):
     upgrade: bool = False
     spdy: bool = False
     identity: Identity = NOBODY
+    withheld_body: Callable[[], bytes] | None = None
 
     def json(self, shape: type[BodyType]) -> BodyType:
         """Decode a body that is not a Kubernetes object. An empty body counts as ``{}``. Raises BadRequest."""
+        body = self.body if self.withheld_body is None else self.withheld_body()
         try:
-            return msgspec.json.decode(self.body or b"{}", type=shape)
-        except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+            return msgspec.json.decode(body or b"{}", type=shape)
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             raise BadRequest(f"invalid request body: {error}") from error
 
     @property

@@ -3,26 +3,61 @@
 Routes that expose data about objects, such as their logs or history, are open to every authenticated user, because a
 path rule cannot be limited to a namespace. Each route must therefore check the normal permissions on the objects that
 it returns.
+
+A route cannot read the body before a permission check has passed, and it runs in the fair queues with the allowance
+defined here, like any other request.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 import msgspec
 
+from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
+from orchestr8.errors import Forbidden
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
-from orchestr8.master.apiserver.messages import JSON, AnyResponse, Handler, Query, Request
+from orchestr8.master.apiserver.fairness.budget import Allowance
+from orchestr8.master.apiserver.formats.json_size import check_json_size
+from orchestr8.master.apiserver.messages import JSON, AnyResponse, Handler, Query, Request, too_large
 from orchestr8.store.view import View
 
 OWN_API = "/orchestr8/v1/"
 _BODY_HEADERS = ("accept", "accept-encoding", "content-encoding", "content-length", "if-none-match")
+_DEFAULT_ALLOWANCE = Allowance(cpu_seconds=limits.ROUTE_CPU_SECONDS, body_bytes=limits.ROUTE_BODY_BYTES)
+_ALLOWANCES = {
+    "": Allowance(),
+    "edit": _DEFAULT_ALLOWANCE._replace(body_bytes=limits.HTTP_BODY_BYTES),
+    # A revert must reach its own deadline first, so that it can list the remaining steps.
+    "history": _DEFAULT_ALLOWANCE._replace(cpu_seconds=limits.HTTP_REQUEST_SECONDS),
+    "whatif": Allowance(memory_bytes=limits.WHATIF_MEMORY_BYTES),
+}
 
 
-@dataclass(frozen=True, slots=True)
+def allowance_of(route: str) -> Allowance:
+    """Return the allowance of the route with this name. "" stands for the Kubernetes API and the admin routes."""
+    return _ALLOWANCES.get(route, _DEFAULT_ALLOWANCE)
+
+
+class _WithheldBody:
+    """A body that is released only after authorization, and only if it is within the route's limits."""
+
+    def __init__(self, route: str, body: bytes) -> None:
+        self.is_authorized = False
+        self._route = route
+        self._body = body
+
+    def __call__(self) -> bytes:
+        if not self.is_authorized:
+            raise RuntimeError(f"the route {self._route} must call require() before it reads the body")
+        if len(self._body) > (limit := allowance_of(self._route).body_bytes):
+            raise too_large(f"the body exceeds the limit of {limit // limits.KIB} KiB for {OWN_API}{self._route}")
+        check_json_size(self._body)
+        return self._body
+
+
 class Call:
     """One request to such a route. ``rest`` holds the path segments after the route's name.
 
@@ -30,11 +65,19 @@ class Call:
     or the caller loses the permission ``needed``.
     """
 
-    request: Request
-    rest: list[str]
-    stream: Callable[[AnyResponse, Attributes | None], AnyResponse]
-    _view: Callable[[], View]
-    _handle: Handler
+    def __init__(
+        self,
+        request: Request,
+        stream: Callable[[AnyResponse, Attributes | None], AnyResponse],
+        view: Callable[[], View],
+        handle: Handler,
+    ) -> None:
+        route, *self.rest = request.path.removeprefix(OWN_API).rstrip("/").split("/")
+        self._body = _WithheldBody(route, request.body)
+        self.request = msgspec.structs.replace(request, body=b"", withheld_body=self._body)
+        self.stream = stream
+        self._view = view
+        self._handle = handle
 
     @property
     def identity(self) -> Identity:
@@ -46,6 +89,18 @@ class Call:
     def require(self, attributes: Attributes) -> None:
         """Raise Forbidden unless the caller has this permission."""
         authorization.check(self.identity, attributes, self._view())
+        self._body.is_authorized = True
+
+    def require_any(self, *verbs: str) -> None:
+        """Raise Forbidden unless the caller may use one of the verbs on some object.
+
+        This is for routes whose body names the objects. They must still check the permissions on those objects.
+        """
+        if not authorization.has_any_permission(self.identity, verbs, self._view()):
+            raise Forbidden(
+                f'User "{self.identity.user}" cannot {" or ".join(verbs)} any resource: ask an administrator for a role'
+            )
+        self._body.is_authorized = True
 
     async def api(
         self, method: str, path: str, query: str = "", body: bytes = b"", content_type: str = JSON
@@ -61,6 +116,7 @@ class Call:
                 query=Query.parse(query),
                 headers=headers,
                 body=body,
+                withheld_body=None,
                 upgrade=False,
                 spdy=False,
             )

@@ -11,6 +11,7 @@ from __future__ import annotations
 import functools
 import socket
 import ssl
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
@@ -21,12 +22,13 @@ from orchestr8.errors import TooManyRequests
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import BeforeBodyCheck, ClientCertificate, ClientGone, Handler
+from orchestr8.master.apiserver.messages import BeforeBodyCheck, ClientCertificate, ClientGone, Handler, Request
 from orchestr8.master.apiserver.transport.connection import HttpConnection
 from orchestr8.rpc.network import UnauthenticatedConnections, listen
 from orchestr8.rpc.tls import TlsStream
 
 _ACCEPT_BACKLOG = 1_024
+AccountOf = Callable[[Request], str]
 _CONCURRENT_HANDSHAKES = 2  # handshakes run in threads, where OpenSSL releases the GIL
 # Sent, without reading the request, to a client that uses plain HTTP.
 _HTTPS_ONLY = b"HTTP/1.0 400 Bad Request\r\nconnection: close\r\n\r\nthis port only accepts HTTPS: use https://\n"
@@ -49,7 +51,14 @@ async def serve_api(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(api.run)
         await serve_http(
-            api.handle, tls, address, port, gate=api.check_before_body, stopping=stopping, task_status=task_status
+            api.handle,
+            tls,
+            address,
+            port,
+            gate=api.check_before_body,
+            account=api.account,
+            stopping=stopping,
+            task_status=task_status,
         )
         nursery.cancel_scope.cancel()
 
@@ -61,15 +70,17 @@ async def serve_http(
     port: int,
     *,
     gate: BeforeBodyCheck,
+    account: AccountOf | None = None,
     stopping: trio.Event,
     task_status: trio.TaskStatus[tuple[str, int]] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until ``stopping`` is set and in-flight requests finish. Reports (address, port) once listening.
 
     ``gate`` is called before a body is read. It raises to reject the request, or returns True to discard the body.
+    With ``account``, each account gets only a share of the memory for bodies.
     """
     tls.set_alpn_protocols(["http/1.1"])
-    server = HttpServer(handler, gate, stopping)
+    server = HttpServer(handler, gate, stopping, account)
     listeners = await listen(address, port, backlog=_ACCEPT_BACKLOG)
     bound = listeners[0].socket.getsockname()
     async with trio.open_nursery() as connections:
@@ -106,8 +117,12 @@ class _PacedListener(trio.abc.Listener[trio.SocketStream]):
 class HttpServer:
     """Server for the connections of one listener."""
 
-    def __init__(self, handler: Handler, gate: BeforeBodyCheck, stopping: trio.Event) -> None:
+    def __init__(
+        self, handler: Handler, gate: BeforeBodyCheck, stopping: trio.Event, account: AccountOf | None = None
+    ) -> None:
         self.handler = handler
+        self.account = account
+        self.account_bytes = Counter[str]()
         self.check_before_body = gate
         self._stopping = stopping
         self._connections: dict[HttpConnection, None] = {}
@@ -152,7 +167,7 @@ class HttpServer:
 
         ``on_authenticated`` is called once the client has authenticated.
         """
-        connection = HttpConnection(self, stream, certificate, remote, on_authenticated)
+        connection = HttpConnection(_AccountShare(self), stream, certificate, remote, on_authenticated)
         self._connections[connection] = None
         try:
             if len(self._connections) > limits.HTTP_CONNECTIONS:
@@ -197,6 +212,46 @@ class HttpServer:
 
     def release(self, size_bytes: int) -> None:
         self._body_bytes -= size_bytes
+
+
+class _AccountShare:
+    """The server as one connection sees it. It also charges a large body to the account that sends it.
+
+    Otherwise one user who uploads slowly could hold all the memory for bodies, and block everyone's writes.
+    """
+
+    def __init__(self, server: HttpServer) -> None:
+        self.handler, self.until_stopped = server.handler, server.until_stopped
+        self.check_before_body: BeforeBodyCheck = self._begin_body
+        self._server = server
+        self._request: Request | None = None
+        self._account = ""
+        self._body_bytes = self._charged_bytes = 0
+
+    def _begin_body(self, request: Request) -> bool:
+        self._request = request
+        return self._server.check_before_body(request)
+
+    def reserve(self, size_bytes: int) -> None:
+        server, total_bytes = self._server, self._body_bytes + size_bytes
+        # Identifying the account costs a second authentication, which small bodies are not worth.
+        if total_bytes > limits.HTTP_UNCHARGED_BODY_BYTES and server.account is not None and self._request is not None:
+            self._account = self._account or server.account(self._request)
+            server.account_bytes[self._account] += total_bytes - self._charged_bytes
+            self._charged_bytes = total_bytes
+            if server.account_bytes[self._account] > limits.HTTP_BODIES_BYTES_PER_ACCOUNT:
+                raise TooManyRequests(
+                    f"the requests of {self._account} exceed the limit of "
+                    f"{limits.HTTP_BODIES_BYTES_PER_ACCOUNT // limits.MIB} MiB of bodies per account: try again later"
+                )
+        server.reserve(size_bytes)
+        self._body_bytes = total_bytes
+
+    def release(self, size_bytes: int) -> None:
+        self._server.release(size_bytes)
+        if self._charged_bytes:
+            self._server.account_bytes -= Counter({self._account: self._charged_bytes})
+        self._request, self._account, self._body_bytes, self._charged_bytes = None, "", 0, 0
 
 
 def _cancel_after(scope: trio.CancelScope, grace_seconds: float) -> None:

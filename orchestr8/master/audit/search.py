@@ -21,6 +21,7 @@ from orchestr8.api.cluster.settings import GROUP
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.threads import ThreadPool
 from orchestr8.master.apiserver.messages import HttpError, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.audit.log import log_files
@@ -30,7 +31,7 @@ from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 _SEARCH = "audit.search"
 _TIMEOUT_SECONDS = 10.0
 _CHUNK_BYTES = 256 * limits.KIB
-_SEARCHES = trio.CapacityLimiter(1)
+_SEARCHES = ThreadPool(1)
 _Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
 _entries = msgspec.json.Decoder(AuditEntry)
 
@@ -173,7 +174,7 @@ class AuditSearch:
                 problem="it logs to the journal: run `journalctl -u orchestr8-master` on that host"
             )
         try:
-            return await trio.to_thread.run_sync(search, self._directory, criteria, limiter=_SEARCHES)
+            return await _SEARCHES.run(lambda: search(self._directory, criteria))
         except OSError as error:
             return AuditSearchResult(problem=f"cannot read its log files: {error.strerror}")
 

@@ -18,6 +18,7 @@ from orchestr8.manifests import manifest_text, yaml_values
 from orchestr8.manifests.user_fields import authored_part, with_server_part
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
+from orchestr8.master.apiserver.formats.manifests import read_manifests
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.object_client import Document, ObjectClient, RequestRejected
 from orchestr8.master.apiserver.own_routes import Call
@@ -43,7 +44,7 @@ class Edit(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=Tr
 
 
 async def answer(deps: ApiDeps, call: Call) -> Response:
-    """Handle a request. Raises BadRequest, Conflict, NotFound, or the errors of the underlying API requests."""
+    """Handle a request. Raises BadRequest, Conflict, Forbidden, NotFound, or the errors of the API requests."""
     client, query = ObjectClient(deps, call.api), call.request.query
     if call.rest or call.request.method not in ("GET", "POST"):
         raise NotFound(NO_SUCH_RESOURCE)
@@ -55,9 +56,10 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
         return Response(
             body=msgspec.json.encode({"text": text, "resourceVersion": live["metadata"]["resourceVersion"]})
         )
+    call.require_any("create", "update")
     edit = call.request.json(Edit)
     options = {"dryRun": query.text("dryRun"), "fieldManager": _MANAGER}
-    manifest = await run_in_thread_if_large(len(edit.text), partial(_parse_single_object, edit.text))
+    manifest = await _parse_single_object(edit.text)
     edited = _target(deps, edit.path) if edit.path else None
     target, document = client.place(manifest, edited.namespace if edited is not None else edit.namespace)
     if edited is None:
@@ -95,9 +97,9 @@ def _target(deps: ApiDeps, path: str) -> ResourceTarget:
     return target
 
 
-def _parse_single_object(text: str) -> manifest_text.Manifest:
+async def _parse_single_object(text: str) -> manifest_text.Manifest:
     try:
-        manifests = manifest_text.parse(text.encode(), "line")
+        manifests = await read_manifests(text.encode(), "line")
     except manifest_text.ManifestError as error:
         raise BadRequest(error.message.replace("line:", "line ", 1).removeprefix("line  ")) from error
     if len(manifests) != 1:

@@ -1,9 +1,12 @@
-"""Plan the API requests that restore an earlier version of an object, and anything deleted with it. Pure."""
+"""Plan the API requests that restore an earlier version of an object, and anything deleted with it.
+
+A namespace may have held thousands of objects, so planning calls ``pause`` between them. It does no I/O itself.
+"""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product
 
@@ -24,6 +27,7 @@ from orchestr8.master.history.ledger import CREATED, DELETED, HistoryEntry, Ledg
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
+Pause = Callable[[int], Awaitable[None]]  # takes the size of the JSON that is about to be decoded
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch"}
 _DEFINITION, _CLAIM = "CustomResourceDefinition", "PersistentVolumeClaim"
 _EMPTY_TRASH = TrashSurvey()
@@ -68,11 +72,18 @@ class RevertPlan:
     steps: list[RevertStep] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
-    @property
-    def id(self) -> str:
-        """Return a digest that changes only if the preview shown to the user would change."""
-        shown = [(step.key, step.live and authored_part(step.live), authored_part(step.wanted)) for step in self.steps]
-        return hashlib.blake2b(msgspec.json.encode(shown, order="deterministic"), digest_size=12).hexdigest()
+    async def digest(self, pause: Pause) -> str:
+        """Return the plan's ID, which changes only if the preview shown to the user would change.
+
+        The steps are hashed as one JSON list, so that masters of all versions compute the same ID.
+        """
+        digest = hashlib.blake2b(b"[", digest_size=12)
+        for index, step in enumerate(self.steps):
+            await pause(0)
+            shown = (step.key, step.live and authored_part(step.live), authored_part(step.wanted))
+            digest.update(b"," * bool(index) + msgspec.json.encode(shown, order="deterministic"))
+        digest.update(b"]")
+        return digest.hexdigest()
 
 
 def choose(
@@ -109,8 +120,8 @@ def may_restore_claims(entry: HistoryEntry) -> bool:
     return entry.key.kind == _CLAIM or (entry.key.kind, entry.reason) == ("Namespace", DELETED)
 
 
-def plan_revert(
-    entry: HistoryEntry, json: bytes, revisions: Ledger, view: View, reader: Reader, trash: TrashSurvey = _EMPTY_TRASH
+async def plan_revert(
+    entry: HistoryEntry, json: bytes, revisions: Ledger, view: View, reader: Reader, trash: TrashSurvey, pause: Pause
 ) -> RevertPlan:
     """Plan how to restore ``json``, a version of the entry's object. Raises Conflict if that is impossible."""
     plan, key, names = RevertPlan(entry, trash), entry.key, names_of(entry.key.kind, view)
@@ -129,9 +140,12 @@ def plan_revert(
             plan.steps.append(RevertStep(key, names, "PUT", live, body, body))
     if entry.reason == DELETED and key.kind in ("Namespace", _DEFINITION):
         own_steps = len(plan.steps)
-        _add_contents(plan, revisions, view, reader)
+        await _add_contents(plan, revisions, view, reader, pause)
         contents = sorted(plan.steps[own_steps:], key=lambda step: export.apply_order(step.wanted))
-        plan.steps[own_steps:] = [replace(step, waits=stored is None) for step in contents]
+        del plan.steps[own_steps:]
+        for step in contents:
+            await pause(0)
+            plan.steps.append(replace(step, waits=stored is None))
     return plan
 
 
@@ -150,11 +164,12 @@ def _check_possible(key: Key, earlier: Document, view: View) -> None:
         raise Conflict(f"{label} belongs to a workload, which replaces its pods automatically")
 
 
-def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reader) -> None:
+async def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader: Reader, pause: Pause) -> None:
     """Add steps that re-create everything that was deleted with a namespace or CRD and is still missing."""
     parent, hidden, finished, unserved = plan.entry, 0, 0, 0
     defined = names_of_definition(codec.decode(_DEFINITION, parent.before)) if parent.key.kind == _DEFINITION else None
-    for entry in _deleted_with(parent, defined, revisions):
+    for entry in list(_deleted_with(parent, defined, revisions)):  # the ledger changes during a pause
+        await pause(len(entry.before))
         key, names = entry.key, defined or names_of(entry.key.kind, view)
         document: Document = msgspec.json.decode(entry.before)
         stored = view.stored(*key)

@@ -19,6 +19,8 @@ from orchestr8.api.storage.trash_messages import TrashSurvey
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.manifests import diff as differences
 from orchestr8.master.apiserver.deps import ApiDeps, Sessions
+from orchestr8.master.apiserver.fairness.budget import hold_memory
+from orchestr8.master.apiserver.fairness.executor import TimeSlice
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import HttpError, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -45,6 +47,7 @@ _MANAGER = "fieldManager=orchestr8-revert"
 _WORK_SECONDS = limits.HTTP_REQUEST_SECONDS * 2 / 3  # after this, a revert responds and lists the remaining steps
 _SERVED_SECONDS, _POLL_SECONDS = 5.0, 0.1  # a restored CRD is not served immediately
 _ATTEMPTS = 5
+_MEMORY_PER_BYTE = 4  # of JSON, once it is decoded
 _CLAIM = "PersistentVolumeClaim"
 
 
@@ -78,6 +81,7 @@ class _HistoryRequest:
         """Resolve the object that the query selects, if any. Raises BadRequest, NotFound and Forbidden."""
         self._history, self._deps, self._call, self._query = history, deps, call, call.request.query
         self._survey_trash = survey_trash
+        self._slice = TimeSlice(deps.clock.processor_seconds)
         self._oldest_millis = retention_cutoff_millis(deps.clock.now())
         resource, namespace, name = map(self._query.text, ("resource", "namespace", "name"))
         self._after = self._query.number("after") or 0
@@ -167,33 +171,43 @@ class _HistoryRequest:
         view, trash = self._deps.store.view(), TrashSurvey()
         if may_restore_claims(entry):
             trash = await self._survey_trash(view, self._deps.sessions)
-        return plan_revert(entry, json, self._history.revisions, view, self._reader(), trash)
+        return await plan_revert(entry, json, self._history.revisions, view, self._reader(), trash, self._pause)
+
+    async def _pause(self, json_bytes: int) -> None:
+        hold_memory(_MEMORY_PER_BYTE * json_bytes)
+        await self._slice.pause_if_due()
 
     async def preview(self) -> dict[str, Any]:
         """Return the plan with each step's diff and the result of its server-side dry run."""
         plan, steps, shown_bytes = await self._plan(), [], 0
         for step in plan.steps:
+            await self._slice.pause_if_due()
             shown = _describe_step(step) | {"before": "", "after": "", "problem": ""}
             if not self._call.may(step.right):
                 shown["problem"] = f"you do not have permission to {step.right.verb} {step.names.resource} here"
             elif shown_bytes < _SHOWN_BYTES and not step.waits:
                 _, shown["problem"] = await self._send(step, dry_run=True)
             if shown_bytes < _SHOWN_BYTES and self._call.may(required_permission("get", step.names, step.key)):
-                size_bytes = len(msgspec.json.encode(step.wanted))
+                size_bytes = len(msgspec.json.encode((step.live, step.wanted)))
                 shown_bytes += size_bytes
                 texts = await run_in_thread_if_large(
                     size_bytes, partial(differences.as_yaml_pair, step.live, step.wanted)
                 )
                 shown["before"], shown["after"] = texts
             steps.append(shown)
-        return {"plan": plan.id, "revision": plan.entry.revision, "steps": steps, "notes": plan.notes}
+        return {
+            "plan": await plan.digest(self._pause),
+            "revision": plan.entry.revision,
+            "steps": steps,
+            "notes": plan.notes,
+        }
 
     async def revert(self) -> dict[str, Any]:
         """Apply the plan that the caller previewed. A failed step blocks only the steps that depend on it."""
         deadline = trio.current_time() + _WORK_SECONDS
         for _ in range(_ATTEMPTS):
             plan = await self._plan()
-            if plan.id != self._query.text("plan"):
+            if await plan.digest(self._pause) != self._query.text("plan"):
                 raise Conflict(f"{self._label} has changed since the diff was shown: review it again")
             if not plan.steps:
                 return {"steps": []}
@@ -204,6 +218,7 @@ class _HistoryRequest:
         served_by = trio.current_time() + _SERVED_SECONDS
         is_claim_missing = bool(first_problem) and plan.steps[0].key.kind == _CLAIM
         for step in plan.steps[1:]:
+            await self._slice.pause_if_due()
             if step.waits and first_problem:
                 problem = f"skipped because {self._label} was not restored"
             elif is_claim_missing and step.key.kind == "StatefulSet":

@@ -11,6 +11,7 @@ from __future__ import annotations
 import datetime as dt
 import math
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -25,6 +26,7 @@ from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import NotFound
 from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -76,7 +78,10 @@ async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
     owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata.uid) if each.kind == owned_kind]
     revisions = revision_list.revisions_among(document, owned)
     if requested:
-        return json_response(_rollback_plan(document, revisions, requested[0]))
+        size_bytes = len(msgspec.json.encode((document, [each.template for each in revisions.values()])))
+        return json_response(
+            await run_in_thread_if_large(size_bytes, partial(_rollback_plan, document, revisions, requested[0]))
+        )
     past = rollouts(history.revisions, history.notes, workload, deps.clock.now())
     return json_response({"revisions": revision_rows(list(revisions.values()), past)})
 

@@ -88,7 +88,8 @@ class TrialFindings:
     """Observations collected during a simulation. Pods are identified by UID.
 
     ``evicted`` holds the pods that a future drain command would evict. ``held`` lists the pods that should leave their
-    nodes but may be stuck. ``outage_reason`` explains why no pod would be replaced.
+    nodes but may be stuck. ``outage_reason`` explains why no pod would be replaced. ``limit`` names the limit that
+    stopped the simulation.
     """
 
     objects: list[ObjectOutcome] = field(default_factory=list)
@@ -98,7 +99,11 @@ class TrialFindings:
     held: dict[str, Pod] = field(default_factory=dict)
     outage_reason: str = ""
     notes: list[str] = field(default_factory=list)
-    is_complete: bool = False
+    limit: str = ""
+
+    @property
+    def is_complete(self) -> bool:
+        return not self.limit
 
 
 class TrialOutcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,7 +156,9 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
     are_pods_harmed = any(each.fate in ("waits", "stays") or (each.fate == "ends" and each.reason) for each in pods)
     notes = list(findings.notes)
     if not findings.is_complete:
-        notes.insert(0, "The simulation reached its limit, so this result is incomplete. Try a smaller change")
+        notes.insert(
+            0, f"The simulation reached its {findings.limit}, so this result is incomplete. Try a smaller change"
+        )
     if len(pods) > limits.WHATIF_PODS_SHOWN:
         notes.append(f"Only the first {limits.WHATIF_PODS_SHOWN} of {len(pods)} pods are listed")
     return TrialOutcome(

@@ -8,22 +8,25 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import closing
 from functools import partial
 from weakref import WeakValueDictionary
 
+import msgspec
 import trio
 
 from orchestr8 import limits
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import BadRequest, NotFound, TooManyRequests
+from orchestr8.master.apiserver.audit import AuditEntry
+from orchestr8.master.apiserver.authentication import authenticate
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
 from orchestr8.master.whatif import scenarios
-from orchestr8.master.whatif.outcome import TrialFindings, describe
+from orchestr8.master.whatif.outcome import TrialFindings, TrialOutcome, describe
 from orchestr8.master.whatif.scenarios import Add, Apply, Drain, Lose, Question
 from orchestr8.master.whatif.simulation import Trial, TrialLimitExceeded
 from orchestr8.master.whatif.volumes import lost_volume_notes
@@ -44,6 +47,7 @@ class WhatIf:
         """Run one simulation. Raises BadRequest, Forbidden, NotFound, TooManyRequests and Unavailable."""
         if call.request.method != "POST" or call.rest:
             raise NotFound(NO_SUCH_RESOURCE)
+        call.require_any("get")
         question: Question = call.request.json(Question)  # type: ignore[arg-type]
         user = call.identity.user
         if self._in_flight[user] >= limits.WHATIF_PER_USER:
@@ -53,19 +57,54 @@ class WhatIf:
             await deps.store.read_barrier()
             apply_scenario = await _prepare_scenario(deps, call, question)
             async with self._user_locks.setdefault(user, trio.Lock()), self._copies:
-                trial, findings = Trial(deps, self._cluster_cidr), TrialFindings()
-                with trio.move_on_after(limits.WHATIF_SECONDS), suppress(TrialLimitExceeded):
-                    await trial.begin()
-                    await apply_scenario(trial, findings=findings)
-                    findings.is_complete = True
-                without = question.nodes if isinstance(question, Drain | Lose) else ()
-                may_read = partial(_may_read, call)
-                if isinstance(question, Lose):
-                    findings.notes += lost_volume_notes(deps.store.view(), without, may_read, deps.clock.now())
-                outcome = await describe(trial, findings, may_read, without)
+                with closing(Trial(deps, self._cluster_cidr, _SecretAudit(deps, call))) as trial:
+                    outcome = await _simulate(trial, deps, call, question, apply_scenario)
         finally:
             self._in_flight -= Counter([user])
         return json_response(outcome)
+
+
+class _SecretAudit:
+    """Audit log for the copy. It records the requests for Secrets, because "unchanged" confirms a guessed value."""
+
+    def __init__(self, deps: ApiDeps, call: Call) -> None:
+        self._deps = deps
+        self._call = call
+        sender = authenticate(call.request, deps.verifier, deps.is_master, deps.trust).user
+        self._by = sender if sender != call.identity.user else ""
+
+    def record(self, entry: AuditEntry) -> None:
+        if self._deps.audit is not None and entry.resource == "secrets":
+            self._deps.audit.record(
+                msgspec.structs.replace(
+                    entry,
+                    time=self._deps.clock.now(),
+                    by=self._by,
+                    address=self._call.request.remote,
+                    path=self._call.request.path,
+                    dry_run=entry.verb != "get",
+                    revision=self._deps.store.revision,
+                )
+            )
+
+
+async def _simulate(
+    trial: Trial, deps: ApiDeps, call: Call, question: Question, apply_scenario: ApplyScenario
+) -> TrialOutcome:
+    findings = TrialFindings()
+    with trio.move_on_after(limits.WHATIF_SECONDS) as scope:
+        try:
+            await trial.begin()
+            await apply_scenario(trial, findings=findings)
+        except TrialLimitExceeded as error:
+            findings.limit = str(error)
+    if scope.cancelled_caught:
+        findings.limit = f"limit of {limits.WHATIF_SECONDS} s"
+    without = question.nodes if isinstance(question, Drain | Lose) else ()
+    may_read = partial(_may_read, call)
+    if isinstance(question, Lose):
+        findings.notes += lost_volume_notes(deps.store.view(), without, may_read, deps.clock.now())
+    return await describe(trial, findings, may_read, without)
 
 
 async def _prepare_scenario(deps: ApiDeps, call: Call, question: Question) -> ApplyScenario:

@@ -17,7 +17,7 @@ from orchestr8.manifests import manifest_text
 from orchestr8.manifests.manifest_text import Manifest
 from orchestr8.manifests.user_fields import authored_part, with_server_part
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
+from orchestr8.master.apiserver.formats.manifests import read_manifests
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected, is_autoscaled
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.node.node_lifecycle import is_mass_failure
@@ -63,7 +63,7 @@ class Apply(_Question, frozen=True, tag="apply"):
     An object with a resourceVersion, such as a dry run returns, is treated as complete and replaces the stored one.
     """
 
-    objects: tuple[dict[str, Any], ...] = ()
+    objects: msgspec.Raw = msgspec.Raw(b"[]")
     text: str = ""
     namespace: str = "default"
 
@@ -178,11 +178,9 @@ async def add(trial: Trial, question: Add, target: ResourceTarget, caller: Ident
 
 async def manifests_of(question: Apply) -> list[Manifest]:
     """Parse and return the scenario's objects. Raises BadRequest."""
-    text = question.text.encode() or msgspec.json.encode(
-        {"apiVersion": "v1", "kind": "List", "items": question.objects}
-    )
+    text = question.text.encode() or b'{"apiVersion":"v1","kind":"List","items":%b}' % bytes(question.objects)
     try:
-        manifests = await run_in_thread_if_large(len(text), lambda: manifest_text.parse(text, "manifest"))
+        manifests = await read_manifests(text, "manifest")
     except manifest_text.ManifestError as error:
         raise BadRequest(error.message) from error
     if not 0 < len(manifests) <= limits.WHATIF_OBJECTS:
@@ -196,6 +194,7 @@ async def apply(
     """Write the objects with the caller's own permissions."""
     client = ObjectClient.acting_as(trial.deps, caller)
     for manifest in manifests:
+        await trial.checkpoint()
         place, reason = manifest.namespace, ""
         try:
             target, document = client.place(manifest, namespace)

@@ -25,14 +25,23 @@ from orchestr8.api import kinds
 from orchestr8.api.machinery import selectors
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice
 from orchestr8.api.pods.pod import Pod
-from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error, from_code
+from orchestr8.errors import (
+    AlreadyExists,
+    Conflict,
+    LimitExceeded,
+    NotFound,
+    Orchestr8Error,
+    TooManyRequests,
+    from_code,
+)
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
-from orchestr8.master.apiserver.deps import ApiDeps, WatchStream
+from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder, WatchStream
+from orchestr8.master.apiserver.fairness.budget import decoded_size, hold_memory
 from orchestr8.master.controller_registry import ControllerSettings, controllers
 from orchestr8.master.controllers import Controller, Moment
 from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
-from orchestr8.master.controllers.transactions import transactions, within_namespace_limits
+from orchestr8.master.controllers.transactions import lazy_transactions, within_namespace_limits
 from orchestr8.master.policy.disruption import eviction_allowance
 from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.cycle import schedule
@@ -55,7 +64,7 @@ _FAILED_CREATE_PREFIX = "Error creating: "
 
 
 class TrialLimitExceeded(Exception):
-    """Raised when a trial has written more than limits.WHATIF_WRITES objects."""
+    """Raised when a trial has written too much. The message names the limit."""
 
 
 class _TrialClock(Clock):
@@ -73,10 +82,10 @@ class Trial:
 
     ``before`` is the original state. ``pods`` holds the latest version of each changed pod, by UID, in order of first
     change. ``fewest_endpoints`` holds each Service's lowest endpoint count. ``refusals`` explains why workloads' pods
-    were rejected.
+    were rejected. ``audit`` receives the entries of the requests to the copy.
     """
 
-    def __init__(self, real: ApiDeps, cluster_cidr: str) -> None:
+    def __init__(self, real: ApiDeps, cluster_cidr: str, audit: AuditRecorder | None = None) -> None:
         view = real.store.view()
         self.before = State.copy_of(view, kinds.LEVEL).view()
         self.pods: dict[str, Pod] = {}
@@ -87,7 +96,7 @@ class Trial:
         self._state = State.copy_of(view, kinds.LEVEL)
         self._workers = Workers(view)
         clock = _TrialClock(real.clock.now(), self._workers)
-        self.deps = replace(real, store=self, clock=clock, audit=None, quota_locks=WeakValueDictionary(), real=real)
+        self.deps = replace(real, store=self, clock=clock, audit=audit, quota_locks=WeakValueDictionary(), real=real)
         self.detector = FailureDetector(self._workers, LONG_AGO_SECONDS, real.eviction_seconds)
         settings = ControllerSettings(
             cluster_cidr=cluster_cidr,
@@ -105,6 +114,7 @@ class Trial:
         self._nodes = self._workers.controller(), KeyQueue(0.0)
         self._waiting = SchedulingQueue()
         self._changed_services: set[Key] = set()
+        self._is_out_of_memory = False
 
     async def begin(self) -> None:
         """Build the scheduler cache, and queue the pods that are already pending or terminating."""
@@ -114,6 +124,10 @@ class Trial:
                 self._waiting.add(pod)
             elif pod.is_terminating:
                 self._nodes[1].add(Key("Pod", *pod.key))
+
+    def close(self) -> None:
+        """Free the copy now. It is part of reference cycles, which the garbage collector of an idle master ignores."""
+        vars(self).clear()
 
     # -- Store interface for the API server --
 
@@ -132,7 +146,12 @@ class Trial:
 
     async def propose(self, txn: Txn) -> Result:
         await trio.lowlevel.checkpoint()
-        (result,) = self._state.apply(encode_batch([txn]))
+        entry = encode_batch([txn])
+        try:
+            hold_memory(decoded_size(entry))
+        except (LimitExceeded, TooManyRequests):  # raising would look as if the cluster had rejected the write
+            self._is_out_of_memory = True
+        (result,) = self._state.apply(entry)
         if result.error:
             raise from_code(result.error, result.message)
         for change in self._state.since(self.cache.revision):
@@ -201,7 +220,7 @@ class Trial:
         """Reconcile each due key of one controller once."""
         keys = list(iter(functools.partial(queue.pop, self._workers.seconds), None))
         for key in keys:
-            await self._checkpoint()
+            await self.checkpoint()
             view, now = self.view(), self.now
             plan = within_namespace_limits(view, key, controller.decide(view, key, now), now.wall)
             queue.done(key, now.monotonic_seconds)
@@ -209,7 +228,8 @@ class Trial:
                 queue.add_at(key, now.monotonic_seconds + max(0.01, (plan.wake_at - now.wall).total_seconds()))
             refusal = next((each.message for each in plan.events if each.reason == "FailedCreate"), "")
             try:
-                for txn in transactions(view, key, plan, now.wall, self.deps.names, self.deps.eviction_seconds):
+                for txn in lazy_transactions(view, key, plan, now.wall, self.deps.names, self.deps.eviction_seconds):
+                    await self.checkpoint()
                     await self.propose(await admit_pods(self.deps, controller.name, txn))
             except (Conflict, AlreadyExists, NotFound):
                 queue.add_at(key, now.monotonic_seconds + 1)
@@ -222,7 +242,7 @@ class Trial:
         return bool(keys)
 
     async def _schedule(self) -> None:
-        await self._checkpoint()
+        await self.checkpoint()
         allowance = functools.partial(eviction_allowance, self.view(), self.now.wall)
         plan = schedule(next_round(self._waiting, self.cache), self.cache, 0, allowance)
         decisions = binding_decisions(plan, self.view())
@@ -231,15 +251,19 @@ class Trial:
             self._waiting.add_unschedulable(pod, refusal.retry_events)
             decisions.append(pending_decision(pod, refusal, nominations.get(pod.key)))
         for decision in decisions:
+            await self.checkpoint()
             step = transaction_step(decision, self.view(), self.now.wall, self.deps.names)
             if step is not None:
                 await self.propose(transaction("", [_without_events(step)]))
             elif decision.node_name:  # another pod in this round took its volume
                 self._waiting.add(self.cache.pods[decision.pod.key])
 
-    async def _checkpoint(self) -> None:
+    async def checkpoint(self) -> None:
+        """Yield to other tasks. Raises TrialLimitExceeded."""
+        if self._is_out_of_memory:
+            raise TrialLimitExceeded(f"limit on memory (at most {limits.WHATIF_MEMORY_BYTES // limits.MIB} MiB)")
         if self.revision - self.before.revision > limits.WHATIF_WRITES:
-            raise TrialLimitExceeded
+            raise TrialLimitExceeded(f"limit of {limits.WHATIF_WRITES} writes")
         await trio.lowlevel.checkpoint()
 
     def _apply_change(self, change: Change) -> None:

@@ -16,6 +16,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import TooManyRequests
+from orchestr8.master.apiserver.fairness.budget import current_budget
 from orchestr8.master.apiserver.fairness.queues import FairQueues, QueuedRequest, RequestFlow
 
 T = TypeVar("T")
@@ -26,10 +27,12 @@ class FairExecutor:
 
     Steps are measured in CPU time with ``processor_seconds``. With wall-clock time, other processes on a busy host
     would use up the round's budget, and each write would end up in its own log entry instead of being batched.
+    ``held_bytes`` is the memory that each account's requests have reserved (budget.py).
     """
 
     def __init__(self, processor_seconds: Callable[[], float]) -> None:
         self._processor_seconds = processor_seconds
+        self.held_bytes: dict[str, int] = {}
         self._queues = FairQueues()
         self._rounds = _Rounds()
         trio.lowlevel.add_instrument(self._rounds)
@@ -55,7 +58,7 @@ class FairExecutor:
     @types.coroutine
     def run_steps(self, request: QueuedRequest, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
         """Drive a coroutine, waiting for the request's turn before each step."""
-        outcome = None
+        outcome, budget = None, current_budget.get()
         while True:
             while not self._queues.may_run(request, self._rounds.count):
                 yield from self._wait(request, new=False).__await__()
@@ -66,7 +69,10 @@ class FairExecutor:
                 result: T = end.value
                 return result
             finally:
-                self._queues.finish_step(request, self._processor_seconds() - started)
+                seconds = self._processor_seconds() - started
+                self._queues.finish_step(request, seconds)
+                if budget is not None:
+                    budget.charge_cpu(seconds)
                 if self._queues.has_waiting:
                     self._wake_dispatched()
             outcome = yield waits_for
@@ -123,8 +129,23 @@ async def run_fairly(work: Coroutine[Any, Any, T]) -> T:
     return await executor.run_steps(QueuedRequest(flow), work)
 
 
+class TimeSlice:
+    """Divides a long computation in the event loop into steps. Call ``pause_if_due`` between small units of work."""
+
+    def __init__(self, processor_seconds: Callable[[], float]) -> None:
+        self._processor_seconds = processor_seconds
+        self._started = processor_seconds()
+
+    async def pause_if_due(self) -> None:
+        if self._processor_seconds() - self._started >= limits.HTTP_ROUND_SECONDS:
+            await trio.lowlevel.checkpoint()
+            self._started = self._processor_seconds()
+
+
 def charge_requester(seconds: float) -> None:
-    """Charge the current request's client for CPU time that was spent in a thread."""
+    """Charge the current request and its client for CPU time that was spent in a thread."""
+    if (budget := current_budget.get()) is not None:
+        budget.charge_cpu(seconds)
     current = _current.get()
     if current is not None:
         executor, flow = current

@@ -8,25 +8,24 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from itertools import islice
 from typing import Any, TypeVar
 
 import msgspec
-import trio
 
 from orchestr8 import limits
 from orchestr8.api.encoding import codec
 from orchestr8.errors import BadRequest
 from orchestr8.manifests import yaml_values
-from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
+from orchestr8.master.apiserver.fairness.threads import run_in_thread, run_in_thread_if_large
 from orchestr8.master.apiserver.formats import protobuf
-from orchestr8.master.apiserver.messages import HttpError, Request
+from orchestr8.master.apiserver.formats.json_size import check_json_size
+from orchestr8.master.apiserver.messages import HttpError, Request, too_large
 
 JSON = "application/json"
 YAML = "application/yaml"
 
 T = TypeVar("T")
-
-_YAML_THREADS = trio.CapacityLimiter(2)
 
 
 class Body(msgspec.Struct, frozen=True):
@@ -68,7 +67,11 @@ async def read(request: Request) -> Body:
 async def read_config(body: bytes) -> Body:
     """Parse the body of a server-side apply, which is JSON (from most clients) or YAML."""
     if body.lstrip().startswith(b"{"):
-        return await read_json(body)
+        try:
+            return await read_json(body)
+        except BadRequest:  # a YAML mapping in flow style starts the same way
+            if len(body) > limits.YAML_BYTES:
+                raise
     return await _read_yaml(body)
 
 
@@ -80,7 +83,7 @@ async def _read_yaml(body: bytes) -> Body:
         repeated.extend((line, key) for index, (key, _, line) in enumerate(pairs) if index != first[key])
         return _object_of(pairs)
 
-    value = await trio.to_thread.run_sync(load_yaml, body, object_of, limiter=_YAML_THREADS)
+    value = await run_in_thread(partial(load_yaml, body, object_of))
     lines = tuple(f'line {line}: key "{key}" already set in map' for line, key in sorted(repeated))
     return Body(value, tuple(codec.check_depth(value)), lines)
 
@@ -105,6 +108,7 @@ def as_object(value: Any) -> dict[str, Any]:
 
 
 def _load_json(body: bytes) -> Body:
+    check_json_size(body)
     value, duplicates = codec.load_json(body)
     return Body(value, tuple(duplicates))
 
@@ -116,19 +120,14 @@ def load_yaml(body: bytes, object_of: Callable[[yaml_values.Pairs], dict[str, An
     HttpError 413 if the body is too large.
     """
     if len(body) > limits.YAML_BYTES:
-        raise HttpError(
-            413,
-            "RequestEntityTooLarge",
-            f"a YAML body is limited to {limits.YAML_BYTES} bytes, but this one has {len(body)}: send JSON",
-        )
+        raise too_large(f"a YAML body is limited to {limits.YAML_BYTES} bytes, but this one has {len(body)}: send JSON")
     try:
         documents = list(
-            yaml_values.documents(
-                body.decode(),
-                depth=limits.JSON_DEPTH,
-                values=limits.YAML_NODES,
-                aliases=False,
-                object_of=object_of,
+            islice(
+                yaml_values.documents(
+                    body.decode(), depth=limits.JSON_DEPTH, values=limits.YAML_NODES, aliases=False, object_of=object_of
+                ),
+                2,
             )
         )
     except UnicodeDecodeError as error:

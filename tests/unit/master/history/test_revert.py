@@ -1,10 +1,13 @@
 import base64
 import dataclasses
+import itertools
 from types import SimpleNamespace
 
 import pytest
 import trio
 
+from orchestr8.manifests import diff, export
+from orchestr8.master.history import revert
 from tests.support.history.cluster import ANN, BOB, DEPLOYMENTS, MERGE, VIEWER, deployment, establish_definitions
 
 WEB = "deployments.apps/default/web"
@@ -257,3 +260,41 @@ async def test_revert_keeps_fields_that_the_cluster_assigned_later(api):
     await api.revert("persistentvolumeclaims/default/data", to=claim["metadata"]["resourceVersion"])
     live = await api.request("GET", f"{claims}/data")
     assert (live["spec"]["volumeName"], "labels" in live["metadata"]) == ("v", False)
+
+
+@pytest.mark.parametrize("resource", ["secrets", "secret", "Secret", "SECRETS", "secrets."])
+async def test_every_spelling_of_secrets_is_audited_as_secrets(api, resource):
+    created = await api.request("POST", "/api/v1/namespaces/default/secrets", secret(b"first"))
+    recorded = []
+    api.deps = dataclasses.replace(api.deps, audit=SimpleNamespace(record=recorded.append))
+    api.serve()
+    for what in ("object", "diff", "revisions"):
+        await api.read(what, f"{resource}/default/key", revision=created["metadata"]["resourceVersion"])
+    assert [(each.verb, each.resource, each.name) for each in recorded] == [("get", "secrets/history", "key")] * 3
+
+
+async def test_reverting_a_namespace_yields_between_objects(api, monkeypatch):
+    await api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "shop"}})
+    for number in range(200):
+        await api.request("POST", "/apis/apps/v1/namespaces/shop/deployments", deployment(f"web{number}"))
+    await api.request("DELETE", "/api/v1/namespaces/shop")
+    api.empty_namespace("shop")
+    calls = []
+
+    def counted(function):
+        return lambda *arguments: calls.append(function) or function(*arguments)
+
+    # Each of these expensive calls counts as a millisecond of CPU time.
+    monkeypatch.setattr(api.deps.clock, "processor_seconds", lambda: len(calls) / 1000)
+    monkeypatch.setattr(export, "as_manifest", counted(export.as_manifest))
+    monkeypatch.setattr(revert, "authored_part", counted(revert.authored_part))
+    monkeypatch.setattr(diff, "as_yaml_pair", counted(diff.as_yaml_pair))
+    marks = [0]
+
+    class Steps(trio.abc.Instrument):
+        def after_task_step(self, task):
+            marks.append(len(calls))
+
+    trio.lowlevel.add_instrument(Steps())
+    assert len((await api.revert("namespaces//shop"))["steps"]) == 201
+    assert len(calls) > 1_000 and max(after - before for before, after in itertools.pairwise(marks)) <= 12

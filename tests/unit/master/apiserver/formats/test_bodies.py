@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestr8 import limits
+from orchestr8.api.encoding import codec
 from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.formats import protobuf
 from orchestr8.master.apiserver.formats.bodies import load_yaml
@@ -174,3 +175,24 @@ def test_flags(text: str, wanted: bool) -> None:
 def test_malformed_query_is_a_bad_request(text: str) -> None:
     with pytest.raises(BadRequest):
         Query.parse(text)
+
+
+async def test_server_side_apply_accepts_yaml_in_flow_style():
+    api, path = Api(), f"{CONFIG_MAPS}/x?fieldManager=test"
+    how = {"content_type": "application/apply-patch+yaml"}
+    body = b" {apiVersion: v1, kind: ConfigMap, metadata: {name: x}, data: {a: b}}"
+    assert (await api.request("PATCH", path, body, **how))["data"] == {"a": "b"}
+    answer = await api.call("PATCH", path, body[:-1], **how)
+    assert answer.status == 400 and "a bracket is not closed" in answer.value["message"]
+
+
+async def test_number_of_json_containers_is_limited_but_brackets_in_strings_are_not():
+    api, count = Api(), limits.JSON_CONTAINERS
+    answer = await api.call("POST", CONFIG_MAPS, config_map() | {"unknown": [[]] * count})
+    assert answer.status == 413 and "limit of 300000 JSON lists and maps" in answer.value["message"]
+    await api.request("POST", CONFIG_MAPS, config_map(a='\\"' + "[{" * count + "\\", b="[["))
+
+
+def test_paths_of_duplicate_keys_are_bounded():
+    _, duplicates = codec.load_json(b'{"%b":[%b0]}' % (b"k" * 100_000, b'{"a":1,"a":1},' * 20_000))
+    assert duplicates and sum(map(len, duplicates)) < 11 * limits.MIB
