@@ -11,6 +11,9 @@ from __future__ import annotations
 import datetime as dt
 import functools
 import hashlib
+import math
+from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -18,9 +21,10 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.errors import LimitExceeded, Unauthenticated
+from orchestr8.errors import Unauthenticated
 from orchestr8.master.access import service_accounts
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.fairness.budget import account_of
 from orchestr8.pki import bearer_tokens
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.ca import base64url
@@ -30,13 +34,16 @@ from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Update
 from orchestr8.store.view import View
 
-LOGOUTS = Key("ConfigMap", "kube-system", "orchestr8-logouts")  # login ID -> expiry of the entry and hash of the user
+# Maps a login ID to the entry's expiry and a hash of the user. When there are too many of those, it maps a hash of the
+# user or account to the entry's expiry and a cutoff: every login that started by then is logged out.
+LOGOUTS = Key("ConfigMap", "kube-system", "orchestr8-logouts")
 
 
 class BrowserLogin(msgspec.Struct, frozen=True, omit_defaults=True):
     """The claims of a credential, without its secret. ``ends`` is its expiry time.
 
-    ``signer`` is the serial number of the CA that signed ``token``.
+    ``signer`` is the serial number of the CA that signed ``token``. ``started`` is 0 if an older version issued the
+    session.
     """
 
     id: str
@@ -44,6 +51,7 @@ class BrowserLogin(msgspec.Struct, frozen=True, omit_defaults=True):
     certificate: PeerCertificate | None = None
     token: bearer_tokens.BearerToken | None = None
     signer: str = ""
+    started: float = 0.0
 
 
 class BrowserSession(msgspec.Struct, frozen=True):
@@ -68,9 +76,36 @@ def read_session(authorities: Authorities, cookie: str, key: str, now: dt.dateti
 
 def identity_of(login: BrowserLogin, trust: Trust, view: View, now: dt.datetime) -> Identity:
     """Return the identity of a login. Raises Unauthenticated after a logout, or if its credential was revoked."""
-    logouts = view.get(ConfigMap, LOGOUTS.namespace, LOGOUTS.name)
-    if logouts is not None and login.id in logouts.data:
+    identity, logouts = _credential_identity(login, trust, view, now), _logouts(view)
+    if login.id in logouts or login.started <= _cutoff(identity.user, logouts):
         raise Unauthenticated("this session was logged out")
+    return identity
+
+
+def start_time(user: str, view: View, now: dt.datetime) -> float:
+    """Return ``started`` for a new login. It is after the user's cutoff, even if the masters' clocks differ."""
+    return max(now.timestamp(), math.nextafter(_cutoff(user, _logouts(view)), math.inf))
+
+
+def _logouts(view: View) -> Mapping[str, str]:
+    stored = view.get(ConfigMap, LOGOUTS.namespace, LOGOUTS.name)
+    return stored.data if stored is not None else {}
+
+
+def _cutoff(user: str, logouts: Mapping[str, str]) -> float:
+    """Return the time up to which all logins of the user were logged out, or -1."""
+    cutoff = -1.0
+    for subject in {user, account_of(user)} if logouts else ():
+        with suppress(KeyError, ValueError):
+            cutoff = max(cutoff, float(logouts[_cutoff_key(subject)].partition(" ")[2]))
+    return cutoff
+
+
+def _cutoff_key(subject: str) -> str:
+    return f"all.{_digest(subject)[:24]}"
+
+
+def _credential_identity(login: BrowserLogin, trust: Trust, view: View, now: dt.datetime) -> Identity:
     if login.certificate is not None:
         trust.check(login.certificate)
         return Identity(login.certificate.common_name, login.certificate.organizations)
@@ -81,22 +116,24 @@ def identity_of(login: BrowserLogin, trust: Trust, view: View, now: dt.datetime)
 
 
 def plan_logout(login: BrowserLogin, user: str, view: View, now: dt.datetime) -> Plan:
-    """Plan to record the logout until all cookies and links of the login have expired. Raises LimitExceeded."""
+    """Plan to record the logout until all cookies and links of the login have expired.
+
+    Above a limit, one entry ends all logins of the user. If the record is full, that entry covers the whole account,
+    because users can create any number of service accounts.
+    """
     stored, seconds = view.get(ConfigMap, LOGOUTS.namespace, LOGOUTS.name), now.timestamp()
     entries = stored.data.items() if stored is not None else ()
     kept = {
         id_: text for id_, text in entries if (until := text.partition(" ")[0]).isdecimal() and float(until) > seconds
     }
     user_suffix = f" {_digest(user)[:12]}"
-    if sum(text.endswith(user_suffix) for text in kept.values()) >= limits.LOGOUTS_PER_USER:
-        raise LimitExceeded(
-            f"cannot record the logout: the limit of {limits.LOGOUTS_PER_USER} recent logouts per user was reached"
-        )
-    if len(kept) >= limits.LOGOUTS_KEPT:
-        raise LimitExceeded(
-            f"cannot record the logout: the cluster's limit of {limits.LOGOUTS_KEPT} recent logouts was reached"
-        )
-    kept[login.id] = f"{seconds + limits.SESSION_IDLE_SECONDS + limits.LOGIN_LINK_SECONDS:.0f}{user_suffix}"
+    until = f"{seconds + limits.SESSION_IDLE_SECONDS + limits.LOGIN_LINK_SECONDS:.0f}"
+    is_full = len(kept) >= limits.LOGOUTS_KEPT
+    if is_full or sum(text.endswith(user_suffix) for text in kept.values()) >= limits.LOGOUTS_PER_USER:
+        cutoff = max(seconds, login.started, _cutoff(user, kept))
+        kept[_cutoff_key(account_of(user) if is_full else user)] = f"{until} {cutoff!r}"
+    else:
+        kept[login.id] = f"{until}{user_suffix}"
     if stored is None:
         return Plan(
             (Create(ConfigMap(metadata=ObjectMeta(namespace=LOGOUTS.namespace, name=LOGOUTS.name), data=kept)),)

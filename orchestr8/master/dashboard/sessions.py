@@ -125,12 +125,17 @@ class BrowserSessions:
             )
         if (halves := session_credentials(request)) is not None:
             return logins.read_session(authorities, halves[1], halves[0], self._now()).login
+        started = logins.start_time(call.identity.user, self._deps.store.view(), self._now())
         if token := request.headers.get("authorization", "").partition(" ")[2].strip():
             expiry, ca = bearer_tokens.read_signed(authorities.certificates, token, _Expiry)
             claims = bearer_tokens.verify(authorities.certificates, token, self._now())
-            return BrowserLogin(self._new_secret(), expiry.exp, token=claims, signer=str(ca.serial_number))
+            return BrowserLogin(
+                self._new_secret(), expiry.exp, token=claims, signer=str(ca.serial_number), started=started
+            )
         assert request.certificate is not None
-        return BrowserLogin(self._new_secret(), request.certificate.not_after, certificate=request.certificate)
+        return BrowserLogin(
+            self._new_secret(), request.certificate.not_after, certificate=request.certificate, started=started
+        )
 
     def _session(self, request: Request, login: BrowserLogin, key: str) -> Response:
         identity, now = with_default_group(self._identity(login)), self._now()

@@ -22,6 +22,7 @@ from tests.support.dashboard.masters import (
 )
 
 ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
+LOGOUTS = "/api/v1/namespaces/kube-system/configmaps/orchestr8-logouts"
 CHROMIUM = "Mozilla/5.0 (X11; Linux x86_64)"
 
 
@@ -143,11 +144,28 @@ async def test_logout_applies_on_every_master_and_its_record_expires(autojump_cl
     assert len((await m1.request("GET", "/api/v1/namespaces/kube-system/configmaps/orchestr8-logouts"))["data"]) == 1
 
 
-async def test_logout_limit_is_per_user(monkeypatch):
-    monkeypatch.setattr(limits, "LOGOUTS_PER_USER", 1)
+async def test_logout_above_the_limit_ends_all_logins_of_that_user(mock_clock):
+    (m1, m2), jo = masters(), certificate("jo", "system:masters")
+    other, root = await log_in(m1, who=jo), await log_in(m1, who=ROOT)
+    for number in range(1, limits.LOGOUTS_PER_USER + 4):
+        browser = await log_in(m1, who=jo)
+        link = (await m1.request("POST", f"{SESSION}/link", **browser.how))["code"]
+        assert await browser.status_at(m2) == 200
+        await m1.request("DELETE", SESSION, **browser.how)
+        assert (await browser.status_at(m2), (await open_link(m1, link)).status) == (401, 401)
+        assert await other.status_at(m2) == (200 if number <= limits.LOGOUTS_PER_USER else 401)
+    assert await root.status_at(m2) == 200
+    assert len((await m1.request("GET", LOGOUTS))["data"]) == limits.LOGOUTS_PER_USER + 1
+
+
+async def test_full_record_of_logouts_grows_by_one_entry_per_account(monkeypatch):
+    monkeypatch.setattr(limits, "LOGOUTS_KEPT", 1)
     m1, _ = masters()
-    browsers = [await log_in(m1, who=who) for who in (certificate("jo"), certificate("jo"), ROOT)]
-    assert [(await m1.call("DELETE", SESSION, **each.how)).status == 200 for each in browsers] == [True, False, True]
+    for user in ("ann", "bob", *(f"system:serviceaccount:shop:robot{number}" for number in range(3))):
+        browser = await log_in(m1, who=certificate(user))
+        await m1.request("DELETE", SESSION, **browser.how)
+        assert await browser.status_at(m1) == 401
+    assert len((await m1.request("GET", LOGOUTS))["data"]) == 3
 
 
 async def test_session_lists_the_namespaces_of_the_users_bindings():
