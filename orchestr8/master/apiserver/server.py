@@ -178,6 +178,8 @@ class HttpServer:
                 await connection.serve()
         except ClientGone:
             pass  # the client has disconnected
+        except Exception as error:  # noqa: BLE001 - otherwise one client could stop each master in turn
+            get_logger().error("closing a connection after an unexpected error", remote=remote, exc_info=error)
         finally:
             del self._connections[connection]
             with trio.move_on_after(limits.HTTP_CLOSE_SECONDS, shield=True):

@@ -156,6 +156,7 @@ class HttpConnection:
         if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:
             return False
         self._http.start_next_cycle()
+        self._request_head = None  # otherwise an error response after a HEAD request would lack its body
         self._has_buffered_request = bool(self._http.trailing_data[0])
         return True
 
@@ -187,6 +188,8 @@ class HttpConnection:
         if not isinstance(head, h11.Request):
             return None
         self._request_head = head
+        if head.method == b"CONNECT":  # any successful response would turn the connection into a tunnel
+            raise HttpError(405, "MethodNotAllowed", "CONNECT is not supported: this server is not a proxy")
         method, target = head.method.decode("ascii"), head.target.decode("ascii")
         request = build_request(method, target, parse_headers(head), b"", self._certificate, self._remote)
         drops_body = False
