@@ -165,7 +165,7 @@ def _values(part: str, source: str, line: int, usage: yaml_values.Usage) -> Iter
             _check_depth(value, _MAX_DEPTH)
             if part.find("\\u", begin, end) >= 0:
                 json.dumps(value, ensure_ascii=False).encode()  # rejects lone surrogates, which cannot be encoded
-        except (ValueError, RecursionError):
+        except (ValueError, OverflowError, RecursionError):
             yield from _yaml(part[begin:], source, line, usage)
             return
         _count_document(usage, source, line)

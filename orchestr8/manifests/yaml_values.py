@@ -228,25 +228,32 @@ class _Reader:
         self._depth, self._values, self._aliases = depth, values, aliases
         self._object_of = object_of
         self._usage = usage
-        self._anchors: dict[str, tuple[Any, int, int]] = {}  # the value, and its size in values and characters
+        self._anchors: dict[str, tuple[Any, int, int, int]] = {}  # the value, and its values, characters and levels
         self._counted = self._chars = 0
+        self._deepest = 0  # the depth of the deepest list or object in the current value
 
     def documents(self) -> Iterator[tuple[int, Any]]:
-        for event in self._events:
-            if isinstance(event, yaml.DocumentStartEvent):
-                self._anchors.clear()
-                self._counted = 0
-                first = next(self._events)
-                yield _line(first), self._value(first, 1)
+        line = 1
+        try:
+            for event in self._events:
+                if isinstance(event, yaml.DocumentStartEvent):
+                    self._anchors.clear()
+                    self._counted, line = 0, _line(event)
+                    first = next(self._events)
+                    yield _line(first), self._value(first, 1)
+        except UnicodeDecodeError as error:  # libyaml does not check it fully, and PyYAML gives no position
+            raise YamlError(line, "a tag in this document has %-escapes that are not UTF-8: remove the tag") from error
 
     def _value(self, event: Any, depth: int) -> Any:
         if isinstance(event, yaml.AliasEvent):
-            return self._expand_alias(event)
-        before, chars_before = self._counted, self._chars
+            return self._expand_alias(event, depth)
+        before, chars_before, deepest_before = self._counted, self._chars, self._deepest
+        self._deepest = depth
         self._count(event, 1)
         if isinstance(event, yaml.ScalarEvent):
             value = _scalar(event)
             self._chars += len(event.value)
+            self._deepest = depth - 1
         elif depth > self._depth:
             raise YamlError(_line(event), f"nested deeper than {self._depth} levels")
         elif isinstance(event, yaml.SequenceStartEvent):
@@ -256,7 +263,9 @@ class _Reader:
         else:
             value = self._mapping(depth)
         if event.anchor:
-            self._anchors[event.anchor] = value, self._counted - before, self._chars - chars_before
+            levels = self._deepest - depth + 1
+            self._anchors[event.anchor] = value, self._counted - before, self._chars - chars_before, levels
+        self._deepest = max(self._deepest, deepest_before)
         return value
 
     def _mapping(self, depth: int) -> dict[str, Any]:
@@ -285,14 +294,17 @@ class _Reader:
             pairs = [pair for at, pair in enumerate(pairs) if at >= valid_from.get(pair[0], 0)]
         return self._object_of(pairs)
 
-    def _expand_alias(self, event: Any) -> Any:
+    def _expand_alias(self, event: Any, depth: int) -> Any:
         if not self._aliases:
             raise YamlError(_line(event), "aliases are not accepted")
         if event.anchor not in self._anchors:
             raise YamlError(
                 _line(event), f"*{event.anchor}: the anchor is not defined earlier, or the alias contains itself"
             )
-        value, count, chars = self._anchors[event.anchor]
+        value, count, chars, levels = self._anchors[event.anchor]
+        self._deepest = max(self._deepest, depth - 1 + levels)
+        if self._deepest > self._depth:
+            raise YamlError(_line(event), f"nested deeper than {self._depth} levels after *{event.anchor} is expanded")
         self._count(event, count)
         self._chars += chars
         self._usage.add_repeated(chars + count * _VALUE_CHARS, _line(event))
