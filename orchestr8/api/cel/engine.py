@@ -28,6 +28,13 @@ class EvaluationFailed(Orchestr8Error):
     code = "EvaluationFailed"
 
 
+COST_LIMIT_EXCEEDED = "operation cancelled: actual cost limit exceeded"
+
+
+def _no_time_limit() -> None:
+    """Let an evaluation run until it reaches its cost limit."""
+
+
 @dataclass(frozen=True, slots=True)
 class Expression:
     """A compiled expression.
@@ -40,13 +47,23 @@ class Expression:
     type_name: str
     used_variables: frozenset[str]
 
-    def evaluate(self, variables: Mapping[str, Any]) -> Any:
-        """Return the expression's value, as a type from values.py. Raises EvaluationFailed."""
-        return _within_budget(lambda: self._run(dict(variables)))
+    def evaluate(
+        self,
+        variables: Mapping[str, Any],
+        check_cpu_time: Callable[[], None] = _no_time_limit,
+        cost_limit: int = cost.LIMIT,
+    ) -> Any:
+        """Return the expression's value, as a type from values.py. Raises EvaluationFailed.
 
-    def evaluate_to_json(self, variables: Mapping[str, Any]) -> Any:
+        ``check_cpu_time`` is called at the start and every few milliseconds, and may raise to abort the evaluation.
+        """
+        return _within_budget(lambda: self._run(dict(variables)), check_cpu_time, cost_limit)
+
+    def evaluate_to_json(
+        self, variables: Mapping[str, Any], check_cpu_time: Callable[[], None] = _no_time_limit
+    ) -> Any:
         """Return the expression's value as a plain JSON deep copy. Raises EvaluationFailed."""
-        return _within_budget(lambda: to_json(self._run(dict(variables))))
+        return _within_budget(lambda: to_json(self._run(dict(variables))), check_cpu_time, cost.LIMIT)
 
 
 @lru_cache(_CACHE_SIZE)
@@ -62,6 +79,18 @@ def type_problem(text: str, variables: Mapping[str, Declared], result: str = "",
     except BadRequest as error:
         return f"compilation failed: {error.message}"
     return f"must evaluate to a {result}" if result and type_name not in (result.upper(), "DYN") else ""
+
+
+def estimated_cost(text: str, variables: Mapping[str, Declared]) -> int:
+    """Return the worst-case cost of an expression, or 0 if it is invalid."""
+    from orchestr8.api.cel.estimate import estimate
+    from orchestr8.api.cel.parser import parse
+
+    try:
+        compile_expression(text, tuple(sorted(variables)))
+        return estimate(parse(text), variables).cost
+    except (BadRequest, RecursionError):
+        return 0
 
 
 def _compile(text: str, variables: Mapping[str, Declared], makes_objects: bool) -> Expression:
@@ -112,13 +141,13 @@ def pattern_problem(pattern: str) -> str:
     return ""
 
 
-def _within_budget(evaluate: Callable[[], Any]) -> Any:
-    cost.start()
+def _within_budget(evaluate: Callable[[], Any], check_cpu_time: Callable[[], None], cost_limit: int) -> Any:
+    cost.start(cost_limit, check_cpu_time)
     try:
         return evaluate()
     except (ValueError, OverflowError) as error:
         raise EvaluationFailed(str(error)[:_MESSAGE_CHARS]) from error
     except cost.CostLimitExceeded:
-        raise EvaluationFailed("operation cancelled: actual cost limit exceeded") from None
+        raise EvaluationFailed(COST_LIMIT_EXCEEDED) from None
     except RecursionError:
         raise EvaluationFailed("the expression or its value is nested too deeply") from None

@@ -56,7 +56,7 @@ def schema_rules(schema: JSONSchemaProps | None) -> SchemaRules | None:
 def check_rules(rules: SchemaRules, value: Any, old: Any, pause: Pause) -> FieldErrors:
     """Evaluate all rules for a whole object and collect the errors. ``old`` is the previous object, or NEW.
 
-    ``pause`` is called before each rule and may raise to abort an evaluation that takes too long.
+    ``pause`` is called before and during each rule, and may raise to abort an evaluation that takes too long.
     """
     errors = FieldErrors()
     before = old if old is NEW else to_cel(rules.schema, _without_metadata(old))
@@ -85,15 +85,18 @@ class _RuleEvaluator:
     def __init__(self, errors: FieldErrors, pause: Pause) -> None:
         self._errors = errors
         self._pause = pause
+        self._is_stopped = False
 
     def check(self, rules: SchemaRules, value: Any, old: Any, path: str) -> None:
         if value is None:
             return
         for rule in rules.schema.validations:
+            if self._is_stopped:
+                return
+            self._pause()
             transition = is_transition(rule)
             if (transition and old is NEW and not rule.optional_old_self) or (not transition and same(old, value)):
                 continue
-            self._pause()
             self._evaluate(rule, value, old, path)
         for child, item, before, field_path in _children(rules, value, old, path):
             self.check(child, item, before, field_path)
@@ -101,11 +104,18 @@ class _RuleEvaluator:
     def _evaluate(self, rule: ValidationRule, value: Any, old: Any, path: str) -> None:
         variables = {"self": value, "oldSelf": _old_self(rule, old)}
         try:
-            if _compile_rule(rule).evaluate(variables) is True:
+            if _compile_rule(rule).evaluate(variables, self._pause) is True:
                 return
-            why = _failure_message(rule, variables)
+            why = _failure_message(rule, variables, self._pause)
         except EvaluationFailed as error:
-            why = f"{error.message} evaluating rule: {(rule.message or rule.rule).strip()}"
+            name = (rule.message or rule.rule).strip()
+            why = f"{error.message} evaluating rule: {name}"
+            if error.message == engine.COST_LIMIT_EXCEEDED:
+                self._is_stopped = True
+                why = (
+                    f"'{error.message}': no further validation rules will be run due to call cost exceeds limit"
+                    f" for rule: {name}"
+                )
         item_path = f"{path}{rule.field_path or ''}".removeprefix(".")
         match rule.reason:
             case "FieldValueForbidden":
@@ -155,10 +165,10 @@ def _compile_message(rule: ValidationRule) -> Expression:
     return compile_expression(rule.message_expression or "", VARIABLES)
 
 
-def _failure_message(rule: ValidationRule, variables: dict[str, Any]) -> str:
+def _failure_message(rule: ValidationRule, variables: dict[str, Any], pause: Pause) -> str:
     if rule.message_expression:
         try:
-            message = _compile_message(rule).evaluate(variables)
+            message = _compile_message(rule).evaluate(variables, pause)
         except EvaluationFailed:
             message = ""
         if isinstance(message, str) and message.strip() and "\n" not in message:

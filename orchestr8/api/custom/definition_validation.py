@@ -16,6 +16,7 @@ from orchestr8.api.custom.definition import (
     CustomResourceDefinitionVersion,
     storage_version,
 )
+from orchestr8.api.custom.rule_costs import check_rule_costs
 from orchestr8.api.custom.rule_types import check_rule_types
 from orchestr8.api.custom.structural import check_schema, find
 from orchestr8.api.fields import change, fill
@@ -82,7 +83,7 @@ def check_definition_update(errors: FieldErrors, old: CustomResourceDefinition, 
     Objects are looked up by group, kind and scope, and may be in any version that was ever the storage version.
     """
     if new.spec != old.spec:
-        check_rule_types(errors, new, old)
+        _check_new_rules(errors, new, old)
     if has_condition(old, "Established"):
         for field, before, after in (
             ("scope", old.spec.scope, new.spec.scope),
@@ -98,6 +99,14 @@ def check_definition_update(errors: FieldErrors, old: CustomResourceDefinition, 
                 version,
                 "must appear in spec.versions: objects may be stored in this version",
             )
+
+
+def _check_new_rules(
+    errors: FieldErrors, new: CustomResourceDefinition, old: CustomResourceDefinition | None = None
+) -> None:
+    for check in (check_rule_types, check_rule_costs):
+        if not errors.causes:  # each check would repeat the errors of the previous one
+            check(errors, new, old)
 
 
 def check_group(errors: FieldErrors, definition: CustomResourceDefinition, served: Collection[str]) -> None:
@@ -220,7 +229,7 @@ KINDS: tuple[Kind, ...] = (
         generation=True,
         defaults=default_definition,
         validate=check_definition,
-        validate_new=check_rule_types,
+        validate_new=_check_new_rules,
         validate_update=check_definition_update,
     ),
 )

@@ -8,18 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from orchestr8.api.cel.engine import type_problem
-from orchestr8.api.cel.schema_types import schema_type
-from orchestr8.api.cel.static_types import Declared
-from orchestr8.api.cel.values import Optional
+from orchestr8.api.cel.schema_types import rule_variables, schema_type
 from orchestr8.api.custom.definition import CustomResourceDefinition, JSONSchemaProps, schemas_of
 from orchestr8.api.validation.field_errors import FieldErrors
 
 
-def check_rule_types(
-    errors: FieldErrors, new: CustomResourceDefinition, old: CustomResourceDefinition | None = None
-) -> None:
-    if errors.causes:  # the same errors would be reported twice
-        return
+def check_rule_types(errors: FieldErrors, new: CustomResourceDefinition, old: CustomResourceDefinition | None) -> None:
     stored = {
         (rule.rule, rule.message_expression)
         for _, schema, _ in (_with_rules(old) if old is not None else ())
@@ -31,7 +25,7 @@ def check_rule_types(
             if (rule.rule, rule.message_expression) in stored:
                 continue
             self_type = self_type or schema_type(schema, is_root=is_root)
-            variables = {"self": self_type, "oldSelf": Declared(Optional.TYPE) if rule.optional_old_self else self_type}
+            variables = rule_variables(self_type, rule)
             texts = (("rule", rule.rule, "bool"), ("messageExpression", rule.message_expression, "string"))
             for field, text, result in texts:
                 if text and (problem := type_problem(text, variables, result)):

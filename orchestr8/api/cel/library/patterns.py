@@ -29,6 +29,7 @@ def compile_pattern(pattern: str) -> Any:
 
 def _find_all(text: str, pattern: str, count: int = -1) -> list[str]:
     cost.charge_text((len(text) + 1) * (len(pattern) // _PATTERN_CHARS_PER_UNIT))
+    cost.check_cpu_time()  # a short pattern such as \pL{1000} compiles slowly
     search, data = compile_pattern(pattern).search, text.encode()
     found: list[str] = []
     position, last_end = 0, -1

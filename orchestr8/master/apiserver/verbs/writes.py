@@ -16,7 +16,16 @@ import trio
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, with_metadata
-from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, NotFound, Orchestr8Error, TooManyRequests
+from orchestr8.errors import (
+    AlreadyExists,
+    BadRequest,
+    Conflict,
+    Forbidden,
+    Invalid,
+    NotFound,
+    Orchestr8Error,
+    TooManyRequests,
+)
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import HttpError
@@ -33,7 +42,6 @@ from orchestr8.store.view import View
 
 _ATTEMPTS = 8
 _AUTHOR_CHARS = 256  # an impersonated name can be as long as a header
-_NON_RETRYABLE = (BadRequest, HttpError)  # not retried: newer state would not help, and a webhook's denial is final
 
 
 class Written(msgspec.Struct, frozen=True):
@@ -99,7 +107,7 @@ async def create(
             charge = partial(_charged_objects, target, None, obj)
             charged = charge(view)
         except Orchestr8Error as error:
-            if is_current or isinstance(error, _NON_RETRYABLE):
+            if is_current or _is_final(error):
                 raise
             continue
         body = await encode_object(await conversion.to_storage_version(deps, target.kind, obj))
@@ -139,7 +147,7 @@ async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, 
     for _ in range(_ATTEMPTS):
         (current,) = await conversion.to_requested_version(deps, target.kind, [stored])
         view = deps.store.view()
-        old, has_changed = current.obj, False
+        old, has_changed, has_failed = current.obj, False, False
         charge: Charges | None = None
         to_store: Any = None  # ``new`` in its storage version
         try:
@@ -155,9 +163,9 @@ async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, 
             if has_changed and not isinstance(new, Removed):
                 to_store = await conversion.to_storage_version(deps, target.kind, new)
         except Orchestr8Error as error:
-            if is_current or isinstance(error, _NON_RETRYABLE):
+            if is_current or _is_final(error):
                 raise
-            new = old
+            new, has_failed = old, True
         if not has_changed or dry_run:
             if is_current:
                 return _unwritten(current, old, new)
@@ -174,12 +182,22 @@ async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, 
         newest = deps.store.view().stored(*target.key)
         if newest is None:
             raise NotFound(f'{target.resource} "{target.name}" not found')
+        if not (has_changed or has_failed) and newest.revision == stored.revision:
+            return _unwritten(current, old, new)  # deciding again would call the webhooks a second time
         stored, is_current = newest, True
     raise Conflict(
         f'Operation cannot be fulfilled on {target.resource} "{target.name}": the object is being modified '
         "concurrently; "
         "please try again"
     )
+
+
+def _is_final(error: Orchestr8Error) -> bool:
+    """Return whether newer state would not help. A webhook's denial is final too.
+
+    Invalid has no causes if rules have used up their CPU time, which a retry would spend again.
+    """
+    return isinstance(error, BadRequest | HttpError) or (isinstance(error, Invalid) and not error.causes)
 
 
 async def _maybe_await(value: Any) -> Any:

@@ -63,7 +63,7 @@ class Selectors:
         """Return the expression's value, or an error message."""
         compiled, variables = compile_expression(expression, ("device",)), {"device": _variable(published)}
         try:
-            value = compiled.evaluate(variables)
+            value = compiled.evaluate(variables, cost_limit=_POD_COST)
         except EvaluationFailed as error:
             return error.message
         finally:

@@ -127,3 +127,30 @@ def test_expensive_evaluation_hits_the_cost_limit() -> None:
 def test_invalid_expression_is_rejected(text: str) -> None:
     with pytest.raises(BadRequest):
         compile_expression(text, ("self",))
+
+
+def test_pause_callback_can_abort_a_single_quadratic_rule() -> None:
+    calls = iter(range(5))
+
+    def pause() -> None:
+        if next(calls, None) is None:
+            raise Invalid("too long")
+
+    rules = {"x-kubernetes-validations": [{"rule": "self.n.all(a, self.n.all(b, a + b >= 0)) || true"}]}
+    compiled = schema_rules(schema(**rules))
+    assert compiled is not None
+    assert not check_rules(compiled, {"n": [1, 2]}, NEW, pause).causes
+    with pytest.raises(Invalid, match="too long"):
+        check_rules(compiled, {"n": list(range(100))}, NEW, pause)
+
+
+def test_cpu_time_is_checked_before_each_regular_expression() -> None:
+    checks: list[None] = []
+    expression = compile_expression("self.exists(pattern, ''.matches(pattern))", ("self",))
+    expression.evaluate({"self": list("abcde")}, lambda: checks.append(None))
+    assert len(checks) >= 5
+
+
+def test_no_rule_runs_after_one_has_exceeded_the_cost_limit() -> None:
+    ((_, message),) = broken({}, {"rule": "lists.range(2000000).size() > 0"}, {"rule": "false"})
+    assert "no further validation rules will be run due to call cost exceeds limit" in message

@@ -108,9 +108,8 @@ def conditions_hold(
     """
     failed: EvaluationFailed | None = None
     for condition in conditions:
-        check_cpu_time()
         try:
-            if compile_expression(condition.expression, names).evaluate(variables) is not True:
+            if compile_expression(condition.expression, names).evaluate(variables, check_cpu_time) is not True:
                 return False
         except EvaluationFailed as error:
             failed = EvaluationFailed(f"matchCondition {condition.name!r}: {error.message}")
@@ -215,9 +214,9 @@ def policy_variables(
     if not conditions_hold(spec.match_conditions, variables, POLICY_VARIABLES, check_cpu_time):
         return None
     for variable in spec.variables:
-        check_cpu_time()
         try:
-            composed[variable.name] = compile_object(variable.expression, POLICY_VARIABLES).evaluate(variables)
+            expression = compile_object(variable.expression, POLICY_VARIABLES)
+            composed[variable.name] = expression.evaluate(variables, check_cpu_time)
         except EvaluationFailed as error:
             composed.failures[variable.name] = error.message
     return variables

@@ -22,7 +22,7 @@ from orchestr8.api.apply.merge import merge_config
 from orchestr8.api.cel.engine import EvaluationFailed, compile_object
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.patch import json_patch
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.master.apiserver.admission.hooks.matching import BoundPolicy, bound_policies, policy_variables
 from orchestr8.master.apiserver.admission.hooks.review import AdmissionReview, convert_back, review_in_version
 from orchestr8.master.apiserver.admission.managed_fields import layout_for
@@ -69,8 +69,7 @@ def _apply_policy(case: _Case, review: AdmissionReview, check_cpu_time: CheckCpu
     try:
         variables = policy_variables(case, review, check_cpu_time)
         for mutation in case.policy.spec.mutations if variables is not None else ():
-            check_cpu_time()
-            new = _apply_mutation(mutation, current, {**(variables or {}), "object": current.object})
+            new = _apply_mutation(mutation, current, {**(variables or {}), "object": current.object}, check_cpu_time)
             current = msgspec.structs.replace(current, new=new)
     except EvaluationFailed as error:
         if case.policy.spec.failure_policy == "Ignore":
@@ -85,13 +84,18 @@ def _apply_policy(case: _Case, review: AdmissionReview, check_cpu_time: CheckCpu
     return current.new
 
 
-def _apply_mutation(mutation: Mutation, review: AdmissionReview, variables: dict[str, Any]) -> Any:
+def _apply_mutation(
+    mutation: Mutation, review: AdmissionReview, variables: dict[str, Any], check_cpu_time: CheckCpuTime
+) -> Any:
     """Apply one mutation. Raises EvaluationFailed when it cannot be applied."""
     kind, before = review.target.kind, review.object or {}
     patch = mutation.json_patch if mutation.patch_type == "JSONPatch" else mutation.apply_configuration
     try:
         expression = compile_object((patch.expression if patch is not None else "") or "", POLICY_VARIABLES)
-        change = expression.evaluate_to_json(variables)
+    except BadRequest as error:
+        raise EvaluationFailed(error.message) from error
+    change = expression.evaluate_to_json(variables, check_cpu_time)  # failurePolicy does not apply to the time limit
+    try:
         if mutation.patch_type == "JSONPatch":
             value = json_patch(before, change)
         else:

@@ -96,18 +96,18 @@ def _evaluate_policy(
     if variables is None:
         return result
     for validation in spec.validations:
-        check_cpu_time()
         try:
-            if compile_expression(validation.expression, POLICY_VARIABLES).evaluate(variables) is not True:
-                result.violations.append((_message(validation, variables), validation.reason or "Invalid"))
+            if _evaluate(validation.expression, variables, check_cpu_time) is not True:
+                result.violations.append(
+                    (_message(validation, variables, check_cpu_time), validation.reason or "Invalid")
+                )
         except EvaluationFailed as error:
             if strict:
                 message = f"expression '{validation.expression.strip()}' resulted in error: {error.message}"
                 result.violations.append((message, "Invalid"))
     for annotation in spec.audit_annotations:
-        check_cpu_time()
         try:
-            value = compile_expression(annotation.value_expression, POLICY_VARIABLES).evaluate(variables)
+            value = _evaluate(annotation.value_expression, variables, check_cpu_time)
         except EvaluationFailed:
             continue
         if isinstance(value, str) and value:
@@ -115,10 +115,14 @@ def _evaluate_policy(
     return result
 
 
-def _message(validation: Validation, variables: dict[str, Any]) -> str:
+def _evaluate(expression: str, variables: dict[str, Any], check_cpu_time: CheckCpuTime) -> Any:
+    return compile_expression(expression, POLICY_VARIABLES).evaluate(variables, check_cpu_time)
+
+
+def _message(validation: Validation, variables: dict[str, Any], check_cpu_time: CheckCpuTime) -> str:
     if validation.message_expression:
         try:
-            text = compile_expression(validation.message_expression, POLICY_VARIABLES).evaluate(variables)
+            text = _evaluate(validation.message_expression, variables, check_cpu_time)
         except EvaluationFailed:
             text = ""
         if isinstance(text, str) and text.strip():

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from orchestr8 import limits
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
 from tests.support.apiserver.versions.webhook import CONFIGURATIONS
@@ -38,6 +39,15 @@ async def test_failed_validation_denies_the_request(api: Api) -> None:
     )
     assert (await api.call("POST", DEPLOYMENTS, deployment(replicas=3))).status == 201
     assert (await api.call("POST", CONFIG_MAPS, config_map())).status == 201
+
+
+async def test_cpu_limit_interrupts_a_single_expression(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+    await put_in_force(api, {"expression": "lists.range(300).all(a, lists.range(300).all(b, a + b >= 0))"})
+    monkeypatch.setattr(limits, "RULES_CPU_SECONDS", 0.01)
+    barriers = api.store.barriers
+    refused = await api.call("POST", DEPLOYMENTS, deployment())
+    assert refused.status == 422 and "its policies take more than 0.01 s" in refused.value["message"]
+    assert api.store.barriers == barriers  # a retry would begin with a read barrier
 
 
 async def test_warn_binding_admits_the_request_with_a_warning(api: Api) -> None:
