@@ -6,6 +6,7 @@ import http.client
 import json
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
@@ -15,6 +16,7 @@ from orchestr8.client import access
 from tests.kubernetes.known_differences import is_known
 from tests.kubernetes.server import Server
 from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.versions.crontabs import DEFINITIONS
 
 JSON = "application/json"
 MERGE = "application/merge-patch+json"
@@ -22,7 +24,7 @@ MERGE = "application/merge-patch+json"
 _CHOSEN = frozenset(
     {
         *("uid", "resourceVersion", "creationTimestamp", "deletionTimestamp", "time", "lastTransitionTime"),
-        *("lastUpdateTime", "clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"),
+        *("lastUpdateTime", "lastPhaseTransitionTime", "clusterIP", "clusterIPs", "nodePort", "healthCheckNodePort"),
         *("controller-uid", "batch.kubernetes.io/controller-uid"),
     }
 )
@@ -56,6 +58,20 @@ class Kubernetes:
         except http.client.RemoteDisconnected:  # kube-apiserver closes the connection if it panics
             return Answer(500, (), {"message": "the connection was closed"})
         return _answer(response.status, response.headers.get_all("Warning", []), response.read())
+
+    def download(self, path: str, accept: str) -> bytes:
+        self._connection.request("GET", path, headers={"Accept": accept})
+        return self._connection.getresponse().read()
+
+    @contextmanager
+    def defined(self, definition: dict[str, Any]) -> Iterator[None]:
+        """Create a CustomResourceDefinition, and delete it when the block ends."""
+        created = self.ask("POST", DEFINITIONS, definition)
+        assert created.is_success, created.value
+        try:
+            yield
+        finally:
+            self.ask("DELETE", f"{DEFINITIONS}/{definition['metadata']['name']}")
 
     def close(self) -> None:
         self._connection.close()

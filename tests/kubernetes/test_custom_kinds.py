@@ -35,11 +35,17 @@ async def test_new_object_gets_the_default_status(both: ServerPair) -> None:
     only["schema"]["openAPIV3Schema"]["properties"]["status"]["default"] = {"phase": "Waiting"}
     body, path = definition(only, plural="doors", kind="Door"), f"/apis/{GROUP}/v1/namespaces/default/doors"
     door = {"apiVersion": f"{GROUP}/v1", "kind": "Door", "metadata": {"name": "a"}, "spec": {"port": 80}}
-    assert both.kubernetes.ask("POST", DEFINITIONS, body).is_success
-    try:
+    with both.kubernetes.defined(body):
         until("the kind is served", lambda: _is_served(both.kubernetes, path), holds=bool)
         await define(both.api, body)
         theirs, ours = await both.ask("POST", path, {**door, "status": {"phase": "Open"}})
-    finally:
-        both.kubernetes.ask("DELETE", f"{DEFINITIONS}/doors.{GROUP}")
     assert theirs.value["status"] == {"phase": "Waiting"} and not unknown_differences("Door", theirs, ours)
+
+
+async def test_storage_version_hash_of_a_custom_kind(both: ServerPair) -> None:
+    body = definition(version("v7"), version("v8", storage=False), plural="hashes", kind="Hash")
+    with both.kubernetes.defined(body):
+        until("the kind is served", lambda: _is_served(both.kubernetes, f"/apis/{GROUP}/v8"), holds=bool)
+        await define(both.api, body)
+        theirs, ours = (each.value["resources"][0] for each in await both.ask("GET", f"/apis/{GROUP}/v8"))
+    assert ours["storageVersionHash"] == theirs["storageVersionHash"]

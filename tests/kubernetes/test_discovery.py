@@ -11,6 +11,12 @@ from tests.support.apiserver.samples import PODS, pod
 API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 # Excludes the groups that other tests define on the shared server.
 BUILT_IN = "labelSelector=kube-aggregator.kubernetes.io/automanaged%3Donstart"
+HASH = "storageVersionHash"
+# kube-apiserver 1.34 stores these in a beta version, and we store them as v1.
+STORED_AS_BETA = (
+    *("customresourcedefinitions", "volumeattributesclasses"),
+    *("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourceslices"),
+)
 
 
 def resources(answer: Answer) -> dict[str, dict[str, Any]]:
@@ -32,6 +38,8 @@ async def test_every_stable_resource_is_served(both: ServerPair) -> None:
         for name, wanted in theirs.items():
             served = ours.get(name, {})
             missing += [f"{path}/{name}: {key}" for key in ("kind", "namespaced") if served.get(key) != wanted[key]]
+            if served.get(HASH) != wanted.get(HASH) and not (name in STORED_AS_BETA and served.get(HASH)):
+                missing.append(f"{path}/{name}: {HASH}")
             for key in ("verbs", "shortNames", "categories"):
                 missing += [f"{path}/{name}: {each}" for each in wanted.get(key, ()) if each not in served.get(key, ())]
     assert not missing, "\n".join(missing)

@@ -154,9 +154,8 @@ def _path(kind: Kind, verbs: tuple[str, ...], *, named: bool) -> dict[str, Any]:
 
 def _parameters(kind: Kind, *, named: bool) -> dict[str, Any]:
     names = (["namespace"] if kind.namespaced else []) + (["name"] if named else [])
-    return {
-        "parameters": [{"name": name, "in": "path", "required": True, "schema": {"type": "string"}} for name in names]
-    }
+    parameters = [{"name": name, "in": "path", "required": True, "schema": {"type": "string"}} for name in names]
+    return {"parameters": parameters} if parameters else {}
 
 
 def _operation(kind: Kind, verb: str, sub: Subresource | None = None, suffix: str = "") -> dict[str, Any]:
@@ -173,7 +172,7 @@ def _operation(kind: Kind, verb: str, sub: Subresource | None = None, suffix: st
         "operationId": f"{verb_info.word}{group}{kind.version.title()}{scope}{kind.kind}"
         f"{sub.name.title() if sub is not None else ''}{suffix}",
         "description": f"{verb_info.description} {sub.name + ' of ' if sub is not None else ''}{kind.plural}.",
-        "parameters": list(parameters),
+        **({"parameters": list(parameters)} if parameters else {}),
         "responses": {
             verb_info.code: _response("The request succeeded.", _response_schema(kind, verb, sub)),
             "default": _response("The request failed.", reference(name_of(meta.Status))),

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api import kinds, meta
+from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.fields import ApiStruct
 from orchestr8.api.machinery.kind import Kind
@@ -36,6 +37,44 @@ _NAMED_SCALARS: dict[str, dict[str, Any]] = {
         "oneOf": [{"type": "integer"}, {"type": "string"}],
         "format": "int-or-string",
     },
+}
+# Fields that we always send, but that clients may omit. Older clients reject a manifest without a required field.
+_OPTIONAL = {
+    "AllocationResult": ("devices",),
+    "ContainerStatus": ("lastState",),
+    "CustomResourceDefinitionStatus": ("acceptedNames", "conditions", "storedVersions"),
+    "DaemonSetCondition": ("status", "type"),
+    "DeploymentCondition": ("status", "type"),
+    "Endpoint": ("conditions",),
+    "EventSeries": ("count",),
+    "FlowSchemaCondition": ("type",),
+    "IngressStatus": ("loadBalancer",),
+    "JobTemplateSpec": ("metadata", "spec"),
+    "LimitedPriorityLevelConfiguration": ("limitResponse",),
+    "NetworkPolicySpec": ("podSelector",),
+    "PodDisruptionBudgetStatus": ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods"),
+    "PodFailurePolicyOnPodConditionsPattern": ("status",),
+    "PodTemplateSpec": ("metadata", "spec"),
+    "PriorityLevelConfigurationCondition": ("type",),
+    "ReplicaSetCondition": ("status", "type"),
+    "ReplicaSetSpec": ("template",),
+    "ReplicationControllerSpec": ("template",),
+    "ResourceClaimSpec": ("devices",),
+    "ResourceClaimTemplateSpec": ("metadata", "spec"),
+    "RoleRef": ("apiGroup",),
+    "ServiceStatus": ("loadBalancer",),
+    "StatefulSetCondition": ("status", "type"),
+    "StatefulSetOrdinals": ("start",),
+    "StatefulSetSpec": ("serviceName",),
+    "StatefulSetStatus": ("availableReplicas",),
+    "TokenRequestSpec": ("audiences",),
+    "TokenRequestStatus": ("expirationTimestamp", "token"),
+    "TokenReviewStatus": ("user",),
+}
+# Fields of JSONSchemaProps that need not be objects. Other values without a model are always objects.
+_ANY_JSON: dict[str, dict[str, Any]] = {
+    **{name: {} for name in ("additionalItems", "additionalProperties", "default", "example")},
+    "enum": {"type": "array", "items": {}},
 }
 
 
@@ -74,14 +113,15 @@ def _schema(cls: type[ApiStruct]) -> dict[str, Any]:
     schema: dict[str, Any] = {
         "description": (cls.__doc__ or "").strip(),
         "type": "object",
-        "properties": {field.name: _property(field) for field in fields.values()},
+        "properties": {field.name: _property(cls, field) for field in fields.values()},
     }
     kind = next((kind for kind in kinds.SERVED if kind.cls is cls), None)
     identity = [_identity(kind)] if kind is not None else _body_identity(cls)
     if identity:
         schema["x-kubernetes-group-version-kind"] = identity
     else:
-        required = [field.name for field in fields.values() if field.required]
+        optional = _OPTIONAL.get(cls.__name__, ())
+        required = [field.name for field in fields.values() if field.required and field.name not in optional]
         if required:
             schema["required"] = required
     if is_atomic(cls):
@@ -108,8 +148,8 @@ def _identity(kind: Kind) -> dict[str, str]:
     return {"group": kind.group, "kind": kind.kind, "version": kind.version}
 
 
-def _property(field: FieldInfo) -> dict[str, Any]:
-    value = _value(field.shape)
+def _property(cls: type[ApiStruct], field: FieldInfo) -> dict[str, Any]:
+    value = dict(_ANY_JSON[field.name]) if cls is JSONSchemaProps and field.name in _ANY_JSON else _value(field.shape)
     if "$ref" in value:  # siblings of $ref are ignored
         value = {"allOf": [value]}
     value["description"] = field.description or _COMMON.get(field.name, "")

@@ -7,9 +7,9 @@ Source: Kubernetes, "Extend the Kubernetes API with CustomResourceDefinitions" (
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from functools import cache
-from typing import Any
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
@@ -20,7 +20,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.openapi.names import name_of, name_of_kind, reference
 from orchestr8.api.openapi.schemas import type_properties
 
-_Parts = dict[str, msgspec.Raw]
+INFO = {"title": "orchestr8", "version": __version__}
 _NOT_IN_V2 = frozenset({"allOf", "anyOf", "default", "not", "nullable", "oneOf"})
 _PRESERVE_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
 _KINDS = "x-kubernetes-group-version-kind"
@@ -30,37 +30,42 @@ _COMMON_PROPERTIES = {
 }
 
 
+class Part(NamedTuple):
+    """One entry of the document. The entries are generated one by one, because all of them would need much memory."""
+
+    section: Literal["paths", "definitions"]
+    name: str
+    value: dict[str, Any]
+
+
 def text(custom: Sequence[CustomKind]) -> bytes:
     """Return the document as JSON, with the built-in kinds and the given custom kinds."""
-    paths, definitions = map(dict, _built_in())
-    if custom:
-        document = openapi.custom_document(custom)
-        paths |= _paths(document)
-        for kind in custom:
-            name, schemas = name_of_kind(kind), document["components"]["schemas"]
-            free_form = {"type": "object", _KINDS: schemas[name][_KINDS]}
-            definitions[name] = _encoded(free_form if schemas[name].get(_PRESERVE_UNKNOWN) else _schema(schemas[name]))
-            definitions[f"{name}List"] = _encoded(_schema(schemas[f"{name}List"]))
-    info = {"title": "orchestr8", "version": __version__}
-    return msgspec.json.encode({"swagger": "2.0", "info": info, "paths": paths, "definitions": definitions})
+    sections: dict[str, dict[str, msgspec.Raw]] = {"paths": {}, "definitions": {}}
+    for section, name, value in chain(built_in_parts(), custom_parts(custom)):
+        sections[section][name] = msgspec.Raw(msgspec.json.encode(value))
+    return msgspec.json.encode({"swagger": "2.0", "info": INFO, **sections})
 
 
-@cache
-def _built_in() -> tuple[_Parts, _Parts]:
-    """Return the paths and definitions of the built-in kinds, encoded because that needs a tenth of the memory."""
-    paths: _Parts = {}
-    definitions: _Parts = {}
+def built_in_parts() -> Iterator[Part]:
+    defined: set[str] = set()
     for group, version in openapi.group_versions():
         document = openapi.document(group, version)
-        paths |= _paths(document)
+        yield from _paths(document)
         for name, schema in document["components"]["schemas"].items():
-            # Quantity and IntOrString can be strings or numbers, which v2 declares as string.
-            definitions[name] = _encoded({"type": "string"} | _schema(schema))
-    return paths, definitions
+            if name not in defined:
+                defined.add(name)
+                # Quantity and IntOrString can be strings or numbers, which v2 declares as string.
+                yield Part("definitions", name, {"type": "string"} | _schema(schema))
 
 
-def _encoded(value: Any) -> msgspec.Raw:
-    return msgspec.Raw(msgspec.json.encode(value))
+def custom_parts(custom: Sequence[CustomKind]) -> Iterator[Part]:
+    for kind in custom:
+        document = openapi.custom_document([kind])
+        yield from _paths(document)
+        name, schemas = name_of_kind(kind), document["components"]["schemas"]
+        free_form = {"type": "object", _KINDS: schemas[name][_KINDS]}
+        yield Part("definitions", name, free_form if schemas[name].get(_PRESERVE_UNKNOWN) else _schema(schemas[name]))
+        yield Part("definitions", f"{name}List", _schema(schemas[f"{name}List"]))
 
 
 def _schema(schema: Mapping[str, Any]) -> dict[str, Any]:
@@ -94,13 +99,10 @@ def _may_be_null(schema: Mapping[str, Any], field: str) -> bool:
     return isinstance(field_schema, dict) and bool(field_schema.get("nullable"))
 
 
-def _paths(document: Mapping[str, Any]) -> _Parts:
-    return {
-        path: _encoded(
-            {key: _parameters(value) if key == "parameters" else _operation(value) for key, value in item.items()}
-        )
-        for path, item in document["paths"].items()
-    }
+def _paths(document: Mapping[str, Any]) -> Iterator[Part]:
+    for path, item in document["paths"].items():
+        value = {key: _parameters(each) if key == "parameters" else _operation(each) for key, each in item.items()}
+        yield Part("paths", path, value)
 
 
 def _parameters(parameters: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
@@ -109,12 +111,14 @@ def _parameters(parameters: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]
 
 def _operation(operation: Mapping[str, Any]) -> dict[str, Any]:
     published = {key: value for key, value in operation.items() if key != "requestBody"}
-    published["parameters"] = _parameters(operation["parameters"])
+    parameters = _parameters(operation.get("parameters", ()))
     if body := operation.get("requestBody"):
         schemas = [each["schema"] for each in body["content"].values()]
         schema = _schema(schemas[0]) if all(each == schemas[0] for each in schemas) else {}
         published["consumes"] = list(body["content"])
-        published["parameters"].append({"name": "body", "in": "body", "required": body["required"], "schema": schema})
+        parameters.append({"name": "body", "in": "body", "required": body["required"], "schema": schema})
+    if parameters:
+        published["parameters"] = parameters
     published["produces"] = ["application/json"]
     published["responses"] = {
         code: {"description": each["description"], "schema": _schema(each["content"]["application/json"]["schema"])}

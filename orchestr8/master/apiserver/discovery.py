@@ -1,4 +1,4 @@
-"""Serve the discovery and OpenAPI documents, both in the aggregated form that kubectl uses and per group.
+"""Serve the discovery documents, both in the aggregated form that kubectl uses and per group.
 
 The documents are built from the currently served kinds, and cached until a custom resource definition changes.
 
@@ -7,22 +7,23 @@ Source: Kubernetes, "The Kubernetes API", section on discovery.
 
 from __future__ import annotations
 
+import base64
 import platform
 from collections.abc import Iterable
 from functools import lru_cache
+from hashlib import sha256
 from typing import Any
-from urllib.parse import urlencode
 
 import msgspec
 
 from orchestr8 import __version__
-from orchestr8.api import openapi
+from orchestr8.api import kinds
 from orchestr8.api.custom.kind import CustomKind, version_sort_key
 from orchestr8.api.machinery.kind import Kind, Subresource
-from orchestr8.api.openapi import swagger
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.aggregation.documents import RemoteVersions
 from orchestr8.master.apiserver.messages import Request, Response, json_response
+from orchestr8.master.apiserver.openapi_documents import openapi_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import ServedKinds
 from orchestr8.release import build_info
@@ -33,13 +34,10 @@ _AGGREGATED = "apidiscovery.k8s.io"
 _AGGREGATED_KIND = "APIGroupDiscoveryList"
 _AGGREGATED_VERSIONS = ("v2", "v2beta1")  # same content; older clients only support v2beta1
 _CACHED_DOCUMENTS = 8  # several sets of kinds are only in use while definitions are changing
-_OPENAPI_V2_ACCEPTED = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
-_OPENAPI_V2_TYPE = _OPENAPI_V2_ACCEPTED.replace("@", ".")  # clients reject the type that they requested
-_OPENAPI_V2_PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
 _BUILT_IN = ServedKinds(())
 
 
-def discover(request: Request, served: ServedKinds = _BUILT_IN, remote: RemoteVersions = ()) -> Response | None:
+async def discover(request: Request, served: ServedKinds = _BUILT_IN, remote: RemoteVersions = ()) -> Response | None:
     """Return the response for a discovery path, or None for other paths. ``remote`` holds the aggregated groups.
 
     Raises NotFound for unknown paths under /apis and /openapi.
@@ -66,18 +64,8 @@ def discover(request: Request, served: ServedKinds = _BUILT_IN, remote: RemoteVe
             return json_response({"kind": "APIGroup", "apiVersion": "v1", **_group(served, remote, group)})
         case ["apis", group, version]:
             return json_response(_resources(served, group, version))
-        case ["openapi", "v3"]:
-            return Response(body=_openapi_v3_index(served, remote))
-        case ["openapi", "v3", "api", version]:
-            return Response(body=_openapi_v3_document(served, "", version))
-        case ["openapi", "v3", "apis", group, version]:
-            return Response(body=_openapi_v3_document(served, group, version))
-        case ["openapi", "v2"] if _OPENAPI_V2_ACCEPTED in request.headers.get("accept", ""):
-            return Response(body=_openapi_v2_document(served), content_type=_OPENAPI_V2_TYPE)
-        case ["openapi", "v2"]:
-            return Response(body=_swagger(served))
         case ["openapi", *_]:
-            raise NotFound(NO_SUCH_RESOURCE)
+            return await openapi_response(request, served, remote)
     return None
 
 
@@ -111,35 +99,6 @@ def version_info() -> dict[str, str]:
     }
 
 
-def _openapi_v3_document(served: ServedKinds, group: str, version: str) -> bytes:
-    custom = _custom(served, group, version)
-    if custom:
-        return msgspec.json.encode(openapi.custom_document(custom))
-    if (group, version) not in openapi.group_versions():
-        raise NotFound(NO_SUCH_RESOURCE)
-    return openapi.text(group, version)
-
-
-def _custom(served: ServedKinds, group: str, version: str) -> list[CustomKind]:
-    return [kind for kind in served.custom if (kind.group, kind.version) == (group, version)]
-
-
-@lru_cache(_CACHED_DOCUMENTS)
-def _openapi_v3_index(served: ServedKinds, remote: RemoteVersions) -> bytes:
-    paths = openapi.index(served.custom)["paths"]
-    for each in remote:
-        path = f"apis/{each.group}/{each.version}"
-        paths.pop(path, None)
-        if each.openapi_hash is not None:
-            paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?{urlencode({'hash': each.openapi_hash})}"}
-    return msgspec.json.encode({"paths": paths})
-
-
-@lru_cache(1)  # the document is several megabytes
-def _swagger(served: ServedKinds) -> bytes:
-    return swagger.text(served.custom)
-
-
 @lru_cache(_CACHED_DOCUMENTS)
 def _groups(served: ServedKinds, remote: RemoteVersions = ()) -> tuple[str, ...]:
     """List all groups except the core group, including those that only a subresource's body belongs to."""
@@ -163,14 +122,14 @@ def _kinds_in(served: ServedKinds, group: str, version: str) -> tuple[Kind, ...]
 
 
 def _resources(served: ServedKinds, group: str, version: str) -> dict[str, Any]:
-    kinds = _kinds_in(served, group, version)
-    if not kinds and not (group in _groups(served) and version == "v1"):
+    members = _kinds_in(served, group, version)
+    if not members and not (group in _groups(served) and version == "v1"):
         raise NotFound(NO_SUCH_RESOURCE)
     return {
         "kind": "APIResourceList",
         "apiVersion": "v1",
         "groupVersion": f"{group}/{version}" if group else version,
-        "resources": [entry for kind in kinds for entry in _entries(kind)],
+        "resources": [entry for kind in members for entry in _entries(kind)],
     }
 
 
@@ -186,6 +145,8 @@ def _entries(kind: Kind) -> Iterable[dict[str, Any]]:
         entry["shortNames"] = list(kind.short_names)
     if kind.categories:
         entry["categories"] = list(kind.categories)
+    if "watch" in kind.verbs:  # objects that are computed for each request cannot be watched
+        entry["storageVersionHash"] = _storage_version_hash(kind)
     yield entry
     for sub in kind.subresources:
         subresource = {
@@ -196,6 +157,16 @@ def _entries(kind: Kind) -> Iterable[dict[str, Any]]:
             "verbs": list(sub.verbs),
         }
         yield {**subresource, "group": sub.group, "version": sub.version} if sub.group != kind.group else subresource
+
+
+def _storage_version_hash(kind: Kind) -> str:
+    """Return a value that changes with the version in which objects are stored. Storage migrators compare it."""
+    if isinstance(kind, CustomKind):
+        group, version, name = kind.group, kind.storage, kind.kind
+    else:
+        stored = kinds.by_name(kind.kind)
+        group, version, name = stored.group, stored.version, stored.kind
+    return base64.b64encode(sha256(f"{group}/{version}/{name}".encode()).digest()[:8]).decode()
 
 
 @lru_cache(_CACHED_DOCUMENTS)
@@ -244,50 +215,3 @@ def _aggregated_subresource(sub: Subresource) -> dict[str, Any]:
         "responseKind": {"group": sub.group, "version": sub.version, "kind": sub.kind},
         "verbs": list(sub.verbs),
     }
-
-
-@lru_cache(_CACHED_DOCUMENTS)
-def _openapi_v2_document(served: ServedKinds) -> bytes:
-    """Return the OpenAPI v2 document in protobuf, which kubectl before 1.27 fetches before it sends a manifest.
-
-    It has no schemas, only a PATCH operation for each kind with the parameters that those clients look for. This makes
-    them skip client-side validation and rely on the server, like newer clients. The schemas are in the JSON form and in
-    OpenAPI v3.
-
-    Source: OpenAPI 2.0, with the field numbers from gnostic's ``OpenAPIv2.proto``.
-    """
-    info = _message((1, "orchestr8"), (2, __version__))
-    paths = _message(*((2, _path(kind)) for kind in served.kinds))
-    return _message((1, "2.0"), (2, info), (8, paths))
-
-
-def _path(kind: Kind) -> bytes:
-    kind_id = msgspec.json.encode({"group": kind.group, "kind": kind.kind, "version": kind.version})
-    extension = _message((1, "x-kubernetes-group-version-kind"), (2, _message((2, kind_id))))
-    patch = _message(*((8, _parameter(name)) for name in _OPENAPI_V2_PARAMETERS), (13, extension))
-    path = f"/{'apis' if kind.group else 'api'}/{kind.api_version}/{kind.plural}/{{name}}"
-    return _message((1, path), (2, _message((8, patch))))
-
-
-def _parameter(name: str) -> bytes:
-    """Encode a query parameter, nested in its three wrapper messages."""
-    query = _message((2, "query"), (4, name), (6, "string"))
-    return _message((1, _message((2, _message((3, query))))))
-
-
-def _message(*fields: tuple[int, str | bytes]) -> bytes:
-    """Encode a message from (field number, value) pairs. Every value is a string or an encoded message."""
-    packed = bytearray()
-    for number, value in fields:
-        data = value.encode() if isinstance(value, str) else value
-        packed += _varint(number << 3 | 2) + _varint(len(data)) + data
-    return bytes(packed)
-
-
-def _varint(value: int) -> bytes:
-    packed = bytearray()
-    while value > 0x7F:
-        packed.append(value & 0x7F | 0x80)
-        value >>= 7
-    packed.append(value)
-    return bytes(packed)

@@ -84,7 +84,7 @@ class PathHandler:
                 return json_response(await self._deps.status_fn())
             case []:
                 return json_response({"paths": list(_PATHS)})
-        discovery = discover(request, self._catalog.served(self._deps.store.view()))
+        discovery = await discover(request, self._catalog.served(self._deps.store.view()))
         if discovery is None:
             raise NotFound(NO_SUCH_RESOURCE)
         return discovery

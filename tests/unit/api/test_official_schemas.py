@@ -53,6 +53,8 @@ def test_merge_annotations_match_the_kubernetes_schemas(group: str, version: str
             continue
         short = name.rpartition(".")[2]
         mismatches += differences(short, schema, theirs)
+        stricter = set(schema.get("required", ())) - set(theirs.get("required", ()))
+        mismatches += [f"{short}.{field} is optional: list it in api/openapi/schemas.py" for field in sorted(stricter)]
         for field, official_field in theirs.get("properties", {}).items():
             ours = schema["properties"].get(field)
             if ours is None:

@@ -70,7 +70,7 @@ class Aggregator:
         api_service = _find_server(request, remote_services(view))
         if api_service is None:
             versions = await self._remote_versions()
-            listing = discover(request, self._catalog.served(self._deps.store.view()), versions)
+            listing = await discover(request, self._catalog.served(self._deps.store.view()), versions)
             if listing is None:  # the APIService was deleted while the request was waiting
                 raise unavailable("service unavailable")
             return listing

@@ -20,16 +20,16 @@ from orchestr8.master.apiserver.formats.protobuf_schema import ProtobufField
 
 def envelope(api_version: str, kind: str, fields: bytes) -> bytes:
     """Return a complete body: the API version and kind, followed by the object's encoded fields."""
-    return MAGIC + _delimited(1, message("TypeMeta", {"apiVersion": api_version, "kind": kind})) + _delimited(2, fields)
+    return MAGIC + delimited(1, message("TypeMeta", {"apiVersion": api_version, "kind": kind})) + delimited(2, fields)
 
 
 def list_fields(meta: Mapping[str, Any], items: Iterable[bytes]) -> bytes:
-    return _delimited(1, message("ListMeta", meta)) + b"".join(_delimited(2, item) for item in items)
+    return delimited(1, message("ListMeta", meta)) + b"".join(delimited(2, item) for item in items)
 
 
 def watch_event(type_: str, body: bytes) -> bytes:
     """Return a length-prefixed watch event, which has no envelope of its own."""
-    event = _delimited(1, type_.encode()) + _delimited(2, _delimited(1, body))
+    event = delimited(1, type_.encode()) + delimited(2, delimited(1, body))
     return len(event).to_bytes(4, "big") + event
 
 
@@ -41,8 +41,8 @@ def message(name: str, value: Mapping[str, Any]) -> bytes:
         if content is None:
             continue
         if field.map:
-            entries = (_delimited(1, key.encode()) + _field(2, field, each) for key, each in content.items())
-            parts += [_delimited(number, entry) for entry in entries]
+            entries = (delimited(1, key.encode()) + _field(2, field, each) for key, each in content.items())
+            parts += [delimited(number, entry) for entry in entries]
         else:
             parts += [_field(number, field, each) for each in (content if field.repeated else (content,))]
     return b"".join(parts)
@@ -51,25 +51,25 @@ def message(name: str, value: Mapping[str, Any]) -> bytes:
 def _field(number: int, field: ProtobufField, value: Any) -> bytes:
     match field.type:
         case "integer" | "flag":
-            return _integer(number, value)
+            return integer(number, value)
         case "text":
-            return _delimited(number, value.encode())
+            return delimited(number, value.encode())
         case "json":
-            return _delimited(number, msgspec.json.encode(value))
+            return delimited(number, msgspec.json.encode(value))
         case "Time":
-            return _delimited(number, _integer(1, int(msgspec.convert(value, dt.datetime).timestamp())))
-    return _delimited(number, message(field.type, value))
+            return delimited(number, integer(1, int(msgspec.convert(value, dt.datetime).timestamp())))
+    return delimited(number, message(field.type, value))
 
 
-def _integer(number: int, value: int) -> bytes:
-    return _varint(number << 3) + _varint(value & (1 << 64) - 1)
+def integer(number: int, value: int) -> bytes:
+    return varint(number << 3) + varint(value & (1 << 64) - 1)
 
 
-def _delimited(number: int, payload: bytes) -> bytes:
-    return _varint(number << 3 | 2) + _varint(len(payload)) + payload
+def delimited(number: int, payload: bytes) -> bytes:
+    return varint(number << 3 | 2) + varint(len(payload)) + payload
 
 
-def _varint(value: int) -> bytes:
+def varint(value: int) -> bytes:
     encoded = bytearray()
     while value >= 0x80:
         encoded.append(value & 0x7F | 0x80)

@@ -89,7 +89,7 @@ def test_every_verb_of_a_kind_and_its_subresources_is_an_operation(kind: Kind) -
     assert wanted <= there
     for path, method in wanted:
         named = set(re.findall(r"{(\w+)}", path))
-        assert {parameter["name"] for parameter in paths[path]["parameters"]} == named
+        assert {parameter["name"] for parameter in paths[path].get("parameters", ())} == named
         assert "default" in paths[path][method]["responses"]
 
 

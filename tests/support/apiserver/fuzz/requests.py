@@ -85,7 +85,7 @@ class Requests:
             self.values.learn(document["components"]["schemas"])
             for path, item in document["paths"].items():
                 for method in item.keys() - {"parameters"}:
-                    parameters |= {each["name"] for each in item[method]["parameters"]}
+                    parameters |= {each["name"] for each in item[method].get("parameters", ())}
                     named = item[method]["x-kubernetes-group-version-kind"]
                     version = "/".join(filter(None, (named["group"], named["version"])))
                     self._operations.append(Operation(method.upper(), path, _kind(named["kind"], version)))

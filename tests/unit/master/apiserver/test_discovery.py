@@ -5,6 +5,7 @@ import re
 from typing import Any
 
 import pytest
+import trio
 
 import hatch_build
 from orchestr8.api import kinds
@@ -18,7 +19,7 @@ AGGREGATED_BETA = "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupD
 
 def discovered(path: str, accept: str = "application/json") -> Any:
     where, _, query = path.partition("?")
-    answer = discover(get(where, query, accept=accept))
+    answer = trio.run(discover, get(where, query, accept=accept))
     assert answer is not None
     assert answer.status == 200
     return json.loads(answer.body)
@@ -85,7 +86,7 @@ def test_scale_is_in_the_autoscaling_group_unlike_status_and_binding() -> None:
 @pytest.mark.conformance("Aggregated Discovery Endpoint Accept Headers")
 @pytest.mark.parametrize(("accept", "version"), [(AGGREGATED, "v2"), (AGGREGATED_BETA, "v2beta1")])
 def test_aggregated_discovery_uses_the_requested_version(accept: str, version: str) -> None:
-    answer = discover(get("/apis", accept=f"{accept},application/json"))
+    answer = trio.run(discover, get("/apis", accept=f"{accept},application/json"))
     assert answer is not None
     assert f"v={version};" in answer.content_type
     assert "as=APIGroupDiscoveryList" in answer.content_type
@@ -144,12 +145,12 @@ def test_a_trailing_slash_changes_nothing(path: str) -> None:
 )
 def test_unknown_group_or_version_is_not_found(path: str) -> None:
     with pytest.raises(NotFound):
-        discover(get(path))
+        trio.run(discover, get(path))
 
 
 @pytest.mark.parametrize("path", ["/", "/metrics", "/healthz", "/apis/apps/v1/deployments"])
 def test_non_discovery_paths_are_not_handled(path: str) -> None:
-    assert discover(get(path)) is None
+    assert trio.run(discover, get(path)) is None
 
 
 def test_every_url_in_the_openapi_index_is_served() -> None:
@@ -167,12 +168,7 @@ def test_patches_advertise_that_the_server_validates_fields() -> None:
     assert {"fieldValidation", "dryRun", "fieldManager"} <= {each["name"] for each in patch["parameters"]}
 
 
-def test_openapi_v2_protobuf_advertises_field_validation_for_each_kind() -> None:
-    answer = discover(get("/openapi/v2", accept="application/com.github.proto-openapi.spec.v2@v1.0+protobuf"))
-    assert answer is not None
-    assert answer.content_type == "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
-    triples = re.findall(rb'{"group":"([^"]*)","kind":"([^"]+)","version":"([^"]+)"}', answer.body)
-    assert {tuple(part.decode() for part in each) for each in triples} == {
-        (kind.group, kind.kind, kind.version) for kind in kinds.SERVED
-    }
-    assert answer.body.count(b"fieldValidation") == answer.body.count(b"dryRun") == len(kinds.SERVED)
+def test_openapi_v3_has_no_empty_parameter_lists() -> None:
+    """Go drops them, so a document would not survive decoding and encoding."""
+    for place in discovered("/openapi/v3")["paths"].values():
+        assert '"parameters": []' not in json.dumps(discovered(place["serverRelativeURL"]))
