@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import socket
+from functools import partial
+
 import pytest
 
 from orchestr8.api.kinds import by_name
-from tests.kubernetes.comparison import ServerPair, collection_path
+from tests.cluster.api import until
+from tests.kubernetes.comparison import MERGE, ServerPair, collection_path
 from tests.support.apiserver.every_kind import example
 from tests.support.apiserver.samples import CONFIG_MAPS
 
 ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
+WEBHOOKS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
 TWICE = b"apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: twice\ndata:\n  a: x\n  b: x\n  a: z\n  b: z\n"
 
 
@@ -50,3 +55,22 @@ async def test_delete_returns_the_object_or_a_status_as_in_kubernetes(both: Serv
     assert [each.status for each in await both.ask("POST", path, example(kind, name))] == [201, 201]
     theirs, ours = await both.ask("DELETE", f"{path}/{name}")
     assert ours.value["kind"] == theirs.value["kind"]
+
+
+async def test_update_that_changes_nothing_is_sent_to_validating_webhooks(both: ServerPair) -> None:
+    labels, path = {"unchanged": "true"}, f"{CONFIG_MAPS}/unchanged"
+    await both.ask("POST", CONFIG_MAPS, {"metadata": {"name": "unchanged", "labels": labels}})
+    with socket.socket() as closed:  # bound but not listening, so every call fails
+        closed.bind(("127.0.0.1", 0))
+        client = {"url": f"https://127.0.0.1:{closed.getsockname()[1]}/"}
+        rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["configmaps"]}
+        hook = {"name": "hook.example.com", "clientConfig": client, "rules": [rule], "sideEffects": "None"}
+        hook |= {"admissionReviewVersions": ["v1"], "objectSelector": {"matchLabels": labels}}
+        await both.ask("POST", WEBHOOKS, {"metadata": {"name": "unchanged"}, "webhooks": [hook]})
+        try:
+            update = partial(both.kubernetes.ask, "PATCH", path, {}, MERGE)
+            until("Kubernetes calls the webhook", update, holds=lambda answer: not answer.is_success)
+            answers = await both.ask("PATCH", path, {}, MERGE)
+        finally:
+            await both.ask("DELETE", f"{WEBHOOKS}/unchanged")
+    assert [(each.status, "failed calling webhook" in each.value["message"]) for each in answers] == [(500, True)] * 2

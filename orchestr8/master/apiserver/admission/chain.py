@@ -124,9 +124,8 @@ class AdmissionChain(msgspec.Struct, frozen=True):
     async def _finish(
         self, operation: Operation, old: Any, admitted: Admitted, mutation_warnings: Sequence[str], view: View
     ) -> Admitted:
-        if admitted.obj is old:  # nothing will be written
-            return admitted
-        await check_custom_object(self.target, old, admitted.obj)
+        if admitted.obj is not old:
+            await check_custom_object(self.target, old, admitted.obj)
         validation_warnings = await self.validate(operation, old, admitted.obj, view)
         return Admitted(admitted.obj, (*admitted.warnings, *mutation_warnings, *validation_warnings))
 

@@ -46,6 +46,15 @@ async def test_a_webhook_sees_each_write_and_may_warn(api: Api) -> None:
     assert created["resource"] == {"group": "", "version": "v1", "resource": "configmaps"}
 
 
+async def test_update_that_changes_nothing_is_validated_once(api: Api) -> None:
+    made = await api.request("POST", CONFIG_MAPS, config_map())
+    async with webhook(_allow) as hook:
+        await api.request("POST", VALIDATING, configuration(hook.client()))
+        answer = await api.call("PUT", f"{CONFIG_MAPS}/c", made)
+    assert (answer.value, answer.warnings) == (made, ['299 - "careful"'])
+    assert [each["operation"] for each in hook.asked] == ["UPDATE"]
+
+
 async def test_review_includes_the_extra_user_attributes(api: Api) -> None:
     as_vera = {"impersonate_user": "vera", "impersonate_group": "system:masters", "impersonate_extra_team": "blue"}
     on_team = [{"name": "team", "expression": "'blue' in request.userInfo.extra['team']"}]
