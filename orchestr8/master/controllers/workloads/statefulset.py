@@ -1,9 +1,9 @@
 """Reconcile a StatefulSet: decide which of its pods to create, delete or replace next. Pure.
 
 Ordered sets act on one pod at a time. Pods start from the lowest ordinal, each once all lower ones are available, and
-terminate from the highest. An update proceeds from the highest ordinal down to the partition, within maxUnavailable. A
-running but unready pod may be catching up with its peers, so an ordered set waits for it. It does not wait for a pod
-that cannot start or whose template may be broken, because that could take forever.
+terminate from the highest. An update proceeds from the highest ordinal down to the partition, within maxUnavailable. An
+ordered set waits for a pod that is pending, crashing or unready. Unlike Kubernetes, it replaces such a pod if the pod
+is outdated and its template may be broken, so that correcting the template is enough to repair the set.
 
 Source: Kubernetes, "StatefulSets" (deployment and scaling guarantees, update strategies).
 """
@@ -180,10 +180,8 @@ class _Reconciler:
         return not (self._is_awaited(pod) and self._has_proven_template(pod))
 
     def _is_awaited(self, pod: Pod) -> bool:
-        """Return whether the set is ordered and the pod is running but not yet available."""
-        states = (each.state for each in pod.status.container_statuses)
-        runs = pod.status.phase == "Running" and all(state is not None and state.running for state in states)
-        return self._ordered and runs and not self._is_available(pod)
+        """Return whether the set is ordered and the pod may still become available."""
+        return self._ordered and not pod.has_finished and not self._is_available(pod)
 
     def _has_proven_template(self, pod: Pod) -> bool:
         """Return whether the pod has the pre-update template and another pod is available with that template."""

@@ -143,13 +143,15 @@ def test_scaling_waits_for_pods_to_be_ready() -> None:
     assert [cluster.end_what_is_leaving() for _ in range(3)] == [["db-2"], ["db-1"], ["db-0"]]
 
 
-def test_crashing_pods_do_not_block_a_scale_down() -> None:
+def test_a_scale_down_waits_until_only_the_highest_pod_is_crashing() -> None:
     cluster = Cluster()
     cluster.put(stateful_set(2))
     cluster.run_all()
     cluster.crash("db-0", "db-1")
     cluster.change(cluster.get(StatefulSet, "db"), spec={"replicas": 0})
     cluster.look()
+    assert cluster.end_what_is_leaving() == []
+    cluster.start("db-0")
     assert [cluster.end_what_is_leaving() for _ in range(2)] == [["db-1"], ["db-0"]]
 
 
@@ -227,13 +229,30 @@ def test_an_update_and_its_rollback_wait_for_a_pod_that_is_not_ready() -> None:
     assert cluster.status.current_revision == first
 
 
-def test_an_update_does_not_wait_for_a_pod_that_keeps_crashing() -> None:
+@pytest.mark.parametrize("phase", ["Pending", "Running"])
+def test_an_update_waits_for_a_pending_or_crashing_pod_until_it_is_deleted(phase: str) -> None:
     cluster = Cluster()
     cluster.put(stateful_set())
     cluster.run_all()
     cluster.crash("db-1")
+    cluster.change(cluster.get(Pod, "db-1"), status={"phase": phase})
     cluster.change(cluster.get(StatefulSet, "db"), spec={"template": template("web:2")})
     cluster.look()
+    assert cluster.end_what_is_leaving() == []
+    cluster.remove(cluster.get(Pod, "db-1"))
+    cluster.look()
+    assert cluster.images() == {"db-0": "web:1", "db-1": "web:2", "db-2": "web:1"}
+
+
+def test_an_update_replaces_crashing_pods_if_their_template_works_nowhere() -> None:
+    cluster = Cluster()
+    cluster.put(stateful_set(2))
+    cluster.run_all()
+    cluster.crash("db-0", "db-1")
+    cluster.change(cluster.get(StatefulSet, "db"), spec={"template": template("web:2")})
+    cluster.look()
+    assert cluster.end_what_is_leaving() == ["db-0"]
+    cluster.start("db-0")
     assert cluster.end_what_is_leaving() == ["db-1"]
 
 
