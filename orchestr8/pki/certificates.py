@@ -30,7 +30,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID, PublicKeyAlgorit
 
 from orchestr8.errors import BadRequest
 from orchestr8.pki.ca import BACKDATED, Authority, PrivateKey, PublicKey, certificate_from_pem, common_name
-from orchestr8.rpc.service import MASTERS, NODES, PeerCertificate
+from orchestr8.rpc.service import MASTERS, NODES, PeerCertificate, issue_time_in_serial
 
 LEAF_LIFE = dt.timedelta(days=90)
 PERSON_LIFE = dt.timedelta(days=365)
@@ -202,6 +202,7 @@ def as_peer(certificate_pem: bytes) -> PeerCertificate:
         common_name(certificate.issuer),
         certificate.not_valid_before_utc.timestamp(),
         certificate.not_valid_after_utc.timestamp(),
+        issue_time_in_serial(certificate.serial_number, certificate.not_valid_before_utc.timestamp()),
     )
 
 

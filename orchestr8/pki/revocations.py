@@ -16,15 +16,17 @@ import msgspec
 from orchestr8.errors import CorruptState
 from orchestr8.pki import files
 from orchestr8.pki.ca import BACKDATED
+from orchestr8.rpc.service import PeerCertificate
 
 Revocations = Mapping[str, int]  # by common name: certificates issued up to this Unix time are rejected
 _RETENTION = dt.timedelta(days=2 * 365)  # longer than any certificate is accepted, even for a renewal
 
 
-def is_revoked(revocations: Revocations, name: str, not_before: float, not_after: float) -> bool:
-    """Return whether a certificate with this validity period, in Unix time, is revoked."""
-    # A short-lived certificate is backdated by no more than its lifetime (signers.py).
-    issued_at = not_before + min(BACKDATED.total_seconds(), (not_after - not_before) / 2)
+def is_revoked(revocations: Revocations, certificate: PeerCertificate) -> bool:
+    # Without an issue time in its serial number, a certificate is backdated by an hour, or by its lifetime if shorter.
+    name, not_before = certificate.common_name, certificate.not_before
+    backdated = min(BACKDATED.total_seconds(), (certificate.not_after - not_before) / 2)
+    issued_at = certificate.issued_at or not_before + backdated
     return name in revocations and issued_at <= revocations[name]
 
 

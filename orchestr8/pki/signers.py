@@ -12,6 +12,7 @@ signers).
 from __future__ import annotations
 
 import datetime as dt
+import secrets
 from collections.abc import Collection, Sequence
 
 from cryptography import x509
@@ -23,7 +24,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from orchestr8.errors import BadRequest, Forbidden
 from orchestr8.pki.ca import BACKDATED, Authority
 from orchestr8.pki.certificates import ADMINS
-from orchestr8.rpc.service import MASTERS, NODES
+from orchestr8.rpc.service import MASTERS, NODES, SERIAL_RANDOM_BITS
 
 CLIENT = "kubernetes.io/kube-apiserver-client"
 KUBELET_CLIENT = "kubernetes.io/kube-apiserver-client-kubelet"
@@ -32,6 +33,7 @@ SIGNERS = (CLIENT, KUBELET_CLIENT, KUBELET_SERVING)
 
 LIFE = dt.timedelta(days=365)  # the default and the maximum
 NODE = "system:node:"
+_BACKDATED = dt.timedelta(minutes=5)  # as in Kubernetes
 _RSA_BITS_MIN = 2_048
 _SIGNATURE, _ENCIPHERMENT, _CLIENT, _SERVER = "digital signature", "key encipherment", "client auth", "server auth"
 
@@ -87,8 +89,20 @@ def served_as(pem: bytes) -> tuple[str, tuple[str, ...]]:
     return _subject_values(request, NameOID.COMMON_NAME)[0], tuple(str(each.value) for each in served)
 
 
-def issue(authority: Authority, pem: bytes, usages: Collection[str], seconds: int | None, now: dt.datetime) -> bytes:
-    """Return the certificate in PEM for a request that ``check`` has accepted. It never outlives its CA."""
+def issue(
+    authority: Authority,
+    pem: bytes,
+    usages: Collection[str],
+    seconds: int | None,
+    now: dt.datetime,
+    *,
+    for_older_hosts: bool = False,
+) -> bytes:
+    """Return the certificate in PEM for a request that ``check`` has accepted. It never outlives its CA.
+
+    Revocation needs the issue time, which is part of the serial number. Earlier releases derive it from the validity
+    period instead, so ``for_older_hosts`` backdates the certificate by the hour that they expect.
+    """
     request = read(pem)
     life = LIFE if seconds is None else min(LIFE, dt.timedelta(seconds=seconds))
     purposes = [ExtendedKeyUsageOID.SERVER_AUTH if _SERVER in usages else ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -97,8 +111,8 @@ def issue(authority: Authority, pem: bytes, usages: Collection[str], seconds: in
         .subject_name(request.subject)
         .issuer_name(authority.certificate.subject)
         .public_key(request.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - min(BACKDATED, life))
+        .serial_number(int(now.timestamp()) << SERIAL_RANDOM_BITS | secrets.randbits(SERIAL_RANDOM_BITS))
+        .not_valid_before(now - (min(BACKDATED, life) if for_older_hosts else _BACKDATED))
         .not_valid_after(min(now + life, authority.certificate.not_valid_after_utc))
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(usages), critical=True)

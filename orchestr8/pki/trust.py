@@ -64,9 +64,7 @@ class Trust:
             del self.seen[next(iter(self.seen))]
 
     def is_revoked(self, certificate: PeerCertificate) -> bool:
-        return revocations.is_revoked(
-            self.revoked, certificate.common_name, certificate.not_before, certificate.not_after
-        )
+        return revocations.is_revoked(self.revoked, certificate)
 
     def issue_time(self, name: str, now: dt.datetime) -> dt.datetime:
         return revocations.issue_time(self.revoked, name, now)

@@ -24,12 +24,15 @@ from orchestr8.rpc.protocol import RpcProtocol
 # The organisations (O=) in this cluster's certificates. The API server reads them as groups, as Kubernetes does.
 MASTERS = "system:masters-internal"
 NODES = "system:nodes"
+SERIAL_RANDOM_BITS = 96
+_MAX_BACKDATED_SECONDS = 3_600
 
 
 class PeerCertificate(msgspec.Struct, frozen=True, cache_hash=True):
     """The fields of a certificate that TLS has verified.
 
-    ``issuer`` is the common name of its CA. Times are seconds since the Unix epoch.
+    ``issuer`` is the common name of its CA. Times are seconds since the Unix epoch. ``issued_at`` is 0 unless the
+    serial number contains the issue time.
     """
 
     common_name: str
@@ -37,6 +40,13 @@ class PeerCertificate(msgspec.Struct, frozen=True, cache_hash=True):
     issuer: str = ""
     not_before: float = 0.0
     not_after: float = 0.0
+    issued_at: float = 0.0
+
+
+def issue_time_in_serial(serial: int, not_before: float) -> float:
+    """Return the issue time that precedes the random bits of a serial number, or 0 if the whole number is random."""
+    issued_at = serial >> SERIAL_RANDOM_BITS
+    return float(issued_at) if not_before <= issued_at <= not_before + _MAX_BACKDATED_SECONDS else 0.0
 
 
 @dataclass(frozen=True, slots=True)

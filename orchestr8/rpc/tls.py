@@ -15,7 +15,7 @@ from typing import Any
 
 import trio
 
-from orchestr8.rpc.service import PeerCertificate
+from orchestr8.rpc.service import PeerCertificate, issue_time_in_serial
 from orchestr8.util.clock import Clock
 
 _READ_BYTES = 64 * 1024
@@ -104,7 +104,8 @@ class TlsStream(trio.abc.Stream):
             return tuple(value for part in certificate.get(name, ()) for key, value in part if key == attribute)
 
         name, issuer = (next(iter(values(each, "commonName")), "") for each in ("subject", "issuer"))
-        return PeerCertificate(name, values("subject", "organizationName"), issuer, not_before, not_after)
+        issued_at = issue_time_in_serial(int(certificate["serialNumber"], 16), not_before)
+        return PeerCertificate(name, values("subject", "organizationName"), issuer, not_before, not_after, issued_at)
 
     # -- receiving ---------------------------------------------------------------------------------------------
     async def receive_some(self, max_bytes: int | None = None) -> bytes:

@@ -87,7 +87,7 @@ def renew_own_kubeconfig(cluster: Cluster) -> Path | None:
     with suppress(Orchestr8Error, OSError):
         settings, old = local_master_settings(None, None), certificates.as_peer(access.certificate_pem or b"")
         authorities, revoked = local_authorities(settings), revocations.load(_pki(settings))
-        is_revoked = revocations.is_revoked(revoked, old.common_name, old.not_before, old.not_after)
+        is_revoked = revocations.is_revoked(revoked, old)
         is_ours = old.common_name == ROOT_USER and not set(authorities.lineage).isdisjoint(
             ca.split_bundle(access.ca_pem or b"")
         )
