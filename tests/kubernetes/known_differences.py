@@ -1,6 +1,6 @@
-"""Known differences between our API and kube-apiserver. The goal is to shorten this table.
+"""The deliberate differences between our API and kube-apiserver. Fix any other difference instead of listing it.
 
-Each key is a reason. Its value is a pattern for the lines of ``yardstick.unknown_differences`` that it explains.
+Each key is a reason. Its value is a pattern for the lines of ``comparison.unknown_differences`` that it explains.
 """
 
 from __future__ import annotations
@@ -8,31 +8,47 @@ from __future__ import annotations
 import re
 
 KNOWN = {
-    # -- only orchestr8 warns ----------------------------------------------------------------------------------------
-    "what is not carried out is named": r"only we warn: .*(not supported by|has no effect on) orchestr8",
-    # -- stored differently ------------------------------------------------------------------------------------------
-    "no image has such a name": r"^Pod: spec.containers\[0\].imagePullPolicy is 'IfNotPresent' in Kubernetes, 'Always'",
-    "the cluster's own eviction seconds": r"tolerationSeconds is 300 in Kubernetes, 3 here",
-    "Kubernetes' 7 s more are a sign to itself": r"expirationSeconds is 3607 in Kubernetes, 3600 here",
-    "a controller or the node writes it a moment later": (
-        r"^(Node: (spec.taints|status.(daemonEndpoints|nodeInfo|allocatable)) is"
-        r"|Pod: status.conditions is .*SchedulingGated)"
-    ),
-    "each server reads its own clock": r"status.lastPhaseTransitionTime is '.*' in Kubernetes, '.*' here",
-    "only clients of a removed version read it": r"deprecated.daemonset.template.generation",
-    "we count its changes too": r"^HorizontalPodAutoscaler: metadata.generation",
-    "volumes of the old drivers are kept as they were written": r"\.(iscsi|rbd|azureDisk|scaleIO)\.\w+ is .* None here",
-    "amounts are not rounded to thousandths, nor cut at 64 bits": r"'100u' here|'100Ei' here|byte value \"(1m|100u)\"",
-    "empty counts as absent": r"(service.path|caBundle|reclaimPolicy|ControllerRevision: data) is (''|{}|None) in",
-    "a pod that asks for nothing as a whole has its containers' class": r"^Pod: status.qosClass is 'BestEffort'",
-    "we warn when an object is made or its spec changes, not at every request": (
+    # -- warnings ----------------------------------------------------------------------------------------------------
+    "We warn about fields that we do not implement.": r"only we warn: .*(not supported by|has no effect on) orchestr8",
+    "We warn about a deprecation when an object is created or its spec changes, not on every request.": (
         r"^(Endpoints: only Kubernetes warns: v1 Endpoints|PersistentVolumeClaim: only Kubernetes warns: metadata)"
     ),
-    "the count of a series is always sent, as the newer group does": r"^Event: series.count is None in Kubernetes, 0",
-    "a headless Service without a selector has one family unless it asks for two, so that it can get a selector": (
+    # -- features that work differently ------------------------------------------------------------------------------
+    "Pods of a lost node are replaced sooner. The delay is a cluster setting.": (
+        r"tolerationSeconds is 300 in Kubernetes, 3 here"
+    ),
+    "3607 s tells Kubernetes to extend the token to a year, which we never do.": (
+        r"expirationSeconds is 3607 in Kubernetes, 3600 here"
+    ),
+    "Our scheduler checks the Ready condition, so a new Node needs no taint.": (
+        r"^Node: spec.taints is .*node.kubernetes.io/not-ready.* in Kubernetes"
+    ),
+    "These fields are absent until the node reports them.": r"^Node: status.(daemonEndpoints|nodeInfo) is .* None here",
+    "A headless Service without a selector has one family unless it asks for two, so that it can get a selector.": (
         r"^Service: spec.ipFamil.*(IPv6|Dual).* in Kubernetes, (\['IPv[46]'\]|'SingleStack') here"
     ),
-    "a certificate has no credential-id here": r"^CertificateSigningRequest: spec.extra",
+    "Certificates are revoked by name, so they have no credential ID.": r"^CertificateSigningRequest: spec.extra",
+    "An autoscaler has a generation, so that status.observedGeneration has a meaning.": (
+        r"^HorizontalPodAutoscaler: metadata.generation"
+    ),
+    "Quantities are stored exactly, and rounded up when they are used. Go also truncates them to 64 bits.": (
+        r"'100u' here|'100Ei' here|byte value \"(1m|100u)\""
+    ),
+    # -- removed features --------------------------------------------------------------------------------------------
+    "Only clients of extensions/v1beta1 read this annotation.": r"deprecated.daemonset.template.generation",
+    "We do not implement these volume drivers, so their fields get no defaults.": (
+        r"\.(iscsi|rbd|azureDisk|scaleIO)\.\w+ is .* None here"
+    ),
+    # -- values that would do harm -----------------------------------------------------------------------------------
+    "An empty reclaimPolicy is not a valid policy for a volume, so it gets the default.": (
+        r"^StorageClass: reclaimPolicy is '' in Kubernetes, 'Delete' here"
+    ),
+    "Empty pod-level resources do not hide the containers' requests, which would get the pod evicted first.": (
+        r"^Pod: status.qosClass is 'BestEffort' in Kubernetes, 'Burstable' here"
+    ),
+    "Clients of events.k8s.io require the count of a series, and both groups serve the same objects.": (
+        r"^Event: series.count is None in Kubernetes, 0 here"
+    ),
 }
 _ANY = re.compile("|".join(f"(?:{pattern})" for pattern in KNOWN.values()))
 

@@ -42,7 +42,7 @@ class ServiceReference(ApiStruct, frozen=True, kw_only=True):
 
     name: Annotated[str, about("Name of the Service.")] = always("")
     namespace: Annotated[str, about("Namespace of the Service.")] = always("")
-    path: Annotated[str | None, about("URL path to send requests to.")] = None
+    path: Annotated[str | None, about("URL path to send requests to.", zero_matters=True)] = None
     port: Annotated[Int32 | None, about("Port of the Service. Defaults to 443.", zero_matters=True)] = None
 
 
@@ -124,6 +124,7 @@ def default_rules(rules: tuple[R, ...]) -> tuple[R, ...]:
 
 
 def default_client(client: C) -> C:
+    client = change(client, ca_bundle=client.ca_bundle or None)
     return client if client.service is None else change(client, service=fill(client.service, port=443))
 
 

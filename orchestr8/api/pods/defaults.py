@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TypeVar
 
 from orchestr8.api.fields import change, fill
+from orchestr8.api.images import names
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.content_cache import cached_by_content
 from orchestr8.api.meta import ObjectMeta
@@ -113,11 +114,11 @@ def with_pod_only_defaults(spec: PodSpec) -> PodSpec:
 
 
 def pull_policy(image: str) -> str:
-    """Return Always for the tag latest or no tag, and IfNotPresent for any other tag or a digest."""
-    if "@" in image:
+    """Return Always for the tag latest or no tag, and IfNotPresent for any other tag, a digest or an invalid name."""
+    try:
+        return "Always" if "@" not in image and names.parse(image).tag == "latest" else "IfNotPresent"
+    except names.InvalidImageName:
         return "IfNotPresent"
-    _, colon, tag = image.rpartition("/")[2].partition(":")
-    return "Always" if not colon or tag == "latest" else "IfNotPresent"
 
 
 def _default_container(container: C) -> C:

@@ -129,7 +129,7 @@ class ControllerRevision(Object, frozen=True, kw_only=True):
     api_version: str = always("apps/v1")
     kind: str = always("ControllerRevision")
     metadata: Annotated[ObjectMeta, about("Name, labels, owners and other object metadata.")] = empty(ObjectMeta)
-    data: Annotated[dict[str, Any], about("Patch that restores the template.")] = {}
+    data: Annotated[dict[str, Any], about("Patch that restores the template.")] = always({})
     revision: Annotated[Int64, about("Number of the revision; the highest is the newest.")] = always(0)
 
 

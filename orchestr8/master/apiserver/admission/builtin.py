@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.access.certificates import CertificateSigningRequest
-from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.node import Node, default_node
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.custom.object import CustomObject, with_status
 from orchestr8.api.encoding import codec
@@ -31,6 +31,7 @@ from orchestr8.api.network.service_validation import default_service_status
 from orchestr8.api.pods.app_armor import spec_with_annotated_profiles
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.resize import resized
+from orchestr8.api.pods.status import PodCondition
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.api.validation import objects
@@ -62,6 +63,12 @@ from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 
 _GENERATE_NAME_CHARS = 58  # 63 characters with the random suffix
+_GATED = PodCondition(
+    type="PodScheduled",
+    status="False",
+    reason="SchedulingGated",
+    message="Scheduling is blocked due to non-empty scheduling gates",
+)
 
 
 def prepare_create(target: ResourceTarget, obj: Any, view: View, context: AdmissionContext) -> Any:
@@ -101,6 +108,9 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
     elif isinstance(obj, Pod):
         obj = msgspec.structs.replace(obj, spec=spec_with_annotated_profiles(obj))
         obj = pod_admission.apply_admission(obj, view, context.eviction_seconds)
+        if obj.spec.scheduling_gates:
+            gated = msgspec.structs.replace(_GATED, last_transition_time=to_seconds(context.now))
+            obj = with_status(obj, msgspec.structs.replace(obj.status, conditions=(gated,)))
     return obj
 
 
@@ -137,6 +147,8 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
             new = _with_stored_decision(old, new)
         elif isinstance(new, Service):
             new = default_service_status(new)
+        elif isinstance(new, Node):
+            new = default_node(new)
         return with_status(old, new.status)
     if target.subresource == "finalize":
         return msgspec.structs.replace(old, spec=msgspec.structs.replace(old.spec, finalizers=new.spec.finalizers))
