@@ -88,10 +88,14 @@ async def run_in_thread_if_large(size_bytes: int, work: Callable[[], T]) -> T:
 CheckCpuTime = Callable[[], None]
 
 
+class RulesTooSlow(Invalid):
+    """User-defined expressions have used up their CPU time."""
+
+
 async def run_within_cpu_limit(evaluate: Callable[[CheckCpuTime], T], subject: str) -> T:
     """Evaluate user-defined expressions (rules, policies) in a thread, limited to RULES_CPU_SECONDS.
 
-    ``evaluate`` receives a function to call between steps, which raises Invalid once the limit is exceeded.
+    ``evaluate`` receives a function to call between steps, which raises RulesTooSlow once the limit is exceeded.
     """
 
     def run() -> T:
@@ -99,7 +103,7 @@ async def run_within_cpu_limit(evaluate: Callable[[CheckCpuTime], T], subject: s
 
         def check_cpu_time() -> None:
             if time.thread_time() - started_seconds > limits.RULES_CPU_SECONDS:
-                raise Invalid(
+                raise RulesTooSlow(
                     f"{subject} take more than {limits.RULES_CPU_SECONDS} s to evaluate: "
                     "make the object smaller or the expressions simpler"
                 )

@@ -16,18 +16,9 @@ import trio
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import Object, with_metadata
-from orchestr8.errors import (
-    AlreadyExists,
-    BadRequest,
-    Conflict,
-    Forbidden,
-    Invalid,
-    NotFound,
-    Orchestr8Error,
-    TooManyRequests,
-)
+from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, NotFound, Orchestr8Error, TooManyRequests
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
+from orchestr8.master.apiserver.fairness.threads import RulesTooSlow, run_in_thread_if_large
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import NameTaken, StatusSubject
@@ -42,6 +33,8 @@ from orchestr8.store.view import View
 
 _ATTEMPTS = 8
 _AUTHOR_CHARS = 256  # an impersonated name can be as long as a header
+# Newer state would not help, a webhook's denial is final, and slow rules would spend their CPU time again.
+_NON_RETRYABLE = (BadRequest, HttpError, RulesTooSlow)
 
 
 class Written(msgspec.Struct, frozen=True):
@@ -107,7 +100,7 @@ async def create(
             charge = partial(_charged_objects, target, None, obj)
             charged = charge(view)
         except Orchestr8Error as error:
-            if is_current or _is_final(error):
+            if is_current or isinstance(error, _NON_RETRYABLE):
                 raise
             continue
         body = await encode_object(await conversion.to_storage_version(deps, target.kind, obj))
@@ -163,7 +156,7 @@ async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, 
             if has_changed and not isinstance(new, Removed):
                 to_store = await conversion.to_storage_version(deps, target.kind, new)
         except Orchestr8Error as error:
-            if is_current or _is_final(error):
+            if is_current or isinstance(error, _NON_RETRYABLE):
                 raise
             new, has_failed = old, True
         if not has_changed or dry_run:
@@ -190,14 +183,6 @@ async def update(deps: ApiDeps, target: ResourceTarget, decide: DecideWrite, *, 
         "concurrently; "
         "please try again"
     )
-
-
-def _is_final(error: Orchestr8Error) -> bool:
-    """Return whether newer state would not help. A webhook's denial is final too.
-
-    Invalid has no causes if rules have used up their CPU time, which a retry would spend again.
-    """
-    return isinstance(error, BadRequest | HttpError) or (isinstance(error, Invalid) and not error.causes)
 
 
 async def _maybe_await(value: Any) -> Any:

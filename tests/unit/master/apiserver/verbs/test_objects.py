@@ -328,6 +328,15 @@ async def test_patch_on_a_lagging_follower_uses_the_latest_state(api: Api) -> No
     }
 
 
+async def test_json_patch_that_fails_on_a_stale_copy_is_retried_on_the_latest_state(api: Api) -> None:
+    await api.request("POST", CONFIG_MAPS, config_map(a="1"))
+    api.store.lagging = True
+    api.store.put(_stored(a="7"))
+    patch = [{"op": "test", "path": "/data/a", "value": "7"}, {"op": "add", "path": "/data/b", "value": "2"}]
+    patched = await api.request("PATCH", f"{CONFIG_MAPS}/c", patch, content_type=JSON_PATCH)
+    assert patched["data"] == {"a": "7", "b": "2"}
+
+
 async def test_patch_is_retried_after_a_concurrent_write(api: Api) -> None:
     await api.request("POST", CONFIG_MAPS, config_map(a="1"))
     api.store.lagging = True
