@@ -74,3 +74,15 @@ async def test_update_that_changes_nothing_is_sent_to_validating_webhooks(both: 
         finally:
             await both.ask("DELETE", f"{WEBHOOKS}/unchanged")
     assert [(each.status, "failed calling webhook" in each.value["message"]) for each in answers] == [(500, True)] * 2
+
+
+async def test_applied_yaml_may_be_in_flow_style(both: ServerPair) -> None:
+    path = f"{CONFIG_MAPS}/flow?fieldManager=me&dryRun=All"
+    body = b"{apiVersion: v1, kind: ConfigMap, metadata: {name: flow}, data: {a: b}}"
+    answers = await both.ask("PATCH", path, body, "application/apply-patch+yaml")
+    assert [(each.status, each.value.get("data")) for each in answers] == [(201, {"a": "b"})] * 2
+
+
+async def test_invalid_timeout_is_a_bad_request(both: ServerPair) -> None:
+    for answer in await both.ask("GET", f"{CONFIG_MAPS}?timeout=foo"):
+        assert answer.status == 400 and "invalid timeout specified in the request URL" in answer.value["message"]
