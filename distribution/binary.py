@@ -54,7 +54,8 @@ def version_of(wheel: Path) -> tuple[str, str]:
 def build_parts(cache: Cache, wheel: Path, architecture: str) -> Parts:
     debian = _debian_packages(cache, architecture)
     python = downloads.python_packages(cache, architecture)
-    programs = {each: downloads.program_package(cache, each, architecture) for each in downloads.PROGRAMS}
+    wanted = downloads.programs_for(architecture)
+    programs = {each: downloads.program_package(cache, each, architecture) for each in wanted}
     own_files = bundled.wheel_files(wheel)
     code = {
         f"{tree.PACKAGES}/{name}": Entry(content)

@@ -184,7 +184,9 @@ def program(wanted: Program, package: Path) -> Bundle:
             component = Component(wanted.name, wanted.version, purl, wanted.license, sha256(package.read_bytes()))
         texts = {each: path for each, path in _files_in(licenses) if path.suffix != ".gz"}
         files = {f"{LICENSES}/{wanted.name}/{each}": Entry(path.read_bytes()) for each, path in texts.items()}
-        return Bundle({f"libexec/{wanted.name}": _entry(binary), **files}, [component])
+        # Helm is statically linked, so it needs no launcher.
+        path = tree.HELM if wanted.name == "helm" else f"libexec/{wanted.name}"
+        return Bundle({path: _entry(binary), **files}, [component])
 
 
 def _debian_component(package: Path, license_: str, release: str) -> Component:

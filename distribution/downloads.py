@@ -1,4 +1,4 @@
-"""Downloads what a release bundles: Debian packages, the locked Python packages, kubectl and restic. Installs nothing.
+"""Downloads what a release bundles: Debian packages, the locked Python packages and programs. Installs nothing.
 
 apt verifies Debian's packages against the archive's signature. Everything else is verified against a hash in the source
 tree.
@@ -29,7 +29,7 @@ _STARTED = str(time.time()).encode()
 
 
 class Program(NamedTuple):
-    """A third-party program in a release. All fields but ``name`` and ``license`` describe conda-forge's package."""
+    """A program in a release. The fields from ``conda_name`` to ``sha256`` describe conda-forge's package."""
 
     name: str
     license: str
@@ -37,6 +37,7 @@ class Program(NamedTuple):
     version: str
     conda_build: str
     sha256: str
+    is_in_debian: bool = True
 
 
 PROGRAMS = (
@@ -55,6 +56,16 @@ PROGRAMS = (
         version="0.18.1",
         conda_build="ha8f183a_0",
         sha256="1e2d4fe6361205cc1e40282284fe616f504999368f5bed1a5791b670a63f451c",
+    ),
+    # The Kustomize in kubectl 1.34 rejects Helm 4.
+    Program(
+        name="helm",
+        license="Apache-2.0",
+        conda_name="kubernetes-helm",
+        version="3.19.0",
+        conda_build="h519d9b9_0",
+        sha256="fe3c66055645592d83f85603ad03392cb1df5fa205786f6b3dd5e8548009a899",
+        is_in_debian=False,
     ),
 )
 
@@ -118,6 +129,11 @@ def python_packages(cache: Cache, architecture: str) -> list[Path]:
         (directory / "requirements.txt").unlink()
 
     return sorted(cache.download(f"python-{architecture}", [wanted.encode()], fetch).iterdir())
+
+
+def programs_for(architecture: str) -> list[Program]:
+    """Return the programs that have a package for this architecture."""
+    return [each for each in PROGRAMS if architecture == "x86_64" or each.is_in_debian]
 
 
 def program_package(cache: Cache, program: Program, architecture: str) -> Path:

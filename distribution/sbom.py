@@ -32,7 +32,7 @@ def _component(component: Component) -> dict[str, Any]:
     # Older Python packages name their licence in free text. An SPDX expression has upper-case operators between ids.
     is_spdx = all(word in ("AND", "OR", "WITH") for word in component.license.split()[1::2])
     return {
-        "type": "application" if component.name in ("orchestr8", "kubectl", "restic") else "library",
+        "type": "application" if component.name in ("orchestr8", "helm", "kubectl", "restic") else "library",
         "bom-ref": component.purl,
         "name": component.name,
         "version": component.version,

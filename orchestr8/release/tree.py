@@ -7,6 +7,7 @@ from pathlib import Path
 COMMAND = "bin/orchestr8"
 KUBECTL = "bin/kubectl"
 RESTIC = "bin/restic"
+HELM = "bin/helm"
 FILE = "orchestr8"  # the release file itself, kept so that it can be sent to other hosts
 TRUSTED_KEYS = "share/trusted-keys"
 LIBRARIES = "lib"

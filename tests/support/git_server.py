@@ -72,7 +72,7 @@ class _Handler(BaseHTTPRequestHandler):
             capture_output=True,
             check=False,
         )
-        self.send_response(404 if run.stdout.startswith(b"Status: 404") else 200)
+        self.send_response(int(run.stdout[8:11]) if run.stdout.startswith(b"Status: ") else 200)
         self.send_header("content-length", len(run.stdout.partition(b"\r\n\r\n")[2]))
         self.flush_headers()
         self.wfile.write(run.stdout)

@@ -42,14 +42,22 @@ Example for a private repository:
   orchestr8 source add https://git.example.com/shop.git --secret git
 
 For SSH, the Secret needs the keys ssh-privatekey and known_hosts. For HTTPS with a private CA, add ca.crt.
+
+\b
+Example for a Helm chart with Secrets that SOPS has encrypted:
+  orchestr8 create secret generic sops-age --from-file=age.agekey=keys.txt
+  orchestr8 source add URL --path charts/shop --values env/prod.yaml --decryption-secret sops-age
 """
 )
 @click.argument("url")
 @click.option("--name", help="Name of the source; default: the repository name.")
-@click.option("--path", default="", help="Directory (read recursively) or file; default: the whole repository.")
-@click.option("--branch", default="", help="Branch to follow; default: the repository's default branch.")
+@click.option("--path", default="", help="Directory, kustomization, chart or file; default: the whole repository.")
+@click.option("--branch", default="", help="Branch or tag to follow; default: the repository's default branch.")
+@click.option("--tag", default="", metavar="PATTERN", help="Follow the highest tag that matches, such as 'v1.*'.")
+@click.option("--values", multiple=True, metavar="PATH", help="Helm values file in the repository; can be repeated.")
 @click.option("--every", default="1m", show_default=True, metavar="TIME", help="Polling interval.")
 @click.option("--secret", default="", metavar="NAME", help="Secret with the Git credentials.")
+@click.option("--decryption-secret", default="", metavar="NAME", help="Secret with the age keys for SOPS.")
 @click.option("--replace", is_flag=True, help="Update an existing source with this name; it keeps its objects.")
 @_timeout
 @with_cluster
@@ -59,20 +67,25 @@ def add(
     name: str | None,
     path: str,
     branch: str,
+    tag: str,
+    values: tuple[str, ...],
     every: str,
     secret: str,
+    decryption_secret: str,
     replace: bool,
     timeout: str,
 ) -> None:
     """Apply a repository's manifests now and whenever they change.
 
-    The source uses your permissions. Objects that are removed from the repository are deleted, and manual changes in
-    the cluster are reverted.
+    Kustomizations and Helm charts are rendered first. The source uses your permissions. Objects that are removed from
+    the repository are deleted, and manual changes in the cluster are reverted.
     """
     wait_seconds = duration_seconds(timeout)
     repository = re.split("[/:]", url.rstrip("/"))[-1].removesuffix(".git").lower()
     name = name or re.sub("[^a-z0-9]+", "-", repository)[:40].strip("-") or "source"
     spec = {"url": url, "path": path, "branch": branch, "everySeconds": int(duration_seconds(every)), "secret": secret}
+    optional = {"tag": tag, "values": values, "decryptionSecret": decryption_secret}
+    spec |= {field: value for field, value in optional.items() if value}  # an older master rejects these fields
     added = cluster.api.request("PUT", f"{_path(cluster, name)}?replace={replace}", spec).json()
     click.echo(f"source/{name} added")
     click.echo(f"Webhook URL to trigger a sync (shown only once): {cluster.api.server}{added['webhook']}")
@@ -99,6 +112,8 @@ def list_(cluster: Cluster, all_namespaces: bool, output_format: str | None) -> 
         status = each["status"]
         if status["error"]:
             click.echo(sanitized(f"{each['name']}: {status['error']}. Next: {status['remedy']}"))
+        for skipped_item in status.get("skipped", ()):
+            click.echo(sanitized(f"{each['name']}: skipped {skipped_item['reason']}"))
         for drift in status["drift"]:
             what = f"{drift['kind'].lower()}/{drift['name']}: {drift['change']}"
             click.echo(sanitized(f"{each['name']}: {what}; reverted {output.age_of(drift['at'])} ago"))
@@ -136,6 +151,8 @@ def _wait_for_sync(cluster: Cluster, requested: Source, wait_seconds: float) -> 
             time.sleep(_POLL_SECONDS)
             current = next((each for each in cluster.api.get(_path(cluster))["items"] if each["name"] == name), current)
     status = current["status"]
+    for each in status.get("skipped", ()):
+        click.echo(sanitized(f"skipped {each['reason']}"), err=True)
     if status["error"]:
         raise Failure(f"source {name} failed and will be retried: {status['error']}", status["remedy"])
     click.echo(sanitized(f"source/{name} is at {status['commit'][:7]} ({status['subject']}): {_object_count(current)}"))
@@ -152,7 +169,7 @@ def _row(item: Source) -> tuple[Any, ...]:
         len(status["objects"]),
         len(status["drift"]),
         item["owner"],
-        " ".join(filter(None, (spec["url"], spec["branch"], spec["path"]))),
+        " ".join(filter(None, (spec["url"], status.get("tag") or spec.get("tag") or spec["branch"], spec["path"]))),
     )
 
 

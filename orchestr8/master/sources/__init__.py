@@ -1,5 +1,6 @@
 """Keep cluster objects in sync with a directory of a git repository.
 
 record.py defines a source, and route.py adds and removes sources. The leader (leader.py) fetches each repository
-(git.py) and applies its manifests (sync.py).
+(reader.py, git.py), turns the commit into objects in a child process (rendering.py, render/), and applies them
+(sync.py).
 """

@@ -1,39 +1,40 @@
-"""Read the manifests of a branch's newest commit using the host's git, with time and size limits.
+"""Fetch the newest commit of a branch or tag using the host's git, with limits on time, memory and size.
 
-Nothing is checked out. Files are read from git's object store, so the repository's symlinks, hooks, filters and
-submodules have no effect. git runs without the host's configuration and keys, and only over http, https and ssh. It
-neither resolves names nor follows redirects, so it connects only to addresses that the guard has checked. The same
-applies behind an HTTP proxy (see proxy_relay.py).
+git runs without the host's configuration and keys, and only over http, https and ssh. It neither resolves names nor
+follows redirects, so it connects only to addresses that the guard has checked. The same applies behind an HTTP proxy
+(see proxy_relay.py).
 """
 
 from __future__ import annotations
 
 import base64
 import contextlib
-import os
 import re
 import shlex
 import shutil
-import signal
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.manifests.manifest_text import SUFFIXES
-from orchestr8.master.policy.address_guard import AddressGuard, AddressRefused, resolve
-from orchestr8.master.sources.proxy_relay import relay_to
-from orchestr8.master.sources.record import SourceFailure, SourceSpec
+from orchestr8.master.policy.address_guard import AddressGuard
+from orchestr8.master.sources import processes
+from orchestr8.master.sources.processes import Budget, DiskLimitExceeded
+from orchestr8.master.sources.proxy_relay import checked_addresses, relay_to
+from orchestr8.master.sources.record import ADD_AGAIN, SourceFailure, SourceSpec
+from orchestr8.master.sources.render.messages import RenderContext, Rendered
+from orchestr8.master.sources.rendering import render
 from orchestr8.outbound.connections import proxy_for
 from orchestr8.outbound.proxies import ProxyError
 
-_SEARCH_PATH = "/usr/local/bin:/usr/bin:/bin"
-_POLL_SECONDS = 0.05  # how often the size of the download is checked
-_ERROR_BYTES = 16 * limits.KIB
-_ADD_AGAIN = "orchestr8 source add --help  # add the source again with --replace"
+MEMORY_BYTES = 192 * limits.MIB  # for each of git's processes; a server can list references without end
+_REFERENCE_BYTES = limits.MIB  # the references that match the branch or tag
+_NAME_CHARS = 600
+_SEPARATE_REPOSITORY = "keep the manifests in a separate repository or branch"
+_NO_CONTEXT = RenderContext()
 _SETTINGS = {
     "fetch.unpackLimit": "1",  # keep the pack as received, so that its size on disk is the download size
     "pack.threads": "1",
@@ -45,32 +46,43 @@ _SETTINGS = {
 
 
 class Commit(msgspec.Struct, frozen=True):
-    """The manifests of one commit, by path."""
+    """The objects of one commit. ``reference`` is the server's line for the branch or tag: its object ID and name."""
 
     id: str
     subject: str
-    files: dict[str, bytes]
+    reference: tuple[str, str]
+    rendered: Rendered
 
 
-# (spec, Secret data, last commit read, guard) -> newest commit. Raises SourceFailure.
-ReadCommit = Callable[[SourceSpec, Mapping[str, bytes], Commit | None, AddressGuard | None], Awaitable[Commit]]
+# (spec, Secret data, last commit read, guard, context) -> newest commit. Raises SourceFailure.
+ReadCommit = Callable[
+    [SourceSpec, Mapping[str, bytes], Commit | None, AddressGuard | None, RenderContext], Awaitable[Commit]
+]
 
 
 async def read_commit(
-    spec: SourceSpec, secret: Mapping[str, bytes], known: Commit | None, guard: AddressGuard | None
+    spec: SourceSpec,
+    secret: Mapping[str, bytes],
+    known: Commit | None,
+    guard: AddressGuard | None,
+    context: RenderContext = _NO_CONTEXT,
 ) -> Commit:
-    """Return the newest commit. If the branch has not moved, return ``known`` without fetching."""
+    """Return the newest commit. If the branch or tag has not moved, return ``known`` without fetching."""
     for program, package in (("git", "git"), *((("ssh", "openssh-client"),) if spec.is_ssh else ())):
-        if shutil.which(program, path=_SEARCH_PATH) is None:
+        if shutil.which(program, path=processes.SEARCH_PATH) is None:
             raise SourceFailure(
                 f"{program} is not installed on the leader", f"apt install {package}  # on every master"
             )
     try:
         directory = Path(tempfile.mkdtemp(prefix="orchestr8-source-"))
         try:
-            with trio.move_on_after(limits.SOURCE_FETCH_SECONDS):
-                async with _route(spec, guard) as route:
-                    return await _read(_Git(directory, _environment(directory, spec, secret, route)), spec, known)
+            async with _fetching(directory, spec, secret, guard) as git:
+                reference = await _newest_reference(git, spec)
+                if known is not None and known.reference == reference:
+                    return known
+                commit, subject = await _fetch(git, spec, reference[1])
+            rendered = await render(directory, commit, spec, context, guard, secret.get("ca.crt", b""))
+            return Commit(commit, subject, reference, rendered)
         finally:
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(shutil.rmtree, directory, True)
@@ -79,9 +91,22 @@ async def read_commit(
         raise SourceFailure(str(error), remedy) from error
     except OSError as error:
         raise SourceFailure(f"cannot run git: {error.strerror}", "orchestr8 doctor --all") from error
-    cause = f"fetching {spec.url} timed out after {limits.SOURCE_FETCH_SECONDS} s"
+
+
+@contextlib.asynccontextmanager
+async def _fetching(
+    directory: Path, spec: SourceSpec, secret: Mapping[str, bytes], guard: AddressGuard | None
+) -> AsyncIterator[_Git]:
+    """Yield a git that can reach the server until the time limit."""
+    with trio.move_on_after(limits.SOURCE_FETCH_SECONDS):
+        async with _route(spec, guard) as route:
+            git = _Git(directory, _environment(directory, spec, secret, route))
+            await git("init", "--quiet", "--bare", "--template=")
+            yield git
+        return
     raise SourceFailure(
-        cause, f"git ls-remote {shlex.quote(spec.url)}  # on the leader: check that the server responds"
+        f"fetching {spec.url} timed out after {limits.SOURCE_FETCH_SECONDS} s",
+        f"git ls-remote {shlex.quote(spec.url)}  # on the leader: check that the server responds",
     )
 
 
@@ -97,67 +122,39 @@ async def _route(spec: SourceSpec, guard: AddressGuard | None) -> AsyncIterator[
     host, port = spec.server
     proxy = None if spec.is_ssh else proxy_for(spec.url.partition(":")[0], host, port)
     if proxy is None:
-        yield _Route(addresses=tuple(await _addresses(spec, guard)))
+        yield _Route(addresses=tuple(await checked_addresses(host, port, guard)))
     elif guard is None:
         yield _Route(proxy_url=proxy.url)
     else:
-        async with relay_to(proxy, await _addresses(spec, guard), port) as relay_url:
+        async with relay_to(proxy, await checked_addresses(host, port, guard), port) as relay_url:
             yield _Route(proxy_url=relay_url)
 
 
-async def _addresses(spec: SourceSpec, guard: AddressGuard | None) -> list[str]:
-    host, port = spec.server
-    try:
-        return [sockaddr[0] for _, sockaddr in await resolve(host, port, guard)]
-    except AddressRefused as refusal:
-        cause = f"{host} points to {refusal}, which only an administrator's source may use"
-        raise SourceFailure(cause, _ADD_AGAIN) from refusal
-    except (OSError, ValueError) as error:
-        raise SourceFailure(f"cannot resolve {host}", f"getent hosts {host}  # on the leader") from error
+async def _newest_reference(git: _Git, spec: SourceSpec) -> tuple[str, str]:
+    """Return the object ID and the name of the reference to follow. A branch wins over a tag with the same name."""
+    if spec.tag:
+        wanted, missing = [f"refs/tags/{spec.tag}"], f"tag that matches {spec.tag}"
+    elif spec.branch:
+        wanted, missing = [f"refs/heads/{spec.branch}", f"refs/tags/{spec.branch}"], f"branch or tag {spec.branch}"
+    else:
+        wanted, missing = ["HEAD"], "commit"
+    options = ("--refs", "--heads", "--tags", "--sort=-version:refname") if spec.tag or spec.branch else ()
+    lines = (await git("ls-remote", *options, "--", spec.url, *wanted)).decode(errors="replace").splitlines()
+    for pattern in wanted:
+        # A * does not match a hyphen, so that v1.* does not select the pre-release v1.2.0-rc.1.
+        expression = re.compile(r"[\w.+]*".join(map(re.escape, pattern.split("*"))))
+        for object_id, _, name in (line.partition("\t") for line in lines):
+            if len(name) <= _NAME_CHARS and expression.fullmatch(name):
+                return object_id, name
+    raise SourceFailure(f"{spec.url} has no {missing}", ADD_AGAIN)
 
 
-async def _read(git: _Git, spec: SourceSpec, known: Commit | None) -> Commit:
-    reference = f"refs/heads/{spec.branch}" if spec.branch else "HEAD"
-    await git("init", "--quiet", "--bare", "--template=")
-    listed = (line.split(b"\t") for line in (await git("ls-remote", "--", spec.url, reference)).splitlines())
-    newest = next((each[0].decode(errors="replace") for each in listed if each[-1] == reference.encode()), None)
-    if newest is None:
-        raise SourceFailure(f"{spec.url} has no {f'branch {spec.branch}' if spec.branch else 'commit'}", _ADD_AGAIN)
-    if known is not None and known.id == newest:
-        return known
+async def _fetch(git: _Git, spec: SourceSpec, reference: str) -> tuple[str, str]:
+    """Fetch one commit and return its ID and subject."""
     await git("fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", spec.url, reference)
-    head = await git("log", "-1", "--format=%H %<(100,trunc)%s", "FETCH_HEAD")
+    head = await git("log", "-1", "--format=%H %<(100,trunc)%s", "FETCH_HEAD^{commit}")
     commit, _, subject = head.decode(errors="replace").strip().partition(" ")
-    blobs = _manifest_blobs(await git("ls-tree", "-r", "-z", "--long", commit, "--", spec.path or "."), spec.path)
-    contents = await git("cat-file", "--batch=", stdin="".join(f"{blob}\n" for blob, _ in blobs.values()).encode())
-    files, at = {}, 0
-    for path, (_, size) in blobs.items():  # each blob is surrounded by newlines
-        files[path], at = contents[at + 1 : at + 1 + size], at + size + 2
-    return Commit(commit, subject, files)
-
-
-def _manifest_blobs(listing: bytes, directory: str) -> dict[str, tuple[str, int]]:
-    """Return the blob ID and size of each manifest in ls-tree output, skipping hidden paths such as .github/."""
-    blobs: dict[str, tuple[str, int]] = {}
-    for entry in filter(None, listing.decode(errors="replace").split("\0")):
-        facts, _, path = entry.partition("\t")
-        mode, _, blob, size = facts.split()
-        suffix = PurePosixPath(path).suffix.lower()
-        if any(part.startswith(".") for part in path.removeprefix(directory).split("/")):
-            continue
-        if mode in ("120000", "160000") and suffix in ("", *SUFFIXES):  # skipping it would prune the objects behind it
-            raise SourceFailure(
-                f"{path} is a symlink or a submodule, and these are not followed", "commit the files themselves"
-            )
-        if mode.startswith("100") and suffix in SUFFIXES:
-            blobs[path] = blob, int(size)
-    if len(blobs) > limits.SOURCE_OBJECTS or sum(size for _, size in blobs.values()) > limits.SOURCE_TEXT_BYTES:
-        limit = f"{limits.SOURCE_OBJECTS} files or {limits.SOURCE_TEXT_BYTES // limits.MIB} MiB"
-        raise SourceFailure(
-            f"the manifests exceed the limit of {limit}",
-            "split them into several directories and add a source for each",
-        )
-    return blobs
+    return commit, subject
 
 
 def _environment(directory: Path, spec: SourceSpec, secret: Mapping[str, bytes], route: _Route) -> dict[str, str]:
@@ -188,14 +185,13 @@ def _environment(directory: Path, spec: SourceSpec, secret: Mapping[str, bytes],
         *(f"Port={port}", f"HostKeyAlias={host if port == 22 else f'[{host}]:{port}'}"),
     )
     environment = {
-        "PATH": _SEARCH_PATH,
+        "PATH": processes.SEARCH_PATH,
         "HOME": str(directory),
         "LC_ALL": "C",
         "GIT_DIR": str(directory / "repository"),
         "GIT_ALLOC_LIMIT": str(limits.SOURCE_FETCH_BYTES),  # a small pack can expand to a huge object
         "GIT_ALLOW_PROTOCOL": "http:https:ssh",
         "GIT_CONFIG_NOSYSTEM": "1",
-        "GIT_LITERAL_PATHSPECS": "1",
         "GIT_TERMINAL_PROMPT": "0",
         "GIT_SSH_COMMAND": shlex.join(("ssh", "-F", "/dev/null", *(f"-o{each}" for each in ssh_options))),
         "GIT_CONFIG_COUNT": str(len(settings)),
@@ -212,44 +208,19 @@ class _Git:
         self._directory = directory
         self._environment = environment
 
-    async def __call__(self, *arguments: str, stdin: bytes = b"") -> bytes:
+    async def __call__(self, *arguments: str) -> bytes:
         """Run git and return its output. Raises SourceFailure."""
-        input_file, output_file, errors = (self._directory / name for name in ("input", "output", "errors"))
-        input_file.write_bytes(stdin)
-        with input_file.open("rb") as source, output_file.open("wb") as output, errors.open("wb") as error_output:
-            process = await trio.lowlevel.open_process(
-                ("git", *arguments),
-                stdin=source,
-                stdout=output,
-                stderr=error_output,
-                cwd=self._directory,
-                env=self._environment,
-                start_new_session=True,
-            )
+        budget = Budget(MEMORY_BYTES, limits.SOURCE_FETCH_BYTES, _REFERENCE_BYTES)
         try:
-            while process.returncode is None:
-                with trio.move_on_after(_POLL_SECONDS):
-                    await process.wait()
-                await trio.to_thread.run_sync(self._check_size, output_file)
-        finally:
-            if process.returncode is None:
-                with contextlib.suppress(ProcessLookupError):
-                    os.killpg(process.pid, signal.SIGKILL)  # includes its transport helpers
-                with trio.CancelScope(shield=True):
-                    await process.wait()
-        if process.returncode:
-            with errors.open("rb") as file:
-                raise _failure(file.read(_ERROR_BYTES).decode(errors="replace"))
-        return output_file.read_bytes()
-
-    def _check_size(self, output_file: Path) -> None:
-        total = 0
-        for path in self._directory.rglob("*"):
-            with contextlib.suppress(FileNotFoundError):  # git renames files after fetching them
-                total += path.stat().st_size
-        if total > limits.SOURCE_FETCH_BYTES or output_file.stat().st_size > 2 * limits.SOURCE_TEXT_BYTES:
+            finished = await processes.run_limited(("git", *arguments), self._directory, self._environment, budget)
+        except DiskLimitExceeded as error:
+            if arguments[0] == "ls-remote":
+                raise SourceFailure("too many of the server's references match the branch or tag", ADD_AGAIN) from error
             cause = f"the commit is too large: the limit is {limits.SOURCE_FETCH_BYTES // limits.MIB} MiB"
-            raise SourceFailure(cause, "keep the manifests in a separate repository or branch")
+            raise SourceFailure(cause, _SEPARATE_REPOSITORY) from error
+        if finished.status:
+            raise _failure(finished.errors)
+        return finished.output
 
 
 def _failure(errors: str) -> SourceFailure:
@@ -260,6 +231,9 @@ def _failure(errors: str) -> SourceFailure:
         return SourceFailure(
             "the server denied access", "orchestr8 source add --help  # use a Secret with valid credentials"
         )
+    if re.search("out of memory|attempting to allocate", errors, re.IGNORECASE):
+        cause = f"the server's response is too large for git's memory limit of {MEMORY_BYTES // limits.MIB} MiB"
+        return SourceFailure(cause, _SEPARATE_REPOSITORY)
     if "Host key verification failed" in errors:
         remedy = "get the server's key with `ssh-keyscan HOST`, verify it, and add it to known_hosts"
         return SourceFailure("the server's host key is not in the Secret's known_hosts", remedy)
@@ -267,4 +241,4 @@ def _failure(errors: str) -> SourceFailure:
         return SourceFailure(
             f"git: {message}", "add the source with the URL that this one redirects to, which may end in .git"
         )
-    return SourceFailure(f"git: {message}", _ADD_AGAIN)
+    return SourceFailure(f"git: {message}", ADD_AGAIN)

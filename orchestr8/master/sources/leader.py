@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from weakref import WeakValueDictionary
 
@@ -14,16 +14,17 @@ from orchestr8 import limits
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.policy.address_guard import cluster_guard
 from orchestr8.master.sources import record
 from orchestr8.master.sources.git import ReadCommit
+from orchestr8.master.sources.reader import AccessLost, Reader
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sync import Synchronizer
 from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
-from orchestr8.pki.bearer_tokens import account_named
-from orchestr8.store.view import View
+from orchestr8.store.command import Compare, Delete, Key, Txn
 from orchestr8.util.clock import to_seconds
+
+_NAMESPACES = Key("Namespace", "", "")
 
 
 @dataclass(slots=True)
@@ -40,11 +41,11 @@ async def run_sources(
     ``ranges`` are the pod and Service CIDRs.
     """
     tasks: dict[str, _Task] = {}  # by source ID
+    readers: dict[str, Reader] = {}
     running = trio.CapacityLimiter(limits.SOURCES_AT_ONCE)
     namespace_locks = WeakValueDictionary[str, trio.Lock]()  # Slow servers in one namespace occupy only one slot.
 
-    async def follow(source: Source, task: _Task) -> None:
-        runner = _Runner(leadership, deps, source, read_commit, ranges)
+    async def follow(source: Source, task: _Task, runner: _Runner) -> None:
         with task.scope:
             while True:
                 async with namespace_locks.setdefault(source.namespace, trio.Lock()), running:
@@ -56,14 +57,18 @@ async def run_sources(
                         await task.woken.wait()
 
     async with trio.open_nursery() as nursery:
+        nursery.start_soon(_delete_orphans, leadership, deps)
         while True:
             view = deps.store.view()
             sources = {each.id: each for each in record.all_sources(view)}
             for removed in [each for each in tasks if each not in sources]:
                 tasks.pop(removed).scope.cancel()
+                del readers[removed]
             for source in sources.values():
                 if source.id not in tasks:
-                    nursery.start_soon(follow, source, tasks.setdefault(source.id, _Task()))
+                    reader = readers[source.id] = Reader(deps, source, read_commit, ranges)
+                    runner = _Runner(leadership, deps, reader, readers)
+                    nursery.start_soon(follow, source, tasks.setdefault(source.id, _Task()), runner)
                 elif _is_sync_requested(source):
                     tasks[source.id].woken.set()
             with contextlib.suppress(Expired):
@@ -71,6 +76,21 @@ async def run_sources(
                     async for batch in changes:
                         if any(each.key.name.startswith(SOURCE_PREFIX) for each in batch):
                             break
+
+
+async def _delete_orphans(leadership: TransactionProposer, deps: ApiDeps) -> None:
+    """Delete the sources of deleted namespaces. The garbage collector misses those that an older master added."""
+    while True:
+        view = deps.store.view()
+        for stored in filter(None, (view.stored(*key) for key in record.orphaned_keys(view))):
+            with contextlib.suppress(Orchestr8Error):  # the source stays hidden, and a later change retries
+                unchanged = Compare(stored.key, stored.revision)
+                await leadership.propose(Txn(deps.names.uid(), (unchanged,), (Delete(stored.key),)))
+        with contextlib.suppress(Expired):
+            async with deps.store.watch(view.revision, _NAMESPACES) as changes:
+                async for batch in changes:
+                    if any(each.key.kind == _NAMESPACES.kind for each in batch):
+                        break
 
 
 def _is_sync_requested(source: Source | None) -> bool:
@@ -81,18 +101,12 @@ class _Runner:
     """Syncs one source and writes its status."""
 
     def __init__(
-        self,
-        leadership: TransactionProposer,
-        deps: ApiDeps,
-        source: Source,
-        read_commit: ReadCommit,
-        ranges: Sequence[str],
+        self, leadership: TransactionProposer, deps: ApiDeps, reader: Reader, readers: Mapping[str, Reader]
     ) -> None:
         self._leadership = leadership
-        self._ranges = ranges
         self._deps = deps
-        self._source = source
-        self._synchronizer = Synchronizer(deps, source, read_commit)
+        self._source = reader.source
+        self._synchronizer = Synchronizer(deps, reader, readers)
 
     async def run_once(self) -> None:
         """Sync the source. Users control repositories, so a bug triggered here must not crash leader after leader."""
@@ -100,7 +114,7 @@ class _Runner:
         if source is None:
             return
         try:
-            status = await self._sync(source)
+            status = await self._synchronizer.run(source.status, lambda status: self._save(lambda _: status))
         except SourceFailure as failure:
             status = self._failed(failure)
         except Exception as error:  # noqa: BLE001 - see the docstring
@@ -112,34 +126,10 @@ class _Runner:
         with contextlib.suppress(Orchestr8Error):  # the next sync gets the same result and retries the write
             await self._save(lambda _: msgspec.structs.replace(status, failing_since=since, answered=answered))
 
-    async def _sync(self, source: Source) -> SourceStatus:
-        view, owner = self._deps.store.view(), source.owner
-        if view.stored("Namespace", "", source.namespace) is None:
-            cause, remedy = (
-                "the source's namespace was deleted",
-                f"orchestr8 source remove {source.name} -n {source.namespace}",
-            )
-        elif source.status.stopped or self._has_lost_access(view):
-            cause = f"{owner.user}, who added the source, has lost access to the cluster"
-            remedy = f"orchestr8 source add --help  # add {source.name} again with --replace"
-        else:
-            return await self._synchronizer.run(
-                source.status,
-                cluster_guard(view, self._deps.masters.host_names(), self._ranges),
-                lambda objects: self._save(lambda now: msgspec.structs.replace(now, objects=objects)),
-            )
-        return msgspec.structs.replace(source.status, error=cause, remedy=remedy, stopped=True)
-
-    def _has_lost_access(self, view: View) -> bool:
-        owner = self._source.owner
-        if (named := account_named(owner.user)) is None:
-            return self._deps.trust.revoked.get(owner.user, 0) >= owner.since.timestamp()
-        account = view.stored("ServiceAccount", *named)
-        return account is None or owner.uid not in ("", account.obj.metadata.uid)
-
     def _failed(self, failure: SourceFailure) -> SourceStatus:
         status = (self._current() or self._source).status
-        return msgspec.structs.replace(status, error=failure.cause, remedy=failure.remedy)
+        stopped = isinstance(failure, AccessLost)
+        return msgspec.structs.replace(status, error=failure.cause, remedy=failure.remedy, stopped=stopped)
 
     def _current(self) -> Source | None:
         source = record.read(self._deps.store.view(), self._source.key)
@@ -147,7 +137,10 @@ class _Runner:
 
     async def _save(self, change: Callable[[SourceStatus], SourceStatus]) -> None:
         """Write the status if it has changed. Retry on conflict, since a sync request may update the record too."""
-        while (source := self._current()) is not None and (status := change(source.status)) != source.status:
+        while (source := self._current()) is not None:
+            status = change(source.status)
+            if status == source.status and record.is_owned(self._deps.store.view(), source):
+                return
             changed = msgspec.structs.replace(source, status=status)
             with contextlib.suppress(Conflict):
                 await self._leadership.propose(record.write(self._deps.store.view(), changed, self._deps.names.uid()))

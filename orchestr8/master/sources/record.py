@@ -3,11 +3,15 @@
 Each source is JSON in a ConfigMap in kube-system. Only administrators may write there, which matters because the record
 names the user whose permissions the leader uses. A dedicated kind would have needed a feature level. Masters of
 different versions read the record, so add fields but never change existing ones.
+
+An older master ignores the fields that it does not know, and drops them when it writes the record. A source that it
+would misapply is therefore stored under a different key of the ConfigMap, where that master does not see it.
 """
 
 from __future__ import annotations
 
 import datetime as dt
+import functools
 import re
 from collections.abc import Iterator
 from typing import Annotated
@@ -18,14 +22,19 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
-from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.meta import ObjectMeta, OwnerReference
 from orchestr8.errors import BadRequest
+from orchestr8.master.sources.render.messages import Skipped
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
 from orchestr8.store.view import View
 
 TOPIC = Key("ConfigMap", "kube-system", "")
-_FIELD = "source.json"
+ADD_AGAIN = "orchestr8 source add --help  # add the source again with --replace"
+NAMESPACE_DELETED = "the source's namespace was deleted"  # the error with which older masters stop a source
+_FIELD, _FIELD_V2 = "source.json", "source.v2.json"
+_CLOCK_SKEW = dt.timedelta(minutes=1)
+_VALUES_FILES = 10
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 _CAUSE_CHARS = 1_500
 _HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9A-Fa-f:]+\])"
@@ -35,6 +44,7 @@ _URL = re.compile(rf"(?:https?://|ssh://(?:{_USER})?){_HOST}(?::[0-9]{{1,5}})?/{
 _SCHEME, _SHORT_PATH = re.compile(r"\w+://"), re.compile(rf":{_PATH}$")
 _PORTS = {"http": 80, "https": 443, "ssh": 22}
 _BRANCH = re.compile(r"(?!.*(?:\.\.|//|/\.))\w[\w./+@#-]*(?<![./])")
+_SECRET = re.compile(r"[a-z0-9][a-z0-9.-]*")
 Text = Annotated[str, msgspec.Meta(max_length=512)]
 
 
@@ -50,7 +60,8 @@ class SourceFailure(Exception):
 class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The repository and files to fetch.
 
-    An empty ``branch`` means the default branch. ``secret`` is in the source's namespace.
+    An empty ``branch`` means the default branch. ``tag`` may contain one ``*``. ``values`` are Helm values files in the
+    repository. ``secret`` and ``decryption_secret`` are in the source's namespace.
     """
 
     url: Text
@@ -58,6 +69,9 @@ class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     path: Text = ""
     every_seconds: Annotated[int, msgspec.Meta(ge=limits.SOURCE_EVERY_SECONDS_MIN, le=limits.SECONDS_MAX)] = 60
     secret: Text = ""
+    tag: Text = ""
+    values: Annotated[tuple[Text, ...], msgspec.Meta(max_length=_VALUES_FILES)] = ()
+    decryption_secret: Text = ""
 
     @property
     def is_ssh(self) -> bool:
@@ -90,6 +104,14 @@ class AppliedObject(msgspec.Struct, frozen=True, order=True, rename="camel"):
     name: str
 
 
+class JobRun(msgspec.Struct, frozen=True, order=True):
+    """A Job that must not run again while its manifest has this digest, even if the Job no longer exists."""
+
+    namespace: str
+    name: str
+    digest: str
+
+
 class Drift(msgspec.Struct, frozen=True):
     """A change made outside git, which the source reverted ``at`` the given time."""
 
@@ -103,18 +125,22 @@ class Drift(msgspec.Struct, frozen=True):
 class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The result of the last sync. It is written only when it changes, so it has no "last checked" time.
 
-    ``commit`` is the last commit that was applied in full. ``answered`` counts the sync requests that were handled.
-    ``stopped`` means that the owner's access was revoked.
+    ``commit`` is the last commit that was applied in full, apart from kinds that the cluster does not have.
+    ``answered`` counts the sync requests that were handled. ``stopped`` means that the owner's access was revoked.
     """
 
     commit: str = ""
     subject: str = ""
+    tag: str = ""
     applied_at: dt.datetime | None = None
     error: str = ""
     remedy: str = ""
     failing_since: dt.datetime | None = None
     drift: tuple[Drift, ...] = ()
     objects: tuple[AppliedObject, ...] = ()
+    jobs: tuple[JobRun, ...] = ()
+    skipped: tuple[Skipped, ...] = ()
+    tools: tuple[str, ...] = ()
     answered: int = 0
     stopped: bool = False
 
@@ -155,17 +181,29 @@ def checked(name: str, spec: SourceSpec) -> SourceSpec:
     except ValueError as error:
         raise BadRequest(f"url {spec.url[:80]!r}: invalid host or port") from error
     if spec.branch and not _BRANCH.fullmatch(spec.branch):
-        raise BadRequest(f"branch {spec.branch[:80]!r}: must be a branch name, such as main")
-    parts = [part for part in spec.path.split("/") if part not in ("", ".")]
-    if ".." in parts or not spec.path.isprintable():
-        raise BadRequest(f"path {spec.path[:80]!r}: must be a directory or file inside the repository, such as k8s")
-    if spec.secret and (not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", spec.secret) or spec.url.startswith("http://")):
+        raise BadRequest(f"branch {spec.branch[:80]!r}: must be the name of a branch or tag, such as main")
+    if spec.tag and (spec.branch or not _BRANCH.fullmatch(spec.tag.replace("*", "x", 1))):
+        raise BadRequest(f"tag {spec.tag[:80]!r}: must be a tag with at most one *, such as v1.*, and without a branch")
+    path = _checked_path("path", spec.path, "a directory or file inside the repository, such as k8s")
+    values = tuple(_checked_path("values", each, "a file inside the repository") for each in spec.values)
+    if any(not each or re.search(r'[,"]', each) for each in values):  # Helm reads the option as CSV
+        raise BadRequest("values: must be a file name without commas or quotes")
+    if spec.decryption_secret and not _SECRET.fullmatch(spec.decryption_secret):
+        raise BadRequest("decryptionSecret: must be the name of a Secret")
+    if spec.secret and (not _SECRET.fullmatch(spec.secret) or spec.url.startswith("http://")):
         raise BadRequest(
             "secret: must be the name of a Secret, and requires an https or ssh URL, because http would expose it"
         )
     if spec.is_ssh and not spec.secret:
         raise BadRequest("secret: ssh needs a Secret with the keys ssh-privatekey and known_hosts")
-    return msgspec.structs.replace(spec, path="/".join(parts))
+    return msgspec.structs.replace(spec, path=path, values=values)
+
+
+def _checked_path(field: str, path: str, expected: str) -> str:
+    parts = [part for part in path.split("/") if part not in ("", ".")]
+    if ".." in parts or not path.isprintable():
+        raise BadRequest(f"{field} {path[:80]!r}: must be {expected}")
+    return "/".join(parts)
 
 
 def key_of(namespace: str, name: str) -> Key:
@@ -173,18 +211,48 @@ def key_of(namespace: str, name: str) -> Key:
 
 
 def read(view: View, key: Key) -> Source | None:
-    """Return a source, or None if its record is missing, corrupt or was copied from another name."""
+    """Return a source, or None if its namespace was deleted or its record is missing, corrupt or a copy."""
     config_map = view.get(ConfigMap, key.namespace, key.name)
-    try:
-        source = msgspec.json.decode(config_map.data.get(_FIELD, "") if config_map else "", type=Source)
-        checked(source.name, source.spec)
-    except (msgspec.MsgspecError, BadRequest):
-        return None
-    return source if source.key == key else None
+    source = _source_in(config_map) if config_map else None
+    return source if config_map and source and _has_namespace(view, config_map, source) else None
 
 
 def all_sources(view: View) -> tuple[Source, ...]:
-    return view.derived(frozenset({TOPIC.kind}), _read_all)
+    return view.derived(frozenset({TOPIC.kind, "Namespace"}), _read_all)
+
+
+def orphaned_keys(view: View) -> list[Key]:
+    """Return the records of the sources whose namespace was deleted."""
+    records = (view.get(ConfigMap, key.namespace, key.name) for key in _keys(view))
+    return [
+        source.key
+        for each in records
+        if each and (source := _source_in(each)) and not _has_namespace(view, each, source)
+    ]
+
+
+def is_owned(view: View, source: Source) -> bool:
+    """Return whether the record names its namespace as its owner. Records from older masters do not."""
+    stored = view.stored(*source.key)
+    return stored is not None and bool(stored.obj.metadata.owner_references)
+
+
+def write(view: View, source: Source, uid: str) -> Txn:
+    """Return a transaction that stores ``source`` if its record has not changed since ``view``.
+
+    The namespace must exist. It owns the record, so that the garbage collector of any version deletes both together.
+    """
+    key, stored, namespace = source.key, view.stored(*source.key), view.stored("Namespace", "", source.namespace)
+    assert namespace is not None
+    owner = OwnerReference(api_version="v1", kind="Namespace", name=source.namespace, uid=namespace.obj.metadata.uid)
+    new = ObjectMeta(name=key.name, namespace=key.namespace, uid=uid, creation_timestamp=source.owner.since)
+    spec = source.spec
+    field = _FIELD_V2 if spec.tag or spec.values or spec.decryption_secret or source.status.tools else _FIELD
+    record = ConfigMap(
+        metadata=msgspec.structs.replace(stored.obj.metadata if stored else new, owner_references=(owner,)),
+        data={field: msgspec.json.encode(source).decode()},
+    )
+    return Txn(uid, (Compare(key, stored.revision if stored else ABSENT),), (Put(key, codec.encode(record)),))
 
 
 def _read_all(view: View) -> tuple[Source, ...]:
@@ -195,11 +263,27 @@ def _keys(view: View) -> Iterator[Key]:
     return (each.key for each in view.stored_list(TOPIC.kind, TOPIC.namespace) if each.name.startswith(SOURCE_PREFIX))
 
 
-def write(view: View, source: Source, uid: str) -> Txn:
-    """Return a transaction that stores ``source`` if its record has not changed since ``view``."""
-    key, stored = source.key, view.stored(*source.key)
-    new = ObjectMeta(name=key.name, namespace=key.namespace, uid=uid, creation_timestamp=source.owner.since)
-    record = ConfigMap(
-        metadata=stored.obj.metadata if stored else new, data={_FIELD: msgspec.json.encode(source).decode()}
-    )
-    return Txn(uid, (Compare(key, stored.revision if stored else ABSENT),), (Put(key, codec.encode(record)),))
+def _source_in(config_map: ConfigMap) -> Source | None:
+    source = _decode(config_map.data.get(_FIELD_V2) or config_map.data.get(_FIELD, ""))
+    return source if source is not None and source.key.name == config_map.metadata.name else None
+
+
+@functools.lru_cache(maxsize=limits.SOURCES + 20)  # otherwise a change of any ConfigMap would decode every source
+def _decode(text: str) -> Source | None:
+    try:
+        source = msgspec.json.decode(text, type=Source)
+        checked(source.name, source.spec)
+    except (msgspec.MsgspecError, BadRequest):
+        return None
+    return source
+
+
+def _has_namespace(view: View, config_map: ConfigMap, source: Source) -> bool:
+    """Return whether the namespace to which the source was added still exists, and not just one with its name."""
+    stored = view.stored("Namespace", "", source.namespace)
+    if stored is None or (namespace := stored.obj.metadata).deletion_timestamp is not None:
+        return False
+    if owners := config_map.metadata.owner_references:
+        return owners[0].uid == namespace.uid
+    created = namespace.creation_timestamp or source.owner.since
+    return source.status.error != NAMESPACE_DELETED and created <= source.owner.since + _CLOCK_SKEW

@@ -9,6 +9,7 @@ POST   /orchestr8/v1/wake/NAMESPACE/NAME?token=   the same for a git server's we
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import hmac
 from collections.abc import Callable
@@ -16,15 +17,17 @@ from contextlib import suppress
 from typing import Any
 
 import msgspec
+import trio
 
 from orchestr8 import limits
-from orchestr8.api.access.rules import Attributes
+from orchestr8.api.access.rules import ALL, Attributes
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
 from orchestr8.master.apiserver.authentication import WAKE_PATH
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.sources import record
 from orchestr8.master.sources.record import Owner, Source, SourceSpec, SourceStatus
 from orchestr8.pki.bearer_tokens import account_named
@@ -32,13 +35,14 @@ from orchestr8.store.command import Delete, Txn
 from orchestr8.util.clock import to_seconds
 
 _ATTEMPTS = 8
+_CATALOG = KindCatalog()
 
 
 async def answer(deps: ApiDeps, call: Call) -> Response:
     """Handle a request. Raises BadRequest, Conflict, Forbidden, LimitExceeded and NotFound."""
     match call.request.method, call.rest:
         case "GET", [] | [_]:
-            return json_response({"items": _visible_sources(deps, call)})
+            return json_response({"items": await _visible_sources(deps, call)})
         case "PUT", [namespace, name]:
             call.require(_permission("create", namespace))
             call.require(_permission("update", namespace))
@@ -48,10 +52,10 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
             await deps.store.read_barrier()
             source = _existing(record.read(deps.store.view(), record.key_of(namespace, name)), namespace, name)
             await deps.store.propose(Txn(deps.names.uid(), (), (Delete(source.key),)))
-            return json_response(_to_json(source))
+            return json_response(_to_json(deps, call, source))
         case "POST", [namespace, name, "sync"]:
             call.require(_permission("update", namespace))
-            return json_response(_to_json(await _request_run(deps, namespace, name)))
+            return json_response(_to_json(deps, call, await _request_run(deps, namespace, name)))
     raise NotFound(NO_SUCH_RESOURCE)
 
 
@@ -65,11 +69,15 @@ async def wake(deps: ApiDeps, call: Call) -> Response:
     return Response(202, b"{}")
 
 
-def _visible_sources(deps: ApiDeps, call: Call) -> list[dict[str, Any]]:
+async def _visible_sources(deps: ApiDeps, call: Call) -> list[msgspec.Raw]:
     for namespace in call.rest:
         call.require(_permission("list", namespace))
-    sources = (each for each in record.all_sources(deps.store.view()) if call.rest in ([], [each.namespace]))
-    return [_to_json(each) for each in sources if call.may(_permission("list", each.namespace))]
+    items = []
+    for each in record.all_sources(deps.store.view()):
+        if call.rest in ([], [each.namespace]) and call.may(_permission("list", each.namespace)):
+            items.append(msgspec.Raw(msgspec.json.encode(_to_json(deps, call, each))))
+            await trio.lowlevel.checkpoint()
+    return items
 
 
 async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str, Any]:
@@ -78,8 +86,8 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
         raise BadRequest(
             f"unknown field {unknown[0][:80]!r}: valid fields are {', '.join(spec.__struct_encode_fields__)}"
         )
-    if spec.secret:
-        call.require(Attributes("get", resource="secrets", namespace=namespace, name=spec.secret))
+    for secret in filter(None, (spec.secret, spec.decryption_secret)):
+        call.require(Attributes("get", resource="secrets", namespace=namespace, name=secret))
     caller, token = call.identity, deps.names.uid().replace("-", "")
     named = account_named(caller.user)  # --as supplies the name but not the UID
     account = deps.store.view().stored("ServiceAccount", *named) if named else None
@@ -88,8 +96,11 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
 
     def added(before: Source | None) -> Source:
         view = deps.store.view()
-        if view.stored("Namespace", "", namespace) is None:
+        if (stored := view.stored("Namespace", "", namespace)) is None:
             raise NotFound(f'namespaces "{namespace}" not found')
+        if stored.obj.metadata.deletion_timestamp is not None:
+            raise Forbidden(f"cannot add a source to namespace {namespace}, because it is being deleted")
+        old = before.status if before is not None else SourceStatus()
         namespaces = [each.namespace for each in record.all_sources(view)]
         is_full = len(namespaces) >= limits.SOURCES or namespaces.count(namespace) >= limits.SOURCES_PER_NAMESPACE
         if before is None and is_full:
@@ -105,11 +116,11 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
             owner=owner,
             webhook_digest=_digest(token),
             requested=1,
-            status=SourceStatus(objects=before.status.objects if before is not None else ()),
+            status=SourceStatus(objects=old.objects, jobs=old.jobs, tools=old.tools),
         )
 
     source = await _change(deps, namespace, name, added)
-    return _to_json(source) | {"webhook": f"{WAKE_PATH}{source.full_name}?token={token}"}
+    return _to_json(deps, call, source) | {"webhook": f"{WAKE_PATH}{source.full_name}?token={token}"}
 
 
 async def _request_run(deps: ApiDeps, namespace: str, name: str) -> Source:
@@ -141,9 +152,28 @@ def _existing(source: Source | None, namespace: str, name: str) -> Source:
     return source
 
 
-def _to_json(source: Source) -> dict[str, Any]:
-    document: dict[str, Any] = msgspec.to_builtins(source)
-    del document["webhookDigest"]
+def _to_json(deps: ApiDeps, call: Call, source: Source) -> dict[str, Any]:
+    """Return a source without the objects outside its namespace that the caller may not list.
+
+    The owner may have more permissions than the caller.
+    """
+
+    @functools.cache
+    def is_visible(kind: str, namespace: str) -> bool:
+        if namespace == source.namespace:
+            return True
+        served = (each for each in _CATALOG.served(deps.store.view()).kinds if each.kind == kind)
+        needed = [Attributes("list", each.group, each.plural, namespace=namespace) for each in served]
+        return all(map(call.may, needed or [Attributes("list", ALL, ALL, namespace=namespace)]))
+
+    status = source.status
+    visible = msgspec.structs.replace(
+        status,
+        objects=tuple(each for each in status.objects if is_visible(each.kind, each.namespace)),
+        drift=tuple(each for each in status.drift if is_visible(each.kind, each.namespace)),
+    )
+    document: dict[str, Any] = msgspec.to_builtins(msgspec.structs.replace(source, status=visible))
+    del document["webhookDigest"], document["status"]["jobs"]
     return document | {"owner": source.owner.user}
 
 

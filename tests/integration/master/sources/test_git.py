@@ -10,8 +10,9 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import BadRequest
-from orchestr8.master.sources import git
+from orchestr8.master.sources import git, processes
 from orchestr8.master.sources.record import SourceFailure, SourceSpec, checked
+from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
 
 
@@ -31,21 +32,71 @@ async def failure_of(repository, data=None, **spec):
     return f"{caught.value.cause}. {caught.value.remedy}"
 
 
+async def names_in(repository, **spec):
+    commit = await git.read_commit(SourceSpec(url=repository.url, **spec), {}, None, None)
+    return {each.where: each.name for each in commit.rendered.objects}
+
+
 async def test_manifests_under_the_path_are_read_and_an_unchanged_branch_is_not_fetched(repository):
-    wanted = {"k8s/a.yaml": b"a\n\n", "k8s/deep/b ü.YML": b"", "k8s/c.json": b"\r\n{}"}
-    others = {"k8s/README.md": b"x", "k8s/.github/ci.yml": b"x", "k8s2/d.yaml": b"x", "*/e.yaml": b"star"}
-    commit = repository.commit(wanted | others, "Open the shop")
+    wanted = {"k8s/a.yaml": "a", "k8s/deep/b ü.YML": "b", "k8s/c.json": "c"}
+    others = {"k8s/README.md": "x", "k8s/.github/ci.yml": "x", "k8s2/d.yaml": "x", "*/e.yaml": "star"}
+    commit = repository.commit({path: config_map(name) for path, name in (wanted | others).items()}, "Open the shop")
     repository.git("checkout", "-q", "-b", "next")
-    repository.commit({"k8s/a.yaml": b"newer"})
+    repository.commit({"k8s/a.yaml": config_map("newer")})
     spec = SourceSpec(url=repository.url, branch="main", path="k8s")
     read = await git.read_commit(spec, {}, None, None)
-    assert (read.id, read.subject, read.files) == (commit, "Open the shop", wanted)
+    assert (read.id, read.subject) == (commit, "Open the shop")
+    assert {each.where.removesuffix(":1"): each.name for each in read.rendered.objects} == wanted
     fetched, repository.requests = len(repository.requests), []
     assert await git.read_commit(spec, {}, read, None) is read
     assert len(repository.requests) < fetched
-    for path, files in (("k8s/a.yaml", {"k8s/a.yaml": b"newer"}), ("*", {"*/e.yaml": b"star"}), ("--all", {})):
-        assert (await git.read_commit(SourceSpec(url=repository.url, path=path), {}, None, None)).files == files
-    assert "has no branch nope" in await failure_of(repository, branch="nope")
+    for path, names in (("k8s/a.yaml", {"k8s/a.yaml:1": "newer"}), ("*", {"*/e.yaml:1": "star"}), ("--all", {})):
+        assert await names_in(repository, path=path) == names
+    assert "has no branch or tag nope" in await failure_of(repository, branch="nope")
+
+
+async def test_tags_are_followed_by_name_and_by_pattern(repository):
+    commits = {}
+    for tag in ("v1.10.0", "v1.9.0", "v1.11.0-rc.1", "v2.0.0"):
+        commits[tag] = repository.commit({})
+        repository.git("tag", "-a", "-m", tag, tag)
+    repository.git("tag", "main", commits["v1.9.0"])
+    repository.git("tag", "light", commits["v1.9.0"])
+    for how, tag in (
+        ({"branch": "v1.9.0"}, "v1.9.0"),
+        ({"branch": "light"}, "v1.9.0"),
+        ({"branch": "main"}, "v2.0.0"),
+        ({"tag": "v1.*"}, "v1.10.0"),
+        ({"tag": "v1.11.0-rc.*"}, "v1.11.0-rc.1"),
+    ):
+        spec = SourceSpec(url=repository.url, **how)
+        read = await git.read_commit(spec, {}, None, None)
+        assert read.id == commits[tag] and await git.read_commit(spec, {}, read, None) is read
+    assert "has no tag that matches v3.*" in await failure_of(repository, tag="v3.*")
+
+
+@pytest.mark.parametrize("version", [0, 2])
+async def test_endless_list_of_references_hits_the_memory_limit(repository, version):
+    def packet(text):
+        return b"%04x%s" % (len(text) + 4, text)
+
+    def answer(request):
+        is_advertisement = request.command == "GET"
+        request.rfile.read(int(request.headers.get("content-length", 0)))
+        request.send_response(200)
+        kind = "advertisement" if is_advertisement else "result"
+        request.send_header("content-type", f"application/x-git-upload-pack-{kind}")
+        request.end_headers()
+        if is_advertisement:
+            request.wfile.write(packet(b"# service=git-upload-pack\n") + b"0000")
+        if is_advertisement and version == 2:
+            request.wfile.write(packet(b"version 2\n") + packet(b"ls-refs\n") + b"0000")
+            return
+        for _ in range(2 * git.MEMORY_BYTES // limits.MIB):
+            request.wfile.write(packet(b"1" * 40 + b" refs/heads/" + b"x" * 1_000 + b"\n") * 1_000)
+
+    repository.answer = answer
+    assert "too large for git's memory limit" in await failure_of(repository)
 
 
 @pytest.mark.parametrize("link", ["k8s", "k8s/more", "k8s/a.yaml"])
@@ -126,7 +177,7 @@ async def test_ssh_connects_to_the_checked_address(nursery, only_we_know):
 
 
 async def test_a_missing_git_has_a_remedy(repository, monkeypatch, tmp_path):
-    monkeypatch.setattr(git, "_SEARCH_PATH", str(tmp_path))
+    monkeypatch.setattr(processes, "SEARCH_PATH", str(tmp_path))
     assert await failure_of(repository) == "git is not installed on the leader. apt install git  # on every master"
 
 
@@ -143,6 +194,8 @@ async def test_a_missing_git_has_a_remedy(repository, monkeypatch, tmp_path):
         *(("branch", each) for each in ("-x", "a..b", "a:b", "*", "a b", "a\n")),
         *(("path", each) for each in ("../x", "a/../..", "a\0")),
         ("secret", "../x"),
+        *(("tag", each) for each in ("-x", "v*.*", "v1.[12]")),
+        *(("values", (each,)) for each in ("../x", "a,b", "")),
     ],
 )
 def test_unsafe_url_branch_path_and_secret_are_rejected(field, text):

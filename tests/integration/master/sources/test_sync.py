@@ -4,95 +4,21 @@ import json
 from functools import partial
 
 import pytest
-import trio
 
-from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master import controller_registry
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers import loop
-from orchestr8.master.sources import record, route
-from orchestr8.master.sources.git import read_commit
-from orchestr8.master.sources.leader import run_sources
-from orchestr8.master.status.problems.listing import state_problems
-from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.object_paths import collection_of, role_binding
 from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, config_map, deployment
 from tests.support.cli.kubectl_comparison import both
-from tests.support.git_server import git_server
+from tests.support.sources import SOURCES, Leader
 
-SOURCES = "/orchestr8/v1/sources"
 SHOP = f"{SOURCES}/default/shop"
 MERGE = "application/merge-patch+json"
 ANN, VIEWER = ClientCertificate("ann", ()), ClientCertificate("vera", ("orchestr8:viewers",))
-
-
-class Leader:
-    def __init__(self, api, repository, nursery):
-        self.api, self.repository, self._nursery, self._term = api, repository, nursery, trio.CancelScope()
-        self.is_guarded = False  # the repository is on loopback
-        object.__setattr__(api.deps, "routes", {"sources": route.answer, "wake": route.wake})
-
-    async def _read_commit(self, spec, secret, known, guard):
-        return await read_commit(spec, secret, known, guard if self.is_guarded else None)
-
-    async def start(self):
-        await self.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
-        self.begin_term()
-        return self
-
-    def begin_term(self):
-        async def lead(term):
-            with term:
-                await run_sources(self.api.store, self.api.deps, self._read_commit, ())
-
-        self._term.cancel()
-        self._term = trio.CancelScope()
-        self._nursery.start_soon(lead, self._term)
-
-    async def add(self, name="shop", path="", **how):
-        spec = {"url": self.repository.url, "everySeconds": 3600, "path": path}
-        added = await self.api.request("PUT", f"{SOURCES}/default/{name}?replace", spec, **how)
-        self.webhook = added["webhook"]
-        return await self.finished(name)
-
-    async def sync(self, files=None):
-        if files is not None:
-            self.repository.commit(files)
-        await self.api.request("POST", f"{SHOP}/sync")
-        return await self.finished()
-
-    async def finished(self, name="shop"):
-        store = self.api.store
-        with trio.fail_after(60):
-            async with store.watch(store.revision) as changes:
-                while (
-                    now := record.read(store.view(), record.key_of("default", name))
-                ).status.answered < now.requested:
-                    await anext(changes)
-        return now.status
-
-    def maps(self):
-        return {each.metadata.name: each.data for each in self.api.store.view().list(ConfigMap, "default")}
-
-    def problems(self):
-        found = state_problems(self.api.store.view(), self.api.deps.clock.now())
-        return [each for each in found if each.reason == "SourceFailed"]
-
-
-@pytest.fixture
-def repository(tmp_path, monkeypatch):
-    monkeypatch.setattr(limits, "SOURCE_PAUSE_SECONDS", 0)
-    with git_server(tmp_path) as served:
-        served.commit({"a.yaml": config_map("a", k="1"), "b.yaml": config_map("b", k="1")}, "Open the shop")
-        yield served
-
-
-@pytest.fixture
-async def leader(repository, nursery):
-    return await Leader(Api(), repository, nursery).start()
 
 
 async def test_commits_are_applied_and_pruned_across_a_leader_change(leader):
@@ -118,7 +44,6 @@ async def test_commits_are_applied_and_pruned_across_a_leader_change(leader):
         ({"a.yaml": b"# nothing\n"}, "has no objects"),
         ({"c.yaml": b"a: 1\n\tb: 2"}, "c.yaml:2: a tab"),
         ({"c.yaml": config_map("a")}, "also defined in a.yaml:1"),
-        ({"c.yaml": config_map("c") | {"kind": "Nope"}}, "does not store Nope"),
         ({"c.yaml": config_map("c") | {"dta": {}}}, "c.yaml:1: "),
         ({"c.yaml": config_map("")}, "metadata.name is missing"),
         (None, "error: 503"),
@@ -253,7 +178,7 @@ async def test_cli_adds_lists_syncs_and_removes_a_source(repository, tmp_path, n
         assert "everySeconds" in (await two.cli("source", "add", repository.url, "--every", "1s")).output
         await leader.api.request("DELETE", f"{CONFIG_MAPS}/b")
         assert (await two.cli("source", "sync", "shop")).exit_code == 0
-        repository.commit({"c.yaml": b"["})
+        repository.commit({"c.yaml": b"{apiVersion: v1, metadata: ["})
         failed = await two.cli("source", "sync", "shop")
         assert failed.exit_code == 1 and "c.yaml:2" in failed.stderr
         listed = (await two.cli("source", "list")).stdout

@@ -1,0 +1,149 @@
+"""Read a source's newest commit with its owner's permissions, for its own sync and for the syncs of other sources."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Sequence
+
+import msgspec
+import trio
+
+from orchestr8.api import kinds
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.core.configuration import Secret
+from orchestr8.errors import BadRequest
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.discovery import version_info
+from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
+from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.master.apiserver.versions.catalog import KindCatalog
+from orchestr8.master.policy.address_guard import cluster_guard
+from orchestr8.master.sources.git import Commit, ReadCommit
+from orchestr8.master.sources.record import Source, SourceFailure
+from orchestr8.master.sources.render.messages import RenderContext, RenderedObject
+from orchestr8.pki.bearer_tokens import account_named
+from orchestr8.store.command import Key
+
+_SECRET_HELP = "orchestr8 source add --help  # shows how to create the Secret"
+
+
+class AccessLost(SourceFailure):
+    """The source's owner was revoked or deleted, which stops the source for good."""
+
+
+class Reader:
+    """Reads one source. The last commit is cached, and ``client`` acts as the source's owner."""
+
+    def __init__(self, deps: ApiDeps, source: Source, read_commit: ReadCommit, ranges: Sequence[str]) -> None:
+        self.source = source
+        self._owner = Identity(source.owner.user, source.owner.groups, source.owner.uid)
+        self.client = ObjectClient.acting_as(deps, self._owner)
+        self._deps = deps
+        self._read_commit = read_commit
+        self._ranges = ranges
+        self._catalog = KindCatalog()
+        self._is_stopped = source.status.stopped
+        self._lock = trio.Lock()
+        self._cached: tuple[RenderContext, Commit] | None = None
+
+    async def newest_commit(self) -> Commit:
+        """Raises SourceFailure. Nothing is fetched or parsed for an owner who could no longer add the source."""
+        async with self._lock:
+            self._authorize()
+            spec, view = self.source.spec, self._deps.store.view()
+            guard = None
+            if not authorization.is_admin(self._owner, view):
+                guard = cluster_guard(view, self._deps.masters.host_names(), self._ranges)
+            credentials, context = await self._secret(spec.secret), await self._context()
+            commit = await self._read_commit(spec, credentials, self._reusable_commit(context), guard, context)
+            self._cached = context, commit
+            return commit
+
+    async def newest_keys(self) -> set[Key]:
+        """Return the objects that the newest commit defines and the owner may apply. Raises SourceFailure."""
+        keys = set()
+        for each in (await self.newest_commit()).rendered.objects:
+            await trio.lowlevel.checkpoint()
+            try:
+                target = self.target_of(each)
+            except BadRequest:
+                continue
+            if not self.denial("patch", target):
+                keys.add(target.key)
+        return keys
+
+    def target_of(self, rendered: RenderedObject) -> ResourceTarget:
+        """Raises BadRequest."""
+        namespace = rendered.namespace or self.source.namespace
+        return self.client.target(rendered.api_version, rendered.kind, namespace, rendered.name)
+
+    def denial(self, verb: str, target: ResourceTarget) -> str:
+        """Return why the owner may not use the verb on the object, or "" if it may."""
+        kind = target.kind
+        namespace = target.name if kind.name == "Namespace" else target.namespace
+        return self._denial(Attributes(verb, kind.group, kind.plural, namespace=namespace, name=target.name))
+
+    def _denial(self, attributes: Attributes) -> str:
+        view = self._deps.store.view()
+        if authorization.is_allowed(self._owner, attributes, view):
+            return ""
+        return authorization.denial_message(self._owner, attributes, view)
+
+    def _authorize(self) -> None:
+        source = self.source
+        self._is_stopped = self._is_stopped or self._has_lost_access()
+        if self._is_stopped:
+            raise AccessLost(
+                f"{source.owner.user}, who added the source, has lost access to the cluster",
+                f"orchestr8 source add --help  # add {source.name} again with --replace",
+            )
+        if denial := self._denial(Attributes("update", resource="configmaps", namespace=source.namespace)):
+            raise SourceFailure(f"the source's owner may no longer sync it: {denial}", self.permissions_remedy)
+
+    @property
+    def permissions_remedy(self) -> str:
+        return f"orchestr8 auth can-i --list -n {self.source.namespace}  # as {self.source.owner.user}"
+
+    def _has_lost_access(self) -> bool:
+        owner = self.source.owner
+        if (named := account_named(owner.user)) is None:
+            return self._deps.trust.revoked.get(owner.user, 0) >= owner.since.timestamp()
+        account = self._deps.store.view().stored("ServiceAccount", *named)
+        return account is None or owner.uid not in ("", account.obj.metadata.uid)
+
+    def _reusable_commit(self, context: RenderContext) -> Commit | None:
+        """Return the cached commit unless it would render differently now. Only charts see the API versions."""
+        if self._cached is None:
+            return None
+        before, commit = self._cached
+        if "Helm" not in commit.rendered.tools:
+            before = msgspec.structs.replace(before, api_versions=context.api_versions)
+        return commit if before == context else None
+
+    async def _context(self) -> RenderContext:
+        name = self.source.spec.decryption_secret
+        keys = [text for key, text in (await self._secret(name)).items() if key.endswith(".agekey")]
+        if name and not any(keys):
+            raise SourceFailure(f"Secret {name} has no key whose name ends in .agekey", _SECRET_HELP)
+        served = self._catalog.served(self._deps.store.view()).kinds
+        versions = {each for kind in served for each in (kind.api_version, f"{kind.api_version}/{kind.kind}")}
+        return RenderContext(
+            release=self.source.name,
+            namespace=self.source.namespace,
+            kubernetes_version="{major}.{minor}.0".format_map(version_info()),
+            api_versions=tuple(sorted(versions)),
+            age_keys=b"\n".join(keys).decode(errors="replace"),
+        )
+
+    async def _secret(self, name: str) -> dict[str, bytes]:
+        """Return the data of a Secret. The owner must still have permission to read it."""
+        if not name:
+            return {}
+        try:
+            target = ResourceTarget(kinds.by_class(Secret), self.source.namespace, name)
+            data = (await self.client.request("GET", target)).get("data") or {}
+        except RequestRejected as refusal:
+            raise SourceFailure(refusal.message, _SECRET_HELP) from refusal
+        return {key: base64.b64decode(value) for key, value in data.items()}

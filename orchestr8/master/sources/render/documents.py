@@ -1,0 +1,94 @@
+"""Turn text into the objects to apply, and leave out everything that is not meant for the cluster. Pure."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from orchestr8.manifests import manifest_text
+from orchestr8.manifests.manifest_text import Manifest, ManifestError
+from orchestr8.master.sources.render.messages import FieldPath, RenderError, Skipped
+from orchestr8.util import text_files
+
+_TYPE_FIELD = re.compile(r"""(?:^[ \t]*+|["'{])apiVersion["']?[ \t]*+:|^kind[ \t]*+:""", re.MULTILINE)
+_METADATA_FIELD = re.compile(r"""\bmetadata["']?[ \t]*+:""")
+_OBJECT_FIELDS = {"apiVersion", "kind", "metadata"}
+_ERROR_CHARS = 400
+# Annotation -> the hooks that run during an installation or an upgrade. Others, such as pre-delete, may destroy data.
+_INSTALL_HOOKS = {
+    "helm.sh/hook": {"pre-install", "post-install", "pre-upgrade", "post-upgrade", "crd-install"},
+    "argocd.argoproj.io/hook": {"PreSync", "Sync", "PostSync"},
+}
+
+
+def read_file(text: bytes, path: str) -> list[Manifest] | Skipped:
+    """Return the objects in a file, or why it is not a manifest. Raises RenderError for a broken manifest."""
+    try:
+        return manifest_text.parse(text, path)
+    except ManifestError as error:
+        try:
+            decoded = text_files.decode(text)
+        except ValueError:
+            decoded = text.decode(errors="replace")
+        if _TYPE_FIELD.search(decoded) and _METADATA_FIELD.search(decoded):
+            raise RenderError(error.message[:_ERROR_CHARS]) from error
+        try:
+            value = manifest_text.value(text, path)
+        except ManifestError:
+            return Skipped(path, error.message[:_ERROR_CHARS], unreadable=True)
+        if isinstance(value, dict) and len(missing := _OBJECT_FIELDS - value.keys()) == 1:  # possibly misspelled
+            return Skipped(path, f"{path}: {min(missing)} is missing", unreadable=True)
+        if isinstance(value, str) or (isinstance(value, dict) and value.keys() >= _OBJECT_FIELDS):
+            return Skipped(path, error.message[:_ERROR_CHARS], unreadable=True)
+        return Skipped(path, f"{path}: not a manifest, because it has no apiVersion or kind")
+
+
+def read_output(text: bytes, path: str) -> list[Manifest]:
+    """Return the objects that a program rendered from ``path``. Line numbers would not help, so they are named."""
+    try:
+        manifests = manifest_text.parse(text, f"the output for {path}")
+    except ManifestError as error:
+        raise RenderError(error.message[:_ERROR_CHARS]) from error
+    return [Manifest(f"{path} ({each.kind[:80]} {each.name[:80]})", each.document) for each in manifests]
+
+
+def reason_to_skip(manifest: Manifest) -> str:
+    """Return why an object is not applied, or "" if it is."""
+    annotations = manifest.document["metadata"].get("annotations")
+    if not isinstance(annotations, dict):
+        return ""
+    if annotations.get("config.kubernetes.io/local-config", "false") not in ("false", False):
+        return "marked as local configuration"
+    for name, applied in _INSTALL_HOOKS.items():
+        if name in annotations and not applied & {each.strip() for each in str(annotations[name]).split(",")}:
+            return f"a {str(annotations[name])[:80]} hook, which a sync does not run"
+    return ""
+
+
+def without_string_data(document: dict[str, Any]) -> dict[str, Any]:
+    """Move a Secret's ``stringData`` to ``data``. It is write-only, so an apply could never remove one of its keys."""
+    texts, data = document.get("stringData"), document.get("data") or {}
+    if (document["apiVersion"], document["kind"]) != ("v1", "Secret") or not isinstance(texts, dict):
+        return document
+    if not isinstance(data, dict) or not all(isinstance(each, str | None) for each in texts.values()):
+        return document  # the API names the invalid field
+    encoded = {key: base64.b64encode((text or "").encode()).decode() for key, text in texts.items()}
+    return {name: item for name, item in document.items() if name != "stringData"} | {"data": data | encoded}
+
+
+def differing_fields(one: Any, other: Any, path: FieldPath = ()) -> Iterator[FieldPath]:
+    """Yield the strings that differ between two renderings of an object.
+
+    Annotations are left out: charts put checksums and random values there in order to restart pods.
+    """
+    if isinstance(one, dict) and isinstance(other, dict):
+        for name in one:
+            if name in other and name != "annotations":
+                yield from differing_fields(one[name], other[name], (*path, name))
+    elif isinstance(one, list) and isinstance(other, list):
+        for index, pair in enumerate(zip(one, other, strict=False)):
+            yield from differing_fields(*pair, (*path, index))
+    elif isinstance(one, str) and one != other:
+        yield path

@@ -1,0 +1,95 @@
+"""Start the process that turns a fetched commit into objects (render/), and carry its downloads."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import sys
+from functools import partial
+from pathlib import Path
+
+import msgspec
+import trio
+
+import orchestr8
+from orchestr8 import limits
+from orchestr8.logs import get_logger
+from orchestr8.master.policy.address_guard import AddressGuard
+from orchestr8.master.sources import processes
+from orchestr8.master.sources.processes import Budget, DiskLimitExceeded, Finished
+from orchestr8.master.sources.proxy_relay import connect_checked, relay
+from orchestr8.master.sources.record import SourceFailure, SourceSpec
+from orchestr8.master.sources.render.messages import Network, RenderContext, Rendered, RenderRequest, RenderResult
+from orchestr8.release import tree
+
+RENDER_SECONDS = 90  # includes downloads
+MEMORY_BYTES = 512 * limits.MIB  # Helm needs several hundred MiB to read the index of a large chart repository
+_DISK_BYTES = 384 * limits.MIB
+_SPLIT = "split the source, or commit the charts and bases that it downloads"
+_SLOTS = trio.CapacityLimiter(2)  # the master's unit has 2 GiB
+
+
+async def render(
+    directory: Path, commit: str, spec: SourceSpec, context: RenderContext, guard: AddressGuard | None, ca: bytes
+) -> Rendered:
+    """Return the objects of a commit in ``directory``/repository. Raises SourceFailure, ProxyError and OSError.
+
+    Downloads may connect to the addresses that ``guard`` allows, and trust ``ca`` in addition to the host's CAs.
+    """
+    async with _SLOTS, relay(partial(connect_checked, guard=guard)) as proxy_url:
+        authorities = ca.decode(errors="replace")
+        request = RenderRequest(
+            repository=str(directory / "repository"),
+            commit=commit,
+            path=spec.path,
+            values=spec.values,
+            context=context,
+            network=Network(proxy_url=proxy_url, is_guarded=guard is not None, extra_authorities=authorities),
+            programs={name: path for name in ("git", "kubectl", "helm") if (path := _find_program(name))},
+            max_objects=limits.SOURCE_OBJECTS,
+            max_bytes=limits.SOURCE_TEXT_BYTES,
+        )
+        result = _result_of(await _run(directory, request))
+        if result.error:
+            raise SourceFailure(f"commit {commit[:7]}: {result.error}", result.remedy)
+    return result.rendered
+
+
+async def _run(directory: Path, request: RenderRequest) -> Finished:
+    environment = {
+        "PATH": processes.SEARCH_PATH,
+        **dict.fromkeys(("HOME", "TMPDIR"), str(directory)),
+        "PYTHONPATH": str(Path(orchestr8.__file__).parents[1]),
+        "GIT_CONFIG_NOSYSTEM": "1",
+        **{name: os.environ[name] for name in ("SSL_CERT_FILE",) if name in os.environ},
+    }
+    command = (sys.executable, "-P", "-B", "-m", "orchestr8.master.sources.render")
+    budget = Budget(MEMORY_BYTES, _DISK_BYTES, 2 * limits.SOURCE_TEXT_BYTES + 2 * limits.MIB)
+    with trio.move_on_after(RENDER_SECONDS):
+        try:
+            return await processes.run_limited(command, directory, environment, budget, msgspec.msgpack.encode(request))
+        except DiskLimitExceeded as error:
+            raise SourceFailure(f"rendering exceeded {_DISK_BYTES // limits.MIB} MiB of disk space", _SPLIT) from error
+    raise SourceFailure(f"rendering timed out after {RENDER_SECONDS} s", _SPLIT)
+
+
+def _result_of(finished: Finished) -> RenderResult:
+    if finished.status == 0:
+        return msgspec.msgpack.decode(finished.output, type=RenderResult)
+    if finished.status == -signal.SIGSYS:
+        raise SourceFailure(
+            "Kustomize and Helm run only in a sandbox, and the leader's systemd unit does not allow Landlock",
+            "systemctl cat orchestr8-master  # on every master: SystemCallFilter must allow the landlock_* calls",
+        )
+    if finished.status == -signal.SIGKILL or "MemoryError" in finished.errors:
+        raise SourceFailure("rendering exceeded the memory limit", _SPLIT)
+    get_logger().error("rendering a source failed", status=finished.status, errors=finished.errors)
+    raise SourceFailure("rendering failed with an internal error", "journalctl -u orchestr8-master  # on the leader")
+
+
+def _find_program(name: str) -> str | None:
+    """Prefer the release's own copy. Otherwise use the master's PATH, as for restic."""
+    release = tree.running_tree()
+    bundled = str((release / tree.HELM).parent) if release else ""
+    return shutil.which(name, path=os.pathsep.join(filter(None, (bundled, os.getenv("PATH"), processes.SEARCH_PATH))))

@@ -1,0 +1,199 @@
+"""Tests of what Kustomize and Helm may read, download and consume. Every server is the test's own, on loopback."""
+
+import socket
+import subprocess
+import threading
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+import trio
+
+from orchestr8.manifests import yaml_values
+from orchestr8.master.policy.address_guard import AddressGuard
+from orchestr8.master.sources import rendering
+from orchestr8.master.sources.git import read_commit
+from orchestr8.master.sources.record import SourceFailure, SourceSpec
+from orchestr8.master.sources.render import sandbox
+from orchestr8.master.sources.render.messages import Network, RenderContext, RenderError, RenderRequest
+from orchestr8.master.sources.render.programs import Programs
+from tests.support.apiserver.samples import config_map
+from tests.support.git_server import git_server
+from tests.support.sources import bundled_programs, chart
+
+pytestmark = pytest.mark.usefixtures("programs")
+ADDRESSES = {"allowed.test": "127.0.0.2", "internal.test": "127.0.0.3"}
+
+
+class AllowsOneAddress(AddressGuard, frozen=True):
+    def refusal(self, address):
+        return "" if str(address) == ADDRESSES["allowed.test"] else super().refusal(address)
+
+
+GUARD = AllowsOneAddress()
+
+
+@pytest.fixture
+def repository(tmp_path, monkeypatch):
+    async def getaddrinfo(host, port, **_):
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (ADDRESSES.get(host, host), port))]
+
+    monkeypatch.setattr(trio.socket, "getaddrinfo", getaddrinfo)
+    with git_server(tmp_path, tls=True, host=ADDRESSES["allowed.test"], name="allowed.test") as served:
+        yield served
+
+
+@pytest.fixture
+def web(tmp_path):
+    """Serve a manifest and a chart repository on both addresses. Yield the URLs and the addresses that were asked."""
+    root, asked, helm = tmp_path / "web", [], bundled_programs() / "helm"
+    for name, content in {**chart("sub"), "map.yaml": config_map("remote")}.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_bytes(content if isinstance(content, bytes) else yaml_values.dump(content).encode())
+    for arguments in (("package", "sub"), ("repo", "index", ".")):
+        subprocess.run([helm, *arguments], cwd=root, env={"HOME": str(tmp_path)}, check=True, capture_output=True)
+
+    class Handler(SimpleHTTPRequestHandler):
+        def do_GET(self):
+            asked.append(self.server.server_address[0])
+            if not self.path.startswith("/redirect"):
+                return super().do_GET()
+            self.send_response(302)
+            self.send_header("location", urls["internal.test"] + self.path.removeprefix("/redirect"))
+            return self.end_headers()
+
+        def log_message(self, *_):
+            pass
+
+    servers = {name: ThreadingHTTPServer((at, 0), partial(Handler, directory=root)) for name, at in ADDRESSES.items()}
+    urls = {name: f"http://{name}:{server.server_port}" for name, server in servers.items()}
+    for server in servers.values():
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+    yield urls, asked
+    for server in servers.values():
+        server.shutdown()
+        server.server_close()
+
+
+async def outcome(repository, files, guard=GUARD):
+    """Commit the files, and return the names of the objects in the directory app, or the error."""
+    repository.commit(files)
+    spec, secret = SourceSpec(url=repository.url, path="app"), {"ca.crt": repository.authority_pem}
+    try:
+        commit = await read_commit(spec, secret, None, guard)
+    except SourceFailure as failure:
+        return failure.cause
+    return sorted(each.name for each in commit.rendered.objects)
+
+
+def downloading(how, url):
+    if how == "file":
+        return {"app/kustomization.yaml": {"resources": [f"{url}/map.yaml"]}}
+    if how == "helmCharts":
+        wanted = {"name": "sub", "repo": url, "version": "1.0.0", "releaseName": "remote"}
+        return {"app/kustomization.yaml": {"helmCharts": [wanted]}}
+    files = chart("app", dependencies=[{"name": "sub", "version": "1.0.0", "repository": url}])
+    return files | {"app/templates/map.yaml": None, "app/values.yaml": {"sub": {"suffix": "-remote"}}}
+
+
+@pytest.mark.parametrize("how", ["file", "helmCharts", "dependency"])
+async def test_downloads_reach_only_the_addresses_that_the_source_may_reach(repository, web, how):
+    urls, asked = web
+    (name,) = await outcome(repository, downloading(how, urls["allowed.test"]))
+    assert name.endswith("remote")
+    for url in (urls["internal.test"], f"{urls['allowed.test']}/redirect"):
+        assert "internal.test points to a loopback" in await outcome(repository, downloading(how, url))
+    # Go programs bypass their proxy for loopback addresses, so only Landlock stops this one.
+    direct = downloading(how, urls["internal.test"].replace("internal.test", ADDRESSES["internal.test"]))
+    assert isinstance(await outcome(repository, direct), str)
+    assert set(asked) == {ADDRESSES["allowed.test"]}
+    assert await outcome(repository, direct, guard=None) == [name]
+
+
+async def test_remote_base_is_cloned_through_the_guard(repository):
+    repository.commit({"base/kustomization.yaml": {"resources": ["map.yaml"]}, "base/map.yaml": config_map("base")})
+    base = f"{repository.url}//base?ref=main"
+    assert await outcome(repository, {"app/kustomization.yaml": {"resources": [base]}}) == ["base"]
+    internal = {"app/kustomization.yaml": {"resources": [base.replace("allowed.test", "internal.test")]}}
+    assert "internal.test points to a loopback" in await outcome(repository, internal)
+
+
+@pytest.mark.parametrize("guard", [GUARD, None])
+async def test_files_outside_the_commit_cannot_be_read(repository, tmp_path, guard):
+    (private := tmp_path / "private").write_text("for masters only")
+    for path in (str(private), "../../../ca.crt"):  # the second is one of the source's own credentials
+        files = {"app/kustomization.yaml": {"configMapGenerator": [{"name": "x", "files": [path]}]}}
+        assert "permission denied" in await outcome(repository, files, guard)
+    files = {"app/kustomization.yaml": {"resources": [f"file://{repository.directory}//app"]}}
+    assert "transport 'file' not allowed" in await outcome(repository, files, guard)
+    (repository.directory / "app/outside").symlink_to(private)
+    (repository.directory / "app/inside").symlink_to("../shared")
+    template = b'{{ fail (print "read " (.Files.Get "outside") (.Files.Get "inside") ".") }}'
+    files = {"app/kustomization.yaml": None, "shared": b"shared", **chart("app"), "app/templates/map.yaml": template}
+    assert "read shared." in await outcome(repository, files, guard)
+
+
+@pytest.mark.parametrize(
+    ("template", "words"),
+    [
+        ('{{ repeat 1500000000 "x" | len }}', "exceeded the memory limit"),
+        ('{{ $l := list }}{{ range until 30 }}{{ $l = append $l (repeat 50000000 "x") }}{{ end }}', "memory limit"),
+        ('a: {{ repeat 13000000 "x" }}', "exceed the limit of 1000 objects or 4 MiB"),
+        ("{{ range until 99999 }}{{ range until 99999 }}{{ end }}{{ end }}", "rendering timed out after 3 s"),
+    ],
+)
+async def test_memory_output_and_time_are_bounded(repository, monkeypatch, template, words):
+    if "timed out" in words:
+        monkeypatch.setattr(rendering, "RENDER_SECONDS", 3)
+    assert words in await outcome(repository, chart("app") | {"app/templates/map.yaml": template.encode()})
+
+
+def programs_with_landlock(abi, work, monkeypatch):
+    """Return the programs as a guarded source gets them on an older kernel."""
+    monkeypatch.setattr(sandbox, "landlock_abi", lambda: abi)
+    request = RenderRequest(
+        repository="",
+        commit="",
+        path="",
+        values=(),
+        context=RenderContext(),
+        network=Network(proxy_url="socks5h://127.0.0.1:1", is_guarded=True),
+        programs={"kubectl": str(bundled_programs() / "kubectl"), "git": "/usr/bin/git"},
+        max_objects=10,
+        max_bytes=10_000,
+    )
+    return Programs(request, work, str)
+
+
+@pytest.mark.parametrize("abi", [1, 2, 3])
+def test_without_tcp_rules_only_downloads_fail(tmp_path, monkeypatch, web, abi):
+    urls, asked = web
+    programs = programs_with_landlock(abi, tmp_path / "work", monkeypatch)
+    programs.checkout.mkdir()
+    (programs.checkout / "kustomization.yaml").write_text("configMapGenerator: [{name: local}]")
+    assert b"name: local" in programs.kustomize("")
+    server = urls["internal.test"].replace("internal.test", ADDRESSES["internal.test"])
+    for remote in (f"{server}/map.yaml", f"{server}/shop.git//base"):
+        (programs.checkout / "kustomization.yaml").write_text(f"resources: [{remote}]")
+        with pytest.raises(RenderError, match="needs a download, which the leader's kernel cannot restrict"):
+            programs.kustomize("")
+    assert not asked
+
+
+def test_without_landlock_nothing_is_rendered(tmp_path, monkeypatch):
+    with pytest.raises(RenderError, match="does not provide Landlock"):
+        programs_with_landlock(0, tmp_path, monkeypatch)
+
+
+def test_sandbox_allows_no_socket_but_tcp(tmp_path):
+    script = """if True:
+        import socket
+        for arguments in ((2, 1, 0), (2, 2, 0), (1, 1, 0), (2, 1, 262), (16, 3, 0)):  # TCP, UDP, Unix, MPTCP, netlink
+            try:
+                print(socket.socket(*arguments).close())
+            except PermissionError:
+                print("denied")
+    """
+    with sandbox.Sandbox(tmp_path, [], 1).prepared() as confine:
+        output = subprocess.check_output(["/usr/bin/python3", "-IS", "-c", script], preexec_fn=confine, text=True)
+    assert output.split() == ["None", *["denied"] * 4]
