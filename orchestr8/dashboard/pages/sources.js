@@ -72,15 +72,19 @@ function card(source, refresh) {
       ["Repository", h("span", { class: "mono" }, spec.url)],
       [
         "Syncs",
-        `${spec.path || "all directories"} of ${spec.branch || "the default branch"}, every ${duration(spec.everySeconds)}`,
+        `${spec.path || "all directories"} of ${spec.tag || spec.branch || "the default branch"}, every ${duration(spec.everySeconds)}`,
       ],
+      ["Values", spec.values?.join(", ")],
       ["Secret", spec.secret],
+      ["SOPS keys", spec.decryptionSecret],
+      ["Tag", found.tag],
       ["Commit", found.commit && [h("code", found.commit.slice(0, 7)), ` ${found.subject}`]],
       [
         "Applied",
         found.appliedAt ? [age(found.appliedAt), ` ago, with the permissions of ${source.owner}`] : "not yet",
       ],
       ["Drift", found.drift.length ? h("ul", found.drift.map(driftItem)) : found.commit && "none since this commit"],
+      ["Skipped", found.skipped?.length > 0 && skippedList(found.skipped)],
       ["Objects", found.objects.length > 0 && objectList(found.objects)],
     ]),
   );
@@ -105,6 +109,11 @@ function objectList(objects) {
   return h("details", h("summary", `${objects.length} in total`), h("ul", items, more));
 }
 
+function skippedList(skipped) {
+  const items = skipped.map((each) => h("li", each.reason));
+  return h("details", h("summary", `${skipped.length} skipped`), h("ul", items));
+}
+
 function link({ kind, namespace, name }) {
   return kindOf(kind) ? objectLink(kind, namespace, name, `${kind} ${name}`) : `${kind} ${name}`;
 }
@@ -122,8 +131,8 @@ async function add(page, refresh) {
   const body = [
     field("Repository", url, "https://HOST/PATH, or USER@HOST:PATH for ssh"),
     h("div", { class: "row" }, field("Name", name), field("Namespace", namespace)),
-    field("Branch", branch, "Leave empty for the default branch"),
-    field("Path", path, "A directory or file. Leave empty for the whole repository"),
+    field("Branch", branch, "A branch or tag. Leave empty for the default branch"),
+    field("Path", path, "A directory, kustomization, chart or file. Leave empty for the whole repository"),
     field("Secret", secret, "For a private repository: username and password, or ssh-privatekey and known_hosts"),
     field("Sync interval (seconds)", every),
     notice("busy", "Manifests are applied with your permissions. Objects removed from the repository are deleted."),

@@ -106,7 +106,7 @@ class _Renderer:
             self._skipped.append(Skipped(manifest.where, f"{manifest.where}: {reason}"))
             return
         document, refusal = self._decryption.decrypt_object(manifest)
-        plain = Manifest(manifest.where, documents.without_string_data(document))
+        plain = Manifest(manifest.where, documents.with_job_name(documents.without_string_data(document)))
         if not plain.name or not isinstance(plain.document["metadata"].get("annotations") or {}, dict):
             refusal = "metadata.name is missing, or metadata.annotations is not a map"
         elif sum(map(len, _identity(plain))) > _NAME_CHARS:

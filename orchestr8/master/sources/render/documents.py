@@ -78,6 +78,14 @@ def without_string_data(document: dict[str, Any]) -> dict[str, Any]:
     return {name: item for name, item in document.items() if name != "stringData"} | {"data": data | encoded}
 
 
+def with_job_name(document: dict[str, Any]) -> dict[str, Any]:
+    """Name a Job that has only a ``generateName``, as Argo CD's hooks do. A sync must find the Job again."""
+    metadata = document["metadata"]
+    if document["kind"] != "Job" or metadata.get("name") or not isinstance(metadata.get("generateName"), str):
+        return document
+    return {**document, "metadata": {**metadata, "name": metadata["generateName"].rstrip("-.")}}
+
+
 def differing_fields(one: Any, other: Any, path: FieldPath = ()) -> Iterator[FieldPath]:
     """Yield the strings that differ between two renderings of an object.
 

@@ -179,6 +179,12 @@ async def test_changed_job_is_created_again_unless_the_new_one_is_invalid(leader
     assert set(leader.maps()) == {"a"}
 
 
+async def test_job_with_a_generated_name_is_created_once(leader):
+    leader.repository.commit({"job.yaml": job("", "one") | {"metadata": {"generateName": "migrate-"}}})
+    assert not (await leader.add()).error and not (await leader.sync({})).error
+    assert [each.metadata.name for each in leader.api.store.view().list(Job)] == ["migrate"]
+
+
 async def test_running_job_is_replaced_only_after_its_pods_have_stopped(leader):
     api = leader.api
     leader.repository.commit({"job.yaml": job("migrate", "one")})
