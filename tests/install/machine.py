@@ -71,6 +71,7 @@ class Machine:
     def __init__(self, host: Host, roots: Mapping[str, Path], addresses: Mapping[str, str]) -> None:
         self.name = host.name
         self.address = addresses[host.name]
+        self.netns = host.netns
         self._host = host
         self._roots = roots
         self._addresses = addresses

@@ -1,0 +1,57 @@
+"""Test that the release renders git sources under the master's systemd unit, with its own kubectl and Helm."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from pathlib import Path
+
+from tests.cluster.lab.inside import Inside
+from tests.install.conftest import ADDRESS, FILE
+from tests.install.machine import Machine
+from tests.support.apiserver.samples import config_map
+from tests.support.git_server import git_server
+from tests.support.sources import chart, encrypted, new_age_key
+
+GIT = ("/usr/bin/git", "/usr/lib/git-core/git", "/usr/lib/git-core/git-remote-http")
+SECRET = b"{apiVersion: v1, kind: Secret, metadata: {name: keys}, stringData: {password: hunter2}}"
+
+
+def copy_git(machine: Machine) -> None:
+    """Copy this host's git, which is from the same Debian release. The machine cannot download packages."""
+    machine.run("mkdir", "-p", "/usr/lib/git-core")
+    libraries = set(re.findall(r"=> (/\S+)", subprocess.check_output(["ldd", *GIT], text=True)))
+    for path in machine.text(
+        "sh", "-c", 'for each; do [ -e "$each" ] || echo "$each"; done', "sh", *GIT, *libraries
+    ).split():
+        machine.put(Path(path).resolve(), path)
+
+
+def test_master_renders_and_decrypts_in_its_sandbox(machine: Machine, tmp_path: Path) -> None:
+    copy_git(machine)
+    machine.run(FILE, "install")
+    machine.run("orchestr8", "master", "init", "--name", "m1", "--address", ADDRESS)
+    key = new_age_key()
+    machine.run("orchestr8", "create", "secret", "generic", "age", f"--from-literal=age.agekey={key}")
+    with Inside(machine.netns) as inside, git_server(tmp_path, inside=inside) as repository:
+        overlay = {
+            "resources": ["keys.yaml", f"{repository.url}//base"],
+            "helmCharts": [{"name": "inner", "releaseName": "inner"}],
+        }
+        repository.commit(
+            {
+                "base/kustomization.yaml": {"resources": ["map.yaml"]},
+                "base/map.yaml": config_map("remote"),
+                "apps/one/kustomization.yaml": overlay,
+                "apps/one/keys.yaml": encrypted(key, SECRET),
+                **chart("apps/one/charts/inner"),
+                **chart("apps/two"),
+            }
+        )
+        add = ("orchestr8", "source", "add", repository.url, "--path", "apps", "--decryption-secret", "age")
+        assert machine.text(*add).endswith(": 4 objects")
+        assert machine.text("orchestr8", "get", "secret", "keys", "-o", "jsonpath={.data.password}") == "aHVudGVyMg=="
+        stolen = {"configMapGenerator": [{"name": "stolen", "files": ["/etc/orchestr8/master.toml"]}]}
+        repository.commit({"apps/one/kustomization.yaml": stolen})
+        assert "permission denied" in machine.run("orchestr8", "source", "sync", "shop", check=False).stderr
+    assert machine.shown("orchestr8-master", "NRestarts") == {"NRestarts": "0"}
