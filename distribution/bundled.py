@@ -54,6 +54,7 @@ DEBIAN_PACKAGES = {
     "gcc-12-base": ("", ""),
     "base-files": ("", ""),
 }
+_UNDECLARED_LICENSES = {"pyrage": "MIT"}  # Python packages whose metadata does not name the licence that they include
 # Parts of the standard library that nothing imports, or that would need more libraries.
 _UNUSED = (
     *("test/*", "pydoc_data/*", "turtle.py", "venv/*", "distutils/*", "curses/*", "dbm/*", "sqlite3/*"),
@@ -122,7 +123,9 @@ def python_package(package: Path) -> Bundle:
     if not licenses:
         raise BuildError(f"{package.name} contains no licence text, which a release must include")
     classified = [each.rpartition(" :: ")[2] for each in metadata.get_all("Classifier", []) if "License ::" in each]
-    license_ = metadata["License-Expression"] or " or ".join(classified) or metadata["License"].splitlines()[0]
+    declared = metadata["License-Expression"] or " or ".join(classified) or metadata["License"]
+    if not (license_ := (declared or _UNDECLARED_LICENSES.get(name, "")).partition("\n")[0]):
+        raise BuildError(f"{package.name} does not name its licence: read it, and add it to _UNDECLARED_LICENSES")
     return Bundle(
         {f"{tree.PACKAGES}/{each}": Entry(content) for each, content in files.items()}
         | {f"{LICENSES}/{name}/{Path(each).name}": Entry(content) for each, content in licenses.items()},

@@ -35,7 +35,7 @@ def test_master_renders_and_decrypts_in_its_sandbox(machine: Machine, tmp_path: 
     machine.run("orchestr8", "create", "secret", "generic", "age", f"--from-literal=age.agekey={key}")
     with Inside(machine.netns) as inside, git_server(tmp_path, inside=inside) as repository:
         overlay = {
-            "resources": ["keys.yaml", f"{repository.url}//base"],
+            "resources": ["keys.yaml", f"{repository.url}//base?submodules=false"],
             "helmCharts": [{"name": "inner", "releaseName": "inner"}],
         }
         repository.commit(

@@ -28,6 +28,7 @@ from orchestr8.master.sources.render.tree import Tree
 
 _NAME_CHARS = 512  # the status stores the names, even those that the API rejects
 _SKIPPED_KEPT, _SKIPPED_CHARS = 100, 300
+_OBJECT_VALUES = 200_000  # the master cannot decode more without delaying its other work
 _RANDOM_FIELDS_KEPT = 200
 _COMPONENT = re.compile(rb"""^kind: *["']?Component\b""", re.MULTILINE)
 
@@ -44,6 +45,12 @@ class _Renderer:
         self._tools: set[str] = set()
 
     def render(self) -> Rendered:
+        try:
+            return self._render()
+        except RenderError as error:
+            raise RenderError(self._decryption.redact(error.cause), error.remedy) from error
+
+    def _render(self) -> Rendered:
         request, layout = self._request, self._layout
         self._check_values()
         if sum(self._tree.entries[each].size for each in layout.files) > request.max_bytes:
@@ -111,6 +118,8 @@ class _Renderer:
             refusal = "metadata.name is missing, or metadata.annotations is not a map"
         elif sum(map(len, _identity(plain))) > _NAME_CHARS:
             refusal = "metadata.name, metadata.namespace, apiVersion or kind is too long"
+        elif documents.count_values(plain.document) > _OBJECT_VALUES:
+            refusal = f"the object has more than {_OBJECT_VALUES} values"
         other = documents.without_string_data(second_rendering.document) if second_rendering else None
         random_fields = tuple(documents.differing_fields(plain.document, other))[:_RANDOM_FIELDS_KEPT]
         if random_fields:

@@ -86,6 +86,12 @@ def with_job_name(document: dict[str, Any]) -> dict[str, Any]:
     return {**document, "metadata": {**metadata, "name": metadata["generateName"].rstrip("-.")}}
 
 
+def count_values(value: Any) -> int:
+    if not isinstance(value, dict | list):
+        return 1
+    return 1 + sum(map(count_values, value.values() if isinstance(value, dict) else value))
+
+
 def differing_fields(one: Any, other: Any, path: FieldPath = ()) -> Iterator[FieldPath]:
     """Yield the strings that differ between two renderings of an object.
 

@@ -20,6 +20,7 @@ _ERROR_BYTES, _ERROR_CHARS = 64 * 1024, 900
 _OUTPUT_FACTOR = 3  # YAML with comments and indentation is larger than the JSON that the limit applies to
 _DOWNLOAD_FAILED = re.compile(r"socket: permission denied|connect to (?:server|proxy)|Failed to connect", re.IGNORECASE)
 _OUT_OF_MEMORY = re.compile(r"out of memory|cannot allocate memory|stack overflow", re.IGNORECASE)
+_CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 _NOISE = ("# Warning", "WARNING", "walk.go", "Use --debug")
 
 
@@ -37,9 +38,9 @@ class Programs:
             urlsplit(network.proxy_url).port if network.is_guarded else None,
         )
         (work / "home").mkdir(parents=True)
-        authorities, system = work / "authorities.pem", ssl.get_default_verify_paths().cafile
+        authorities, system = work / "authorities.pem", Path(ssl.get_default_verify_paths().cafile or _CA_BUNDLE)
         authorities.write_bytes(
-            (Path(system).read_bytes() if system else b"") + f"\n{network.extra_authorities}".encode()
+            (system.read_bytes() if system.exists() else b"") + f"\n{network.extra_authorities}".encode()
         )
         self._environment = {
             **dict.fromkeys(("HOME", "TMPDIR"), str(work / "home")),

@@ -1,6 +1,5 @@
 """Tests of what a source reveals and costs, and of its lifetime."""
 
-
 import msgspec
 import pytest
 

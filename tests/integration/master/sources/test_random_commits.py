@@ -67,7 +67,7 @@ def comparable(stored):
     return authored_part(json.loads(stored.json.replace(stored.obj.metadata.uid.encode(), b"UID")))
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("O8_SOURCE_SEEDS", 1))))
+@pytest.mark.parametrize("seed", range(int(os.environ.get("O8_SOURCE_SEEDS", 2))))
 async def test_random_commits_equal_a_fresh_apply(leader, programs, nursery, seed):
     rng, key = random.Random(seed), new_age_key()
     objects = {(kind, "o0"): (rng.choice(DIRECTORIES), random_object(rng, kind, "o0")) for kind in KINDS}

@@ -45,6 +45,7 @@ async def test_commits_are_applied_and_pruned_across_a_leader_change(leader):
         ({"c.yaml": b"a: 1\n\tb: 2"}, "c.yaml:2: a tab"),
         ({"c.yaml": config_map("a")}, "also defined in a.yaml:1"),
         ({"c.yaml": config_map("c") | {"dta": {}}}, "c.yaml:1: "),
+        ({"c.yaml": json.dumps(config_map("c") | {"x": [0] * 200_000}).encode()}, "more than 200000 values"),
         ({"c.yaml": config_map("")}, "metadata.name is missing"),
         (None, "error: 503"),
     ],
