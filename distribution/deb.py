@@ -14,6 +14,7 @@ from pathlib import Path
 from distribution.build_support import run
 from distribution.bundled import LICENSES
 from distribution.downloads import DEBIAN_ARCHITECTURES
+from orchestr8.cli.host.packages import PRESET, PRESET_FILE
 from orchestr8.cli.main import main
 from orchestr8.cli.shell import man_pages
 from orchestr8.cli.verbs import completion
@@ -37,7 +38,7 @@ Maintainer: orchestr8 project <orchestr8@localhost>
 Installed-Size: {size_kib}
 Depends: {depends}
 Recommends: bash-completion, man-db
-Suggests: haproxy, openssh-client
+Suggests: openssh-client
 Section: admin
 Priority: optional
 Description: turns Linux hosts into a cluster that runs pods through Podman
@@ -62,6 +63,8 @@ def write(directory: Path, release: Release, built_at: int) -> Path:
         (root / "usr/bin/orchestr8").symlink_to(f"../lib/orchestr8/{tree.COMMAND}")
         for path, content in _shared_files().items():
             _write(root / "usr/share" / path, content)
+        # apt unpacks all packages before it configures any, so this applies when haproxy is installed as a dependency.
+        _write(root / "usr/lib" / PRESET_FILE, PRESET.encode())
         files = sorted(path for path in root.rglob("*") if path.is_file() and not path.is_symlink())
         sums = (f"{hashlib.md5(path.read_bytes()).hexdigest()}  {path.relative_to(root)}\n" for path in files)
         _write(root / "DEBIAN/md5sums", "".join(sums).encode())

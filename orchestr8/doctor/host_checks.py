@@ -33,7 +33,7 @@ SET_CLOCK = "timedatectl set-ntp true  # without a time service: apt install sys
 SLOW_SYNC_SECONDS = 0.1
 
 _TOO_SLOW_SYNC_SECONDS = 0.25  # if even the fastest fsync takes this long, the disk is not just busy
-_OLDEST_KERNEL = (5, 14)  # added net.ipv4.tcp_migrate_req
+_OLDEST_KERNEL = (5, 14)
 _CONTROLLERS = {2: ("cpu", "memory", "pids"), 1: ("cpu", "cpuacct", "devices", "freezer", "memory", "pids")}
 _VERSION_2 = "systemd.unified_cgroup_hierarchy=1"
 _EFFECT_IF_MISSING = {
@@ -87,7 +87,7 @@ def _kernel(host: CheckedHost) -> CheckResult:
     version = tuple(map(int, re.findall(r"\d+", host.kernel)[:2]))
     if host.worker is None or version >= _OLDEST_KERNEL:
         return _result("kernel", _dotted(version))
-    cause = f"Linux {host.kernel} is older than {_dotted(_OLDEST_KERNEL)}, so Ingress changes reset connections"
+    cause = f"Linux {host.kernel} is older than {_dotted(_OLDEST_KERNEL)}, the oldest supported version"
     remedy = "apt install linux-image-$(dpkg --print-architecture) && reboot  # on Debian 12 or newer"
     return _result("kernel", _dotted(version), _problem("node", host.name, "OldKernel", cause, remedy))
 

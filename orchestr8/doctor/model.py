@@ -14,7 +14,7 @@ PACKAGES = {
     "master": ("ca-certificates", "iproute2"),
     "worker": (
         *("podman", "crun", "conmon", "netavark", "catatonit", "nftables", "iproute2", "iptables", "conntrack"),
-        *("wireguard-tools", "ca-certificates", "e2fsprogs", "btrfs-progs"),
+        *("wireguard-tools", "ca-certificates", "e2fsprogs", "btrfs-progs", "haproxy"),
     ),
 }
 APPARMOR_PROFILE = "orchestr8-default"

@@ -19,13 +19,13 @@ from distribution.downloads import debian_sources, own_release
 from tests.install import readme
 
 RELEASES = ("bookworm", "trixie")
-SPARE_PACKAGE = "conntrack"  # the only package that apt can install there, from a local directory
+SPARE_PACKAGE = "haproxy"  # the only package that apt can install there, from a local directory
 
 _ROOTS = readme.ROOT / ".tmp" / "roots"
 _PACKAGES = (
     *("systemd-sysv", "dbus", "openssh-server", "openssh-client", "sudo", "curl", "ca-certificates"),
     *("podman", "crun", "conmon", "netavark", "catatonit", "nftables", "iproute2", "iptables", "conntrack"),
-    *("wireguard-tools", "e2fsprogs", "btrfs-progs"),
+    *("wireguard-tools", "e2fsprogs", "btrfs-progs", "haproxy"),
 )
 _MAKE_SECONDS = 1200
 # The first two would reconfigure the kernel, which is shared with this machine. The others only waste time.
@@ -42,6 +42,7 @@ chroot "$1" sh -ec 'cd /srv/packages
   file=$(echo *.deb)
   (dpkg-deb --field $file; echo "Filename: ./$file"; echo "Size: $(stat -c %s $file)"
    echo "SHA256: $(sha256sum $file | cut -d" " -f1)") > Packages
+  systemctl -q disable haproxy
   ssh-keygen -q -t ed25519 -N "" -f /root/.ssh/id_ed25519
   cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
   echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" > /etc/ssh/ssh_known_hosts'

@@ -17,6 +17,12 @@ def status(host: Machine, *options: str) -> dict[str, Any]:
     return answer
 
 
+def haproxy_service(host: Machine) -> tuple[str, str]:
+    """Return whether Debian's own HAProxy service is enabled, and whether it is active."""
+    shown = host.shown("haproxy", "UnitFileState", "ActiveState")
+    return shown["UnitFileState"], shown["ActiveState"]
+
+
 def wait_for_leader(host: Machine, *, other_than: str | None = None) -> str:
     """Return the leader's name. A master that is starting or in an election reports none for a while."""
     leader = None

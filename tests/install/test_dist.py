@@ -19,6 +19,7 @@ from packageurl import PackageURL
 from distribution.build_support import SOURCE
 from orchestr8.release import file
 from tests.install import debian, dist
+from tests.install.looks import haproxy_service
 from tests.install.machine import machines
 
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
@@ -136,6 +137,7 @@ def test_deb_installs_dependencies_and_purging_it_leaves_the_cluster_running(bui
         host.put(package, "/root/orchestr8.deb")
         host.type(f"dpkg --purge {debian.SPARE_PACKAGE} && apt-get update")
         assert f"Setting up {debian.SPARE_PACKAGE} " in host.type("apt-get install -y /root/orchestr8.deb")
+        assert haproxy_service(host) == ("disabled", "inactive")
         assert host.type("dpkg --verify orchestr8; systemctl list-unit-files 'orchestr8*' --no-legend; true") == ""
         host.type("ls /usr/share/man/man1/orchestr8-get.1.gz /usr/share/bash-completion/completions/orchestr8")
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.install.conftest import ADDRESS, FILE
-from tests.install.looks import FIND_FOREIGN_FILES
+from tests.install.looks import FIND_FOREIGN_FILES, haproxy_service
 from tests.install.machine import Machine
 
 UNITS = Path(__file__).resolve().parents[2] / "systemd"
@@ -172,6 +172,18 @@ def test_the_worker_is_ready_and_its_node_registers(worker: Machine) -> None:
     assert '"level": "error"' not in worker.journal(["orchestr8-worker"])
     pid = worker.main_pid("orchestr8-worker")
     assert worker.text("readlink", f"/proc/{pid}/ns/mnt") == worker.text("readlink", "/proc/1/ns/mnt")
+
+
+def test_restarted_worker_gets_haproxy_without_its_service(worker: Machine) -> None:
+    """An upgrade writes the new units and restarts the worker, on a node that may never have had the package."""
+    worker.run("dpkg", "--purge", "haproxy")
+    worker.run("systemctl", "restart", "orchestr8-worker")
+    worker.wait_for(
+        "HAProxy is installed",
+        lambda: "Deactivated successfully" in worker.full_log("orchestr8-install-haproxy"),
+    )
+    worker.wait_for("the node declares it", lambda: "HAProxy" in worker.text("orchestr8", "get", "nodes", "-o", "json"))
+    assert haproxy_service(worker) == ("disabled", "inactive")
 
 
 def test_master_and_worker_have_cpu_priority_over_pods(worker: Machine) -> None:

@@ -24,14 +24,15 @@ _SYSTEM = (
     *("systemd-sysv", "udev", "dbus", "libpam-systemd", "systemd-resolved", "apparmor", "openssh-server", "sudo"),
     *("kmod", "procps", "e2fsprogs", "mount", "curl", "ca-certificates"),
 )
-# The manual asks the user to install these for Ingress, for NFS volumes and for logical volumes.
-_OPTIONAL = ("haproxy", "nfs-common", "nfs-kernel-server", "lvm2")
+# The manual asks the user to install these for NFS volumes and for logical volumes.
+_OPTIONAL = ("nfs-common", "nfs-kernel-server", "lvm2")
 _MASKED = (
     *("apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer"),
     *("e2scrub_reap.service", "ldconfig.service", "getty.target", "systemd-hwdb-update.service"),
     "systemd-journal-catalog-update.service",
 )
-_SPARE = f"{debian.SPARE_PACKAGE} libnetfilter-conntrack3"
+_SPARE_PACKAGE = "conntrack"
+_SPARE = f"{_SPARE_PACKAGE} libnetfilter-conntrack3"
 # The VMs reach no public server, and indexing these certificates takes ten minutes for a foreign architecture.
 _NO_CERTIFICATES = "--dpkgopt=path-exclude=/usr/share/ca-certificates/mozilla/*"
 # The first boot compiles every AppArmor profile, which takes minutes under emulation. Only those that affect
@@ -73,7 +74,7 @@ class Image:
 def build(release: str, architecture: str) -> Image:
     """Return the image, and build it first unless it is cached."""
     kernel = f"linux-image-cloud-{DEBIAN_ARCHITECTURES[architecture]}"
-    packages = sorted({*_SYSTEM, *PACKAGES["worker"], *_OPTIONAL, kernel} - {debian.SPARE_PACKAGE})
+    packages = sorted({*_SYSTEM, *PACKAGES["worker"], *_OPTIONAL, kernel} - {_SPARE_PACKAGE})
     sources = debian_sources(release)
     recipe = [*packages, *sources, _FINISH, repr(_FILES)]
 

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import subprocess
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
 
 import click
 
 from orchestr8.cli.display import output, suggested_commands
+from orchestr8.cli.failures import file_failure
 from orchestr8.doctor.model import PACKAGES
 
+# Debian enables and starts a new service unless a preset disables it. Only the ingress proxy's pod should run HAProxy.
+PRESET_FILE, PRESET = "systemd/system-preset/80-orchestr8.preset", "disable haproxy.service\n"
 _APT_SECONDS = 1800
 _LOCK_SECONDS = 600
 _RETRY_SECONDS = 2.0
@@ -24,32 +29,55 @@ _HALF_DONE = ("half-installed", "unpacked", "half-configured")
 
 def install_missing(roles: Collection[str]) -> None:
     """Install the missing packages. If apt is absent or fails, the preflight checks report what is missing."""
+    install_packages(list(dict.fromkeys(package for role in roles for package in PACKAGES[role])))
+
+
+def install_packages(wanted: Sequence[str]) -> bool:
+    """Install those of the packages that are missing, and return whether that succeeded."""
     if shutil.which("apt-get") is None:
-        return
-    wanted = list(dict.fromkeys(package for role in roles for package in PACKAGES[role]))
+        return False
     listed = _run("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package}\n", *wanted).stdout.splitlines()
     states = {name: state for state, _, name in (line.partition(" ") for line in listed)}
-    # Keep a Podman that the user built, but complete any package whose installation was interrupted.
+    # Keep a Podman that the user built, but complete any package whose installation was interrupted. The ingress proxy
+    # can only use Debian's HAProxy.
+    own_builds = [name for name in wanted if name != "haproxy" and shutil.which(name)]
     missing = [
         name
         for name in wanted
-        if states.get(name) in _HALF_DONE or (states.get(name) != "installed" and shutil.which(name) is None)
+        if states.get(name) in _HALF_DONE or (states.get(name) != "installed" and name not in own_builds)
     ]
     if not missing:
-        return
+        return True
     click.echo(f"installing Debian packages: {' '.join(missing)}")
     deadline = time.monotonic() + _LOCK_SECONDS
     run_when_unlocked(deadline, *_APT, "update")  # ignore failures: the other sources still work if one is down
     install = (*_APT, "install", "--yes", "--no-install-recommends", "--no-remove", *missing)
-    result = run_when_unlocked(deadline, *install)
-    if _INTERRUPTED in result.stderr:
-        click.echo("completing an interrupted package installation: dpkg --configure -a")
-        run_when_unlocked(deadline, *_ENVIRONMENT, "dpkg", "--force-confold", "--configure", "-a")
+    with _haproxy_service_disabled():
         result = run_when_unlocked(deadline, *install)
+        if _INTERRUPTED in result.stderr:
+            click.echo("completing an interrupted package installation: dpkg --configure -a")
+            run_when_unlocked(deadline, *_ENVIRONMENT, "dpkg", "--force-confold", "--configure", "-a")
+            result = run_when_unlocked(deadline, *install)
     if result.returncode != 0:
         reason = "; ".join(result.stderr.strip().splitlines()[-3:])
         command = suggested_commands.as_root(f"apt install --no-install-recommends {' '.join(missing)}")
         output.print_warnings([f"could not install the packages ({reason}); to retry: {command}"])
+    return result.returncode == 0
+
+
+@contextlib.contextmanager
+def _haproxy_service_disabled() -> Iterator[None]:
+    """Apply the preset temporarily. It does not affect a service that is already installed."""
+    path = Path("/run", PRESET_FILE)
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(PRESET)
+    except OSError as error:
+        raise file_failure(error) from error
+    try:
+        yield
+    finally:
+        path.unlink(missing_ok=True)
 
 
 def run_when_unlocked(deadline: float, *words: str) -> subprocess.CompletedProcess[str]:

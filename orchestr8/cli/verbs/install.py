@@ -35,13 +35,18 @@ Examples (as root):
     show_default=True,
     help="Directory for the systemd units. With any other directory, only the units are written.",
 )
-def install(roles: tuple[str, ...], unit_dir: Path) -> None:
+@click.option("--haproxy-only", is_flag=True, hidden=True)  # for orchestr8-install-haproxy.service
+def install(roles: tuple[str, ...], unit_dir: Path, haproxy_only: bool) -> None:
     """Install orchestr8, its dependencies and its systemd units."""
     if unit_dir != units.UNIT_DIR:
         for path in units.install_units(unit_dir):
             click.echo(f"wrote {path}")
         return
     require_root("install")
+    if haproxy_only:
+        if not packages.install_packages(["haproxy"]):
+            raise Failure("could not install the package haproxy", "check that apt can reach a Debian mirror")
+        return
     units.require_readable_installation()
     packages.install_missing(roles or units.ROLES)
     try:

@@ -54,8 +54,7 @@ class ProxyChecks:
                     if not isinstance(chunk, bytes) or len(log) > _TAIL_BYTES:
                         return
                     log += chunk
-            verdict, before = last_verdict(bytes(log)), self._verdicts.get(uid)
-            if verdict is not None and not (before is not None and before.final):
+            if (verdict := last_verdict(bytes(log))) is not None:
                 self._verdicts[uid] = verdict
 
 

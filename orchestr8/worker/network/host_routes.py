@@ -13,7 +13,6 @@ from collections.abc import Sequence
 
 import trio
 
-from orchestr8.logs import get_logger
 from orchestr8.worker.network import families, host_address
 from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.network.commands import CommandRunner
@@ -22,7 +21,6 @@ from orchestr8.worker.network.overlay.model import PROTOCOL
 from orchestr8.worker.network.pod_links import GATEWAY
 
 _SETTINGS = trio.Path("/proc/sys/net")
-_MIGRATE = "ipv4/tcp_migrate_req"
 
 
 class HostRoutes:
@@ -53,13 +51,6 @@ class HostRoutes:
         device = {ip: _find_device(ip, links) for ip in node_ips}
         link = next(iter(device.values()))
         await _set_sysctl("ipv4/ip_forward", "1")
-        # The ingress proxy opens new listeners on every reload and closes the old ones. With this sysctl, connections
-        # that have not been accepted yet migrate to the new listeners instead of being reset. It requires Linux 5.14.
-        if await (_SETTINGS / _MIGRATE).exists():
-            try:
-                await _set_sysctl(_MIGRATE, "1")
-            except NetworkFailed as error:  # the host is itself a container; everything else still works
-                get_logger().warning("connections may be reset when the ingress proxy reloads", why=error.message)
         if families.of(6, (*node_ips, *service_cidrs)):
             await _enable_ipv6_forwarding()
         lines = [f"addr replace {GATEWAY}/32 dev lo scope link"]

@@ -1,4 +1,4 @@
-"""Benchmark of the ingress proxy against manually configured HAProxy and Caddy, each serving 100 hosts.
+"""Benchmark of the ingress proxy against manually configured HAProxy, each serving 100 hosts.
 
 The proxies are measured in alternating rounds. wrk keeps 32 connections open to one of the hosts, and the backend is
 another HAProxy that returns a fixed response. Everything runs on 127.0.0.0/8 and shares the machine's cores, so the
@@ -11,7 +11,6 @@ fails such requests and avoids the copy, which shows the cost of these features.
 
 from __future__ import annotations
 
-import json
 import re
 import socket
 import subprocess
@@ -21,7 +20,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from orchestr8.master.ingress.classic import caddy, routing
+from orchestr8.master.ingress.classic import routing
 from orchestr8.master.ingress.routes.backends import routes_of
 from tests.bench import machine
 from tests.bench.figures import Figure, Series
@@ -33,7 +32,7 @@ from tests.support.ports import free_port
 HOSTS = 100
 _CONNECTIONS = 32
 _BACKEND = "127.96.0.1"
-_BY_HAND, _BARE, _CADDY = "HAProxy by hand", "bare HAProxy", "Caddy"
+_BY_HAND, _BARE = "HAProxy by hand", "bare HAProxy"
 _DUTIES = "  retry-on conn-failure empty-response\n  option redispatch 1\n"
 _DEFAULTS = "defaults\n  mode http\n  timeout connect 5s\n  timeout client 1m\n  timeout server 1m\n"
 _HAPROXY = ("/usr/sbin/haproxy", "-f")
@@ -102,13 +101,10 @@ def _proxies(directory: Path) -> Iterator[dict[str, _Running]]:
         ours = stack.enter_context(running_proxy(directory / "ours", LOOK_SECONDS="0.1"))
         ours.serve(routes_of(view, routing.ingress_routes(view).listeners))
         (directory / "hosts.map").write_text("".join(f"s{n}.lab s{n}\n" for n in range(HOSTS)))
-        config = caddy.config(view, beside_haproxy=False) | {"admin": {"disabled": True}}
-        config["apps"]["http"]["servers"]["http"]["listen"] = [f"127.0.0.2:{port}"]
         yield {
             "ours": _Running((ours.address, port), ours.pid),
             _BY_HAND: by_hand("hand", "127.0.0.1", f"global\n  tune.bufsize 32768\n{_DEFAULTS}{_DUTIES}"),
             _BARE: by_hand("bare", "127.0.0.3", _DEFAULTS),
-            _CADDY: start("caddy.json", ("127.0.0.2", port), json.dumps(config), "/usr/bin/caddy", "run", "--config"),
         }
 
 

@@ -1,7 +1,7 @@
 """Tests of clusters that mix this version with an earlier one.
 
 Masters are upgraded and downgraded one at a time under load. This version reads the previous version's data and
-backups. A worker of the previous version keeps serving Ingresses with Caddy.
+backups. A worker of the previous version keeps its Caddy until it is upgraded.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ def test_rolling_upgrade_under_load_and_downgrade_of_one_master(
         newer, older = next(name for name in NAMES if name != back), {back, *WORKERS}
         until("doctor names the older hosts", lambda: _not_checked(cluster, newer), holds=lambda names: names == older)
         cluster.api.request("POST", _INGRESSES, ingress("new", ("new.lab", "/", "none")))
-        _wait_served(lab, "new.lab")
+        _wait_served(lab, "old.lab")
         assert proxy_on(cluster, "w1")["containerID"] == caddy, "Caddy was restarted"
         assert without_haproxy(cluster.api.at(lab[newer].ip)) == ["node w1"]
         # An old worker does not announce its restart, so its node may briefly be NotReady.
@@ -89,6 +89,7 @@ def test_rolling_upgrade_under_load_and_downgrade_of_one_master(
         )
         until("HAProxy runs", lambda: proxy_on(cluster, "w1"), holds=lambda it: it.get("name") == "haproxy")
         _wait_served(lab, "old.lab")
+        _wait_served(lab, "new.lab")
         assert without_haproxy(cluster.api) == []
         assert cluster.api.get("/api/v1/namespaces/default/secrets/old")["data"] == {"password": _ENCODED}
         assert "restored to" in _restore(cluster, *kept)

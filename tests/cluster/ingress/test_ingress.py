@@ -21,7 +21,7 @@ from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
 from tests.cluster.ingress.conftest import SETTINGS, apply
 from tests.cluster.lab.host import Host
-from tests.support.cluster.ingress.ingress import AUTHORITY, ingress, proxy_on, wait_for_response, web, without_haproxy
+from tests.support.cluster.ingress.ingress import AUTHORITY, ingress, wait_for_response, web
 
 REFUSAL = 'reason="ProxyRefusedConfiguration"'
 
@@ -119,27 +119,6 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
         kubectl("rollout", "restart", "deployment/a")
         kubectl("rollout", "status", "deployment/a", "--timeout=40s")
     assert asking.failures == [] and asking.count > 100
-
-
-def test_node_uses_caddy_until_haproxy_is_installed(ingress_on: Cluster, kubectl: Program) -> None:
-    def served_by(program: str, lacking: list[str]) -> None:
-        until(
-            f"{program} is ready on w1",
-            lambda: proxy_on(ingress_on, "w1"),
-            holds=lambda status: status.get("name") == program and status["ready"],
-            seconds=90,
-        )
-        wait_for_response(w1.ip, "a.lab", "/healthz")
-        assert without_haproxy(ingress_on.api) == lacking
-
-    w1 = ingress_on.lab["w1"]
-    apply(kubectl, *web("a"), ingress("web", ("a.lab", "/", "a")))
-    w1.run(["mount", "--bind", "/dev/null", "/usr/sbin/haproxy"])
-    try:
-        served_by("caddy", ["node w1"])
-    finally:
-        w1.run(["umount", "/usr/sbin/haproxy"])
-    served_by("haproxy", [])
 
 
 @pytest.mark.program("Pebble", "ran its main job", "as the ACME server: issues the certificate of an Ingress")

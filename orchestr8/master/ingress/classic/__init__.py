@@ -10,8 +10,7 @@ from orchestr8.api.well_known import PROXY_LABEL
 CONTROLLER = "orchestr8.io/ingress"  # spec.controller of the IngressClasses that we serve
 CLASS = "orchestr8"  # the IngressClass that is created when Ingress is enabled
 NAMESPACE = "kube-system"
-CADDY_CONFIG = "orchestr8-ingress"  # Secret: configuration and private keys for nodes without HAProxy
-CADDY_KEY = "caddy.json"
+LEGACY_CONFIG = "orchestr8-ingress"  # Secret: the configuration of the Caddy proxies that earlier releases ran
 CHALLENGES = "orchestr8-ingress-challenges"  # ConfigMap: token -> key authorization (RFC 8555, 8.3)
 ACCOUNT = "orchestr8-acme-account"  # Secret: the ACME account key
 POD_LABEL = PROXY_LABEL

@@ -8,7 +8,6 @@ never deleted.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from functools import partial
 
 import msgspec
 
@@ -30,7 +29,7 @@ from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.classic import caddy, nginx, routing
+from orchestr8.master.ingress.classic import nginx, routing
 from orchestr8.master.ingress.classic.certificates import named_hosts
 from orchestr8.master.ingress.gateway import node_ports, objects
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
@@ -60,7 +59,7 @@ WATCHED_KINDS = (
 )
 _ALL = Key("Ingress", "", "")
 _ALWAYS_RELEVANT_KINDS = ("ClusterSettings", "Ingress", "IngressClass", "Node")
-_GENERATED_NAMES = (names.CADDY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
+_GENERATED_NAMES = (names.LEGACY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
 _EVENTS_MAX = 30  # per Ingress and reason
 
 
@@ -80,14 +79,15 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
         configured = secret.config_plan(view, proxy_set, routes, warnings)
         writes += configured.writes
         events += configured.events
-        writes += secret.secret_writes(view, names.CADDY_CONFIG, caddy_data(view))
     except secret.TooLarge as error:
         events += [PlannedEvent(each, "Warning", "TooMuch", error.message) for each in served[-1:]]
-    by_caddy = partial(caddy.caddy_pod, proxy_set) if ingress_settings.enabled else None
-    writes += pods.proxy_writes(view, proxy_set, nodes, by_caddy)
+    # A node without HAProxy keeps an earlier release's proxy, which serves only Ingresses.
+    writes += pods.proxy_writes(view, proxy_set, nodes if ingress_settings.enabled else filter(pods.has_haproxy, nodes))
+    if all(map(pods.runs_haproxy, pods.proxies(view, proxy_set))):
+        writes += secret.secret_writes(view, names.LEGACY_CONFIG, None)
     if ingress_settings.enabled:
         writes += _status_writes(served, _status(node_addresses(nodes, pods.proxies(view, proxy_set))))
-    elif known is not None or view.get(Secret, names.NAMESPACE, names.CADDY_CONFIG) is not None:
+    elif known is not None or view.get(Secret, names.NAMESPACE, names.LEGACY_CONFIG) is not None:
         writes += _status_writes(served, IngressStatus())
     return Plan(tuple(writes), tuple(events))
 
@@ -105,15 +105,6 @@ def node_routes(view: View) -> Routes | None:
     is_enabled = cluster_settings.cluster_settings(view).spec.ingress.enabled
     listeners = node_ports.merge_listeners(view, routing.ingress_routes(view).listeners if is_enabled else ())
     return routes_of(view, listeners) if listeners else None
-
-
-def caddy_data(view: View) -> dict[str, bytes] | None:
-    """Return the Secret data for nodes without HAProxy, or None if there is no such node."""
-    have_haproxy = {pods.has_haproxy(node) for node in chosen_nodes(view)}
-    if False not in have_haproxy or not cluster_settings.cluster_settings(view).spec.ingress.enabled:
-        return None
-    config = caddy.config(view, beside_haproxy=True in have_haproxy)
-    return {names.CADDY_KEY: msgspec.json.encode(config, order="sorted")}
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:

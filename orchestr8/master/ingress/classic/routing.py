@@ -10,7 +10,7 @@ Source: Kubernetes, "Ingress".
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 import msgspec
@@ -83,17 +83,12 @@ def full_name(ingress: Ingress) -> str:
 
 def ingress_routes(view: View) -> IngressRoutes:
     """Return the routes of all served Ingresses."""
-    return view.derived(KINDS, _with_annotations)
+    return view.derived(KINDS, _merge_ingresses)
 
 
-def _with_annotations(view: View) -> IngressRoutes:
-    return routes_by(view, lambda ingress: nginx.annotated(view, ingress))
-
-
-def routes_by(view: View, annotated: Callable[[Ingress], Annotated]) -> IngressRoutes:
-    """Return the routes of all served Ingresses, using ``annotated`` to parse their annotations."""
+def _merge_ingresses(view: View) -> IngressRoutes:
     ingresses = served_ingresses(view)
-    requested = [(ingress, annotated(ingress)) for ingress in ingresses]
+    requested = [(ingress, nginx.annotated(view, ingress)) for ingress in ingresses]
     sites = _Sites(view, requested)
     found, host_certificates, problems = certificates(view, ingresses)
     for ingress, options in requested:

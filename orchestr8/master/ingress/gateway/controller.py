@@ -43,7 +43,7 @@ def _node_placements(view: View, found: Survey) -> dict[SurveyedGateway, address
         secret.config_plan(view, proxy_set, ingress.node_routes(view), ())
     except secret.TooLarge as error:
         fault = Fault("NoResources", error.message)
-    serving = [pod for pod in pods.proxies(view, proxy_set) if pod.spec.containers[0].name == pods.CONTAINER]
+    serving = filter(pods.runs_haproxy, pods.proxies(view, proxy_set))
     return node_ports.placements(
         found, found.shared, ingress.node_addresses(ingress.chosen_nodes(view), serving), fault
     )

@@ -7,7 +7,7 @@ at a time, so that the others keep serving.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from importlib import resources
 
 import msgspec
@@ -42,9 +42,9 @@ from orchestr8.master.ingress import classic as names
 from orchestr8.store.plan import Create, Remove, Write
 from orchestr8.store.view import View
 
-CONTAINER = "haproxy"
 SUPERVISOR_KEY = "supervisor.sh"
 SUPERVISOR = resources.files(__package__).joinpath(SUPERVISOR_KEY).read_bytes()
+_CONTAINER = "haproxy"
 _TEMPLATE = "orchestr8.io/ingress-template"  # annotation: hash of the pod's template inputs
 _CRITICAL = "system-node-critical"
 _STOP_SECONDS = 15
@@ -81,33 +81,32 @@ def has_haproxy(node: Node) -> bool:
     return HAPROXY_FEATURE in node.status.declared_features
 
 
+def runs_haproxy(pod: Pod) -> bool:
+    """Return False for the Caddy proxy of an earlier release."""
+    return pod.spec.containers[0].name == _CONTAINER
+
+
 def proxies(view: View, proxy_set: ProxySet) -> list[Pod]:
     return [
         pod for pod in view.list(Pod, names.NAMESPACE) if pod.metadata.labels.get(names.POD_LABEL) == proxy_set.label
     ]
 
 
-def proxy_writes(
-    view: View, proxy_set: ProxySet, nodes: Iterable[Node], without_haproxy: Callable[[str], Pod] | None = None
-) -> list[Write]:
+def proxy_writes(view: View, proxy_set: ProxySet, nodes: Iterable[Node]) -> list[Write]:
     """Return the writes that put one proxy on each of ``nodes`` and remove all others.
 
-    ``without_haproxy`` builds the pod for a node that lacks the package. If it is None, such a node gets no proxy.
+    A node without HAProxy gets no new proxy. It keeps a running one, so that it serves until it has been upgraded.
     """
-    desired: dict[str, Pod] = {}
-    for node in nodes:
-        if has_haproxy(node):
-            desired[node.metadata.name] = haproxy_pod(proxy_set, node.metadata.name)
-        elif without_haproxy is not None:
-            desired[node.metadata.name] = without_haproxy(node.metadata.name)
+    is_capable = {node.metadata.name: has_haproxy(node) for node in nodes}
+    desired = {name: haproxy_pod(proxy_set, name) for name in is_capable if is_capable[name]}
     pods = proxies(view, proxy_set)
     writes: list[Write] = []
     by_node: dict[str, Pod] = {}
     for pod in pods:
         node_name = pod.spec.node_name or ""
-        if node_name not in desired or node_name in by_node or pod.has_finished:
+        if node_name not in is_capable or node_name in by_node or pod.has_finished:
             writes += _removal(pod)
-        else:
+        elif node_name in desired:
             by_node[node_name] = pod
     occupied = {pod.spec.node_name for pod in pods}  # includes terminating pods, which still hold the ports
     writes += [Create(apply_defaults(pod)) for name, pod in desired.items() if name not in occupied]
@@ -120,15 +119,11 @@ def proxy_writes(
 
 
 def haproxy_pod(proxy_set: ProxySet, node: str) -> Pod:
-    command = ("/bin/bash", f"/config/{SUPERVISOR_KEY}", "/config", "/data", "/run/haproxy")
-    container = Container(name=CONTAINER, image=HAPROXY_IMAGE, command=command)
-    return proxy_pod(proxy_set, node, container, proxy_set.secret, [HAPROXY_IMAGE, proxy_set, SUPERVISOR])
-
-
-def proxy_pod(proxy_set: ProxySet, node: str, program: Container, secret: str, template_inputs: object) -> Pod:
-    """Return the pod that runs ``program``. A change in ``template_inputs`` causes the pod to be replaced."""
-    container = msgspec.structs.replace(
-        program,
+    template_inputs = [HAPROXY_IMAGE, proxy_set, SUPERVISOR]  # the pod is replaced when one of these changes
+    container = Container(
+        name=_CONTAINER,
+        image=HAPROXY_IMAGE,
+        command=("/bin/bash", f"/config/{SUPERVISOR_KEY}", "/config", "/data", "/run/haproxy"),
         image_pull_policy="Never",
         ports=tuple(ContainerPort(name=name, container_port=number) for name, number in proxy_set.ports),
         readiness_probe=Probe(tcp_socket=TCPSocketAction(port=proxy_set.ready_port), period_seconds=2),
@@ -140,7 +135,7 @@ def proxy_pod(proxy_set: ProxySet, node: str, program: Container, secret: str, t
         volume_mounts=(
             VolumeMount(name="config", mount_path="/config", read_only=True),
             VolumeMount(name="data", mount_path="/data"),
-            VolumeMount(name="run", mount_path=f"/run/{program.name}"),
+            VolumeMount(name="run", mount_path="/run/haproxy"),
         ),
     )
     return Pod(
@@ -159,7 +154,7 @@ def proxy_pod(proxy_set: ProxySet, node: str, program: Container, secret: str, t
             tolerations=(Toleration(operator="Exists"),),
             containers=(container,),
             volumes=(
-                Volume(name="config", secret=SecretVolumeSource(secret_name=secret)),
+                Volume(name="config", secret=SecretVolumeSource(secret_name=proxy_set.secret)),
                 Volume(name="data", empty_dir=EmptyDirVolumeSource()),
                 Volume(name="run", empty_dir=EmptyDirVolumeSource(medium="Memory")),
             ),

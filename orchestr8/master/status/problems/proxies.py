@@ -1,12 +1,11 @@
 """Detect ingress problems: unserved Ingresses, rejected proxy configurations and expiring certificates. Pure.
 
 A proxy that cannot use a new configuration keeps the old one and reports this only in its log. HAProxy's supervisor
-logs one line per configuration version. Caddy's ``watcher`` logger logs one line per new file, followed by any error.
+logs one line per configuration version.
 """
 
 from __future__ import annotations
 
-import contextlib
 import datetime as dt
 import re
 from collections import Counter
@@ -37,24 +36,12 @@ _KINDS = routing.KINDS | hosts.KINDS
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     """A proxy's verdict on a configuration. ``refusal`` is "" if the proxy accepted it.
 
-    ``final`` means that only a new pod fixes the problem, because Caddy may keep serving on one port a configuration
-    that it rejected for the other.
-
     ``signals_denied`` means that the proxy serves the configuration, but cannot signal its old processes to stop.
     """
 
     refusal: str = ""
     since_seconds: float = 0.0
-    final: bool = False
     signals_denied: bool = False
-
-
-class _WatcherLine(msgspec.Struct, frozen=True):
-    logger: str
-    level: str
-    ts: float
-    msg: str = ""
-    error: str = ""
 
 
 def last_verdict(log: bytes) -> Verdict | None:
@@ -63,29 +50,17 @@ def last_verdict(log: bytes) -> Verdict | None:
             return Verdict(signals_denied=True, since_seconds=int(match[1]))
         if match := _SUPERVISOR_LINE.fullmatch(text):
             return Verdict(refusal=(match[2] or b"").decode(errors="replace"), since_seconds=int(match[1] or 0))
-        if text.startswith(b"{") and b'"watcher"' in text:
-            with contextlib.suppress(msgspec.DecodeError):  # the line is truncated, or is not from Caddy
-                line = msgspec.json.decode(text, type=_WatcherLine)
-                if line.logger == "watcher":
-                    refusal = line.error or line.msg if line.level == "error" else ""
-                    return Verdict(refusal=refusal, since_seconds=line.ts, final=_port_is_taken(refusal))
     return None
-
-
-def _port_is_taken(refusal: str) -> bool:
-    return "address already in use" in refusal.lower()
 
 
 def refused_configuration(proxy: Pod, verdict: Verdict | None) -> Problem | None:
     if verdict is None or not verdict.refusal:
         return None
     node, pod = proxy.spec.node_name or "", f"{proxy.metadata.name} -n {proxy.metadata.namespace}"
-    is_taken = _port_is_taken(verdict.refusal)
+    is_taken = "address already in use" in verdict.refusal.lower()
     remedy = f"orchestr8 logs {pod}  # fix or remove the route named in the log"
     if is_taken:
-        remedy = "ss -ltnp  # stop the process that is using the port" + (
-            f", then: orchestr8 delete pod {pod}" if verdict.final else ""
-        )
+        remedy = "ss -ltnp  # stop the process that is using the port"
     meanwhile = "is still serving the old one" if proxy.is_ready else "has no previous one"
     return Problem(
         reason="ProxyRefusedConfiguration",
@@ -120,18 +95,20 @@ def _since(verdict: Verdict) -> dt.datetime | None:
 
 def nodes_without_haproxy(view: View, now: dt.datetime) -> Iterator[Problem]:
     chosen = (*controller.chosen_nodes(view), *addresses.chosen_nodes(view))
-    for node in {each.metadata.name: each for each in chosen}.values():
-        if not pods.has_haproxy(node):
-            yield Problem(
-                reason="HAProxyMissing",
-                cause="the haproxy package is missing or orchestr8 is outdated. Ingresses fall back to "
-                "Caddy if it is installed: route changes close WebSockets, annotations have no "
-                "effect, and Gateways are not served",
-                hurts=f"node {node.metadata.name}",
-                remedy="apt install haproxy",
-                hosts=(node.metadata.name,),
-                lasting=True,
-            )
+    proxies = pods.proxies(view, pods.node_proxies(cluster_settings.cluster_settings(view).spec.ingress))
+    with_caddy = {pod.spec.node_name for pod in proxies if not pods.runs_haproxy(pod)}
+    for name in dict.fromkeys(node.metadata.name for node in chosen if not pods.has_haproxy(node)):
+        effect = "the node serves no Ingresses or Gateways"
+        if name in with_caddy:
+            effect = "Caddy still serves the routes from before the upgrade, without later changes or access controls"
+        yield Problem(
+            reason="HAProxyMissing",
+            cause=f"HAProxy is not installed yet or orchestr8 is outdated, so {effect}",
+            hurts=f"node {name}",
+            remedy="orchestr8 install  # with the version that the masters run",
+            hosts=(name,),
+            lasting=True,
+        )
 
 
 def ingress_problems(view: View) -> list[Problem]:
@@ -143,8 +120,8 @@ def _unserved(view: View) -> list[Problem]:
     problems = [] if _is_enabled(view) else _without_a_controller(view)
     served = list(filter(None, (controller.node_routes(view), addresses.pool_routes(view))))
     try:
-        for data in (controller.caddy_data(view) or {}, *(secret.fitted(routes).data for routes in served)):
-            secret.check_size(data)
+        for routes in served:
+            secret.check_size(secret.fitted(routes).data)
     except secret.TooLarge as error:
         remedy = "orchestr8 get ingresses -A  # use fewer certificates"
         problems += [Problem(reason="TooMuch", cause=error.message, hurts=CLUSTER, remedy=remedy, severity=FAILURE)]

@@ -1,9 +1,8 @@
 """Builds images from the host's own files, so that the ingress proxy and the example need no registry. Blocking.
 
 The HAProxy image contains only links into ``/usr``. Its container mounts the host's ``/usr``
-(``pods/container_spec.py``) and so picks up package updates. The Caddy image contains the binary, its shared libraries
-and the host's CA certificates. The image for `orchestr8 example` is built from the worker's own Python: it has a web
-server that identifies its pod, a shell, and a few basic tools.
+(``pods/container_spec.py``) and so picks up package updates. The image for `orchestr8 example` is built from the
+worker's own Python: it has a web server that identifies its pod, a shell, and a few basic tools.
 
 Archives are reproducible and suitable for ``podman load``. Sources: the docker-archive format, OCI image specification
 1.0 (configuration).
@@ -30,9 +29,8 @@ _OCI_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 _LINKER_SECONDS = 120
-_CA_BUNDLE = Path("/etc/ssl/certs/ca-certificates.crt")
-_PROXY_DIRECTORIES = ("config", "data", "run/caddy", "run/haproxy", "tmp", "etc", "etc/ssl/certs", "usr")
-CADDY, HAPROXY = "/usr/bin/caddy", "/usr/sbin/haproxy"
+_PROXY_DIRECTORIES = ("config", "data", "run/haproxy", "tmp", "etc", "etc/ssl/certs", "usr")
+HAPROXY = "/usr/sbin/haproxy"
 _MERGED_INTO_USR = ("bin", "lib", "lib64", "sbin")
 EXAMPLE_IMAGE = "localhost/orchestr8-example:1"
 _PYTHON_SECONDS = 120
@@ -147,16 +145,13 @@ def _strip_metadata(member: tarfile.TarInfo) -> tarfile.TarInfo:
     return member
 
 
-def proxy_image(reference: str, program: str) -> bytes | None:
-    """Build a proxy image, or return None if the package is not installed. Raises OSError and SubprocessError."""
+def proxy_image(reference: str, program: str = HAPROXY) -> bytes | None:
+    """Build the proxy image, or return None if ``program`` is not installed."""
     if shutil.which(program) is None:
         return None
     configuration = {"Entrypoint": [program], "Env": ["PATH=/usr/sbin:/usr/bin:/bin"]}
-    if program == HAPROXY:
-        links = {name: f"usr/{name}" for name in _MERGED_INTO_USR}
-        return image_archive(reference, configuration, (), directories=_PROXY_DIRECTORIES, links=links)
-    files = [Path(program), *linked_libraries(program), *([_CA_BUNDLE] if _CA_BUNDLE.exists() else [])]
-    return image_archive(reference, configuration, files, directories=_PROXY_DIRECTORIES)
+    links = {name: f"usr/{name}" for name in _MERGED_INTO_USR}
+    return image_archive(reference, configuration, (), directories=_PROXY_DIRECTORIES, links=links)
 
 
 def example_image(reference: str) -> bytes:

@@ -13,14 +13,13 @@ import shutil
 import socket
 import subprocess
 from collections.abc import Callable, Iterable, Mapping
-from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any, TypeVar
 
 import trio
 
-from orchestr8.api.cluster.ingress_settings import CADDY_IMAGE, HAPROXY_IMAGE
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.doctor.facts import resolv_conf
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
@@ -38,8 +37,7 @@ T = TypeVar("T")
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "riscv64": "riscv64", "ppc64le": "ppc64le"}
 _OWN_IMAGES: Mapping[str, Callable[[str], bytes | None]] = {
-    HAPROXY_IMAGE: partial(builtin_images.proxy_image, program=builtin_images.HAPROXY),
-    CADDY_IMAGE: partial(builtin_images.proxy_image, program=builtin_images.CADDY),
+    HAPROXY_IMAGE: builtin_images.proxy_image,
     builtin_images.EXAMPLE_IMAGE: builtin_images.example_image,
 }
 _THREADS = 4
@@ -90,9 +88,7 @@ class LinuxHost:
         except (OSError, subprocess.SubprocessError) as error:
             raise VolumeFailed(f"cannot build {reference} from this node's files: {error}") from error
         if archive is None:
-            raise VolumeFailed(
-                "the ingress proxy image is built from HAProxy: install the Debian package haproxy on this node"
-            )
+            raise VolumeFailed("the ingress proxy needs the Debian package haproxy: run orchestr8 install on this node")
         return archive
 
     async def load(self, name: str) -> bytes | None:

@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 
 import msgspec
 
-from orchestr8.api.cluster.ingress_settings import CADDY_IMAGE, HAPROXY_IMAGE
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.cluster.security_settings import ContainerDefaults
 from orchestr8.api.pods.pod import AppArmorProfile, Capabilities, Container, Pod, SeccompProfile, SecurityContext
 from orchestr8.util.digits import is_whole_number
@@ -47,7 +47,7 @@ def container_security(
     seccomp = security.seccomp_profile or (pod_context.seccomp_profile if pod_context is not None else None)
     app_armor = security.app_armor_profile or (pod_context.app_armor_profile if pod_context is not None else None)
     # The ingress proxy faces the Internet, but adding a profile to its template would replace all running proxies.
-    filtered = node_security.defaults.seccomp_default or container.image in (HAPROXY_IMAGE, CADDY_IMAGE)
+    filtered = node_security.defaults.seccomp_default or container.image == HAPROXY_IMAGE
     return ContainerSecurity(
         user=user,
         groups=_groups(pod),

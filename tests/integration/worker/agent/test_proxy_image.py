@@ -18,7 +18,7 @@ from orchestr8.worker.agent.host import builtin_images
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from tests.support.agent.world import pod, world
 
-PROGRAM = "/bin/sh"  # any program with libraries
+PROGRAM = "/bin/sh"
 
 
 def members(data: bytes) -> dict[str, bytes]:
@@ -26,7 +26,7 @@ def members(data: bytes) -> dict[str, bytes]:
         return {member.name: (tar.extractfile(member) or io.BytesIO()).read() for member in tar if member.isfile()}
 
 
-def test_image_is_reproducible_and_holds_the_program_and_libraries() -> None:
+def test_image_is_reproducible_and_holds_no_copy_of_the_program() -> None:
     first, second = (
         builtin_images.proxy_image("localhost/p:1", PROGRAM),
         builtin_images.proxy_image("localhost/p:1", PROGRAM),
@@ -38,8 +38,7 @@ def test_image_is_reproducible_and_holds_the_program_and_libraries() -> None:
     layer = parts[manifest["Layers"][0]]
     configuration = json.loads(parts[manifest["Config"]])
     assert configuration["rootfs"]["diff_ids"] == [f"sha256:{hashlib.sha256(layer).hexdigest()}"]
-    files = members(layer)
-    assert "bin/sh" in files and any(name.rpartition("/")[2].startswith("libc.so") for name in files)
+    assert members(layer) == {}
 
 
 def test_no_image_is_built_without_the_program() -> None:

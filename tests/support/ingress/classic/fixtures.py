@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from orchestr8.master.ingress.classic import routing
 from orchestr8.master.ingress.proxy import haproxy
-from orchestr8.master.ingress.routes.model import Routes
+from orchestr8.master.ingress.routes.backends import routes_of
 from tests.support.ingress.proxy.routes import HTTP, HTTPS
 
 
@@ -25,7 +25,7 @@ def serve(proxy, echoes):
     def serving(view):
         listeners = routing.ingress_routes(view).listeners
         moved = tuple(replace(each, port=HTTP if each.protocol == "HTTP" else HTTPS) for each in listeners)
-        files = haproxy.configuration(Routes(listeners=moved))
+        files = haproxy.configuration(routes_of(view, moved))
         main = re.sub(r"ipv[46]@(?!127\.96\.)(\S+)", lambda found: echo(found[1]), files[haproxy.MAIN_FILE])
         verdict = proxy.offer({**files, haproxy.MAIN_FILE: main})
         assert verdict.startswith("proxy: serves"), verdict

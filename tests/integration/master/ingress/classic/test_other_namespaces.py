@@ -5,32 +5,21 @@ from __future__ import annotations
 import base64
 import functools
 import ipaddress
-import json
-import socket
-import ssl
-import subprocess
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
-from pathlib import Path
 from typing import Any
 
 import pytest
-from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from orchestr8.api.cluster.ingress_settings import AcmeSettings
 from orchestr8.master.ingress.acme import certificate_orders
-from orchestr8.master.ingress.classic import caddy, routing
+from orchestr8.master.ingress.classic import routing
 from orchestr8.master.ingress.routes.backends import routes_of
 from orchestr8.master.status.problems.cluster import cluster_problems
 from orchestr8.pki import certificates
-from orchestr8.store.view import View
-from tests.cluster.api import until
 from tests.support.ingress.classic.objects import AUTHORITY, NOW, backend, ingress, node, service, settings, view_of
 from tests.support.ingress.classic.other_namespaces import of, plain_host
 from tests.support.ingress.proxy import routes
-from tests.support.ports import free_port
 
 
 def site(namespace: str, host: str, secret: str = "", *, minute: int = 0, tls_host: str = "") -> dict[str, Any]:
@@ -48,53 +37,7 @@ def pair(namespace: str, name: str, *hosts: str, key: Any = None) -> dict[str, A
     return {"kind": "Secret", "metadata": meta, "type": "kubernetes.io/tls", "data": data}
 
 
-@pytest.fixture(params=["haproxy", "caddy"])
-def served(request, serve, tmp_path):
-    if request.param == "caddy":
-        return functools.partial(by_caddy, directory=tmp_path)
-    return lambda view: nullcontext(functools.partial(routes.shown, serve(view)))
-
-
-@contextmanager
-def by_caddy(view: View, directory: Path) -> Iterator[Callable[[str], str]]:
-    """Run real Caddy on the loopback interface.
-
-    Yield a function that returns the common name of the certificate served for a host, or "" if there is none.
-    """
-    ports = free_port(), free_port()
-    config = caddy.config(view, beside_haproxy=False)
-    config["admin"] = {"disabled": True}
-    for each, port in zip(config["apps"]["http"]["servers"].values(), ports, strict=True):
-        each["listen"] = [f"127.0.0.1:{port}"]
-    (directory / "caddy.json").write_text(json.dumps(config))
-    command = ["/usr/bin/caddy", "run", "--config", str(directory / "caddy.json")]
-    environment = {"HOME": str(directory), "XDG_DATA_HOME": str(directory)}
-    with (directory / "log").open("wb") as log, subprocess.Popen(command, env=environment, stderr=log) as proxy:
-
-        def shown(host: str) -> str:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-            try:
-                with socket.create_connection(("127.0.0.1", ports[1]), 60) as plain:
-                    with context.wrap_socket(plain, server_hostname=host) as secured:
-                        certificate = x509.load_der_x509_certificate(secured.getpeercert(binary_form=True) or b"")
-            except ssl.SSLError:
-                return ""
-            return str(certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value)
-
-        def listens() -> bool:
-            assert proxy.poll() is None, (directory / "log").read_text()
-            with socket.socket() as tried:
-                return tried.connect_ex(("127.0.0.1", ports[1])) == 0
-
-        try:
-            until("the proxy listens", listens, holds=bool)
-            yield shown
-        finally:
-            proxy.terminate()
-
-
-def test_host_serves_only_certificates_from_its_own_namespace(served) -> None:
+def test_host_serves_only_certificates_from_its_own_namespace(serve) -> None:
     view = view_of(
         site("shop", "shop.example.com", "z-shop"),
         site("shop", "plain.example.com", minute=1),
@@ -104,11 +47,11 @@ def test_host_serves_only_certificates_from_its_own_namespace(served) -> None:
         pair("shop", "z-shop", "shop.example.com"),
         pair("thief", "a-all", "shop.example.com", "plain.example.com", "thief.example.com", "bare.example.com"),
     )
-    with served(view) as shown:
-        assert shown("shop.example.com") == "system:master:z-shop"
-        assert shown("plain.example.com") == "system:master:z-shop", "the namespace's only certificate is the fallback"
-        assert shown("thief.example.com") == "system:master:a-all"
-        assert shown("bare.example.com") == "", "another namespace's certificate must not be served"
+    shown = functools.partial(routes.shown, serve(view))
+    assert shown("shop.example.com") == "system:master:z-shop"
+    assert shown("plain.example.com") == "system:master:z-shop", "the namespace's only certificate is the fallback"
+    assert shown("thief.example.com") == "system:master:a-all"
+    assert shown("bare.example.com") == "", "another namespace's certificate must not be served"
     problems = routing.ingress_routes(view).problems["thief/web-3"]
     assert "shop.example.com belongs to an older Ingress in another namespace" in problems
 
@@ -122,18 +65,18 @@ KEYS = {
 }
 
 
-def test_proxy_loads_every_accepted_key_type(served) -> None:
+def test_proxy_loads_every_accepted_key_type(serve) -> None:
     sites = [site("shop", f"{number}.com", f"key-{number}", minute=number) for number in range(len(KEYS))]
     secrets = [pair("shop", f"key-{number}", f"{number}.com", key=make()) for number, make in enumerate(KEYS.values())]
     view = view_of(*sites, *secrets)
-    with served(view) as shown:
-        assert [shown(f"{number}.com") for number in range(len(KEYS))] == [
-            f"system:master:key-{number}" for number in range(len(KEYS))
-        ]
+    shown = functools.partial(routes.shown, serve(view))
+    assert [shown(f"{number}.com") for number in range(len(KEYS))] == [
+        f"system:master:key-{number}" for number in range(len(KEYS))
+    ]
 
 
 @pytest.mark.parametrize("curve", [ec.SECP256K1, ec.BrainpoolP256R1, ec.SECP224R1])
-def test_unsupported_key_affects_only_its_own_site(served, curve: Any) -> None:
+def test_unsupported_key_affects_only_its_own_site(serve, curve: Any) -> None:
     view = view_of(
         settings(),
         service("a", "10.96.0.1"),
@@ -145,8 +88,8 @@ def test_unsupported_key_affects_only_its_own_site(served, curve: Any) -> None:
     )
     (problem,) = cluster_problems(view, NOW)
     assert problem.hurts == "ingress bad/web-0" and "which browsers do not accept" in problem.cause
-    with served(view) as shown:
-        assert (shown("shop.com"), shown("bad.com")) == ("system:master:good", "")
+    shown = functools.partial(routes.shown, serve(view))
+    assert (shown("shop.com"), shown("bad.com")) == ("system:master:good", "")
 
 
 def test_no_certificate_is_ordered_for_a_host_of_another_namespace() -> None:
@@ -219,9 +162,3 @@ def test_weak_certificate_affects_only_its_own_site(serve) -> None:
     view = view_of(*sites, weak, pair("shop", "good", "shop.com"))
     assert "for RSA with 1024 bits: use 2048 or more" in routing.ingress_routes(view).problems["bad/web-0"][-1]
     assert [routes.shown(serve(view), host) for host in ("shop.com", "bad.com")] == ["system:master:good", ""]
-
-
-def test_user_input_cannot_inject_caddy_placeholders() -> None:
-    view = view_of(ingress("web", ("h.com", "Prefix", "/{env.HOME}", "a:{env.HOME}"), defaultBackend=backend("x:{y}")))
-    config = json.dumps(caddy.config(view, beside_haproxy=False))
-    assert "{env.HOME}" not in config and "{y}" not in config

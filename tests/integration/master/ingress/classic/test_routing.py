@@ -1,57 +1,33 @@
-"""Tests of Ingress routing, with real HAProxy and with Caddy's configuration."""
+"""Tests of Ingress routing with real HAProxy."""
 
 from __future__ import annotations
 
 import base64
-import re
 from typing import Any
 
 import pytest
 
-from orchestr8.master.ingress.classic import caddy, routing
+from orchestr8.master.ingress.classic import routing
+from orchestr8.master.ingress.routes.model import BackendTls
 from orchestr8.pki import ca
 from orchestr8.store.view import View
 from tests.support.ingress.classic.objects import ingress, service, settings, tls, view_of
+from tests.support.ingress.classic.other_namespaces import plain_host
 from tests.support.ingress.proxy.routes import HTTP, HTTPS
 
 A = service("a", "10.96.0.1")
 B = service("b", "10.96.0.2", ("web", 8080), ("admin", 9000))
 
 
-@pytest.fixture(params=["haproxy", "caddy"])
-def dialled(request, serve):
+@pytest.fixture
+def dialled(serve):
     """Return a function that returns the backend of a request, or the status if the proxy itself responds."""
 
-    def by_haproxy(view: View, host: str, path: str) -> str:
+    def backend_of(view: View, host: str, path: str) -> str:
         answer = serve(view).ask(HTTP, host, path)
         return answer.backend or str(answer.status)
 
-    return by_haproxy if request.param == "haproxy" else _by_caddy
-
-
-def _by_caddy(view: View, host: str, path: str) -> str:
-    """Evaluate the configuration as Caddy would. Return the backend, or the status if Caddy itself responds."""
-    config = caddy.config(view, beside_haproxy=False)
-    return _first(config["apps"]["http"]["servers"]["http"]["routes"], host, path)
-
-
-def _first(routes: list[dict[str, Any]], host: str, path: str) -> str:
-    for route in routes:
-        if all(_matches(match, host, path) for match in route.get("match", [])):
-            (handler,) = route["handle"]
-            if handler["handler"] == "subroute":
-                return _first(handler["routes"], host, path)
-            if handler["handler"] == "static_response":
-                return str(handler["status_code"])
-            return str(handler["upstreams"][0]["dial"])
-    raise AssertionError("a route for everything is always there")
-
-
-def _matches(match: dict[str, Any], host: str, path: str) -> bool:
-    if "host" in match:
-        pattern = re.escape(match["host"][0]).replace(r"\*", "[^.]+")
-        return re.fullmatch(pattern, host, re.IGNORECASE) is not None
-    return re.search(match["path_regexp"]["pattern"], path) is not None
+    return backend_of
 
 
 # From the examples on the Kubernetes page "Ingress": path type, rule path, request path, whether it matches.
@@ -174,12 +150,12 @@ def test_app_protocol_selects_the_backend_transport() -> None:
     def transport(**more: Any) -> Any:
         spoken = service("a", "10.96.0.1", ports=[{"port": 80, **more}])
         view = view_of(ingress("web", ("h.com", "Prefix", "/", "a:80")), spoken)
-        site = caddy.config(view, beside_haproxy=False)["apps"]["http"]["servers"]["http"]["routes"][0]
-        return site["handle"][0]["routes"][0]["handle"][0].get("transport")
+        (backend,) = plain_host(view, "h.com").rules[0].backends
+        return backend.tls, backend.http2
 
-    assert transport() is None
-    assert transport(appProtocol="https")["tls"] == {"insecure_skip_verify": True}
-    assert transport(appProtocol="kubernetes.io/h2c")["versions"] == ["h2c", "2"]
+    assert transport() == (None, False)
+    assert transport(appProtocol="https") == (BackendTls(authorities=None), False)
+    assert transport(appProtocol="kubernetes.io/h2c") == (None, True)
 
 
 def test_certificates_are_loaded_from_secrets_and_missing_ones_are_reported() -> None:
@@ -191,10 +167,9 @@ def test_certificates_are_loaded_from_secrets_and_missing_ones_are_reported() ->
         settings(httpsPort=8443),
     )
     wanted = routing.ingress_routes(view)
-    config = caddy.config(view, beside_haproxy=False)
-    (pair,) = config["apps"]["tls"]["certificates"]["load_pem"]
-    assert "BEGIN CERTIFICATE" in pair["certificate"] and "PRIVATE KEY" in pair["key"]
-    assert config["apps"]["http"]["servers"]["https"]["listen"] == [":8443"]
+    (pair,) = wanted.certificates
+    assert "BEGIN CERTIFICATE" in pair.chain and "PRIVATE KEY" in pair.key
+    assert {each.port for each in wanted.listeners if each.protocol == "HTTPS"} == {8443}
     assert wanted.problems == {"shop/other": ("secret shop/lack does not exist",)}
 
 
@@ -220,15 +195,7 @@ def test_acme_challenges_precede_redirects_and_redirects_precede_rules(serve) ->
         A,
         {"kind": "ConfigMap", "metadata": challenges, "data": {"TOKEN": "TOKEN.thumb"}},
     )
-    config = caddy.config(view, beside_haproxy=False)
-    servers = config["apps"]["http"]["servers"]
-    first, second = servers["http"]["routes"][:2]
-    assert first["match"] == [{"path": ["/.well-known/acme-challenge/TOKEN"]}]
-    assert first["handle"][0]["body"] == "TOKEN.thumb"
-    assert second["handle"][0]["routes"][0]["handle"][0]["headers"]["Location"] == [
-        "https://{http.request.host}{http.request.uri}"
-    ]
-    assert _first(servers["https"]["routes"], "h.com", "/") == "10.96.0.1:80"
+    assert serve(view).ask(HTTP, "h.com", "/.well-known/acme-challenge/TOKEN").body == b"TOKEN.thumb"
     moved = serve(view).ask(HTTP, "h.com", "/any?q")
     assert (moved.status, moved.headers["location"]) == (308, "https://h.com/any?q")
     assert serve(view).ask(HTTPS, "h.com", tls=True).backend == "10.96.0.1:80"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gzip
-import json
 from typing import Any
 
 import msgspec
@@ -15,7 +14,6 @@ from orchestr8.api.network.ingress import Ingress, IngressClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
 from orchestr8.master.ingress.classic import controller
-from orchestr8.master.ingress.classic.caddy import caddy_pod
 from orchestr8.master.ingress.proxy.pods import haproxy_pod, node_proxies
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.store.command import Key
@@ -32,8 +30,8 @@ def plan(*objects: dict[str, Any]) -> Plan:
     return controller.decide(view_of(*objects), Key("Ingress", "", ""), Moment(NOW, 0.0))
 
 
-def running(name: str, *, ready: bool = True, make: Any = haproxy_pod, **changed: Any) -> dict[str, Any]:
-    pod: dict[str, Any] = codec.to_builtins(make(node_proxies(IngressSettings(**changed)), name))
+def running(name: str, *, ready: bool = True, **changed: Any) -> dict[str, Any]:
+    pod: dict[str, Any] = codec.to_builtins(haproxy_pod(node_proxies(IngressSettings(**changed)), name))
     pod["metadata"]["uid"] = f"uid-{name}"
     condition = {"type": "Ready", "status": "True" if ready else "False"}
     return {**pod, "status": {"phase": "Running", "conditions": [condition]}}
@@ -137,34 +135,35 @@ def test_warning_is_reported_once_without_a_reload() -> None:
     assert plan(*there, annotated, codec.to_builtins(after)).events == ()
 
 
-def test_node_without_haproxy_keeps_caddy_and_is_reported() -> None:
-    old = [running(name, make=caddy_pod) for name in ("w1", "w2")]
-    assert old[0]["metadata"]["annotations"] == {"orchestr8.io/ingress-template": "527b9e68ad0e"}, "as it always was"
+def caddy(name: str) -> dict[str, Any]:
+    """Return the proxy pod of an earlier release."""
+    pod = running(name)
+    pod["metadata"]["annotations"] = {"orchestr8.io/ingress-template": "527b9e68ad0e"}
+    pod["spec"]["containers"][0]["name"] = "caddy"
+    return pod
+
+
+def test_caddy_keeps_serving_until_its_node_has_haproxy() -> None:
+    config = {"kind": "Secret", "metadata": {"name": "orchestr8-ingress", "namespace": "kube-system"}}
     lacking = [node(name, f"10.0.0.{name[1]}", haproxy=False) for name in ("w1", "w2")]
-    made = plan(settings(), WEB, A, *old, *lacking)
-    (for_caddy,) = [each for each in created(made, Secret) if each.metadata.name == "orchestr8-ingress"]
-    assert "10.96.0.1:80" in for_caddy.data["caddy.json"].decode() and json.loads(for_caddy.data["caddy.json"])
+    old = [settings(), config, caddy("w1"), caddy("w2")]
+    made = plan(*old, *lacking)
     assert (removed(made), created(made, Pod)) == ([], [])
-    problems = state_problems(view_of(settings(), NODES[0], lacking[1]), NOW)
-    reported = [(each.hurts, each.remedy) for each in problems if each.reason == "HAProxyMissing"]
-    assert reported == [("node w2", "apt install haproxy")]
-
-    assert removed(plan(settings(), *old, lacking[0], NODES[1])) == ["ingress-w2"]
-    made = plan(settings(), old[1], *NODES)
+    assert removed(plan(*old, lacking[0], NODES[1])) == ["ingress-w2"]
+    assert removed(plan(*old, *NODES)) == ["ingress-w1"], "one node at a time"
+    made = plan(settings(), config, caddy("w2"), *NODES)
     assert ([pod.spec.containers[0].name for pod in created(made, Pod)], removed(made)) == (["haproxy"], [])
-    done = plan(settings(), running("w1"), running("w2"), *NODES, codec.to_builtins(for_caddy))
-    assert removed(done) == ["orchestr8-ingress"]
+    assert removed(plan(settings(), config, running("w1"), running("w2"), *NODES)) == ["orchestr8-ingress"]
+    assert removed(plan(config, caddy("w1"), *lacking)) == ["ingress-w1"], "Ingress is disabled"
 
 
-def test_caddy_does_not_expose_routes_that_haproxy_nodes_protect() -> None:
-    guard = {"nginx.ingress.kubernetes.io/whitelist-source-range": "10.0.0.0/8"}
-    guarded = ingress("web", ("h.com", "Prefix", "/", "a:80"), annotations=guard)
-
-    def is_dialled(*nodes: dict[str, Any]) -> bool:
-        return b"10.96.0.1" in created(plan(settings(), guarded, A, *nodes), Secret)[1].data["caddy.json"]
-
-    lacking = node("w3", "10.0.0.3", haproxy=False)
-    assert is_dialled(lacking) and not is_dialled(lacking, *NODES)
+def test_node_without_haproxy_gets_no_proxy_and_is_reported() -> None:
+    there = [settings(), caddy("w1"), *(node(name, f"10.0.0.{name[1]}", haproxy=False) for name in ("w1", "w2"))]
+    assert created(plan(*there), Pod) == []
+    causes = {
+        each.hurts: each.cause for each in state_problems(view_of(*there), NOW) if each.reason == "HAProxyMissing"
+    }
+    assert "Caddy still serves the routes from before" in causes["node w1"] and "serves no" in causes["node w2"]
 
 
 def test_endpoint_changes_matter_only_when_the_proxy_connects_to_pods() -> None:
