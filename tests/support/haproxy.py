@@ -155,9 +155,14 @@ class Proxy:
         trust: str = "",
         client: Certificate | None = None,
         http2: bool = False,
+        preamble: bytes = b"",
     ) -> socket.socket:
-        """Open a connection. The server's certificate is verified only if ``trust`` holds a CA in PEM."""
+        """Open a connection. The server's certificate is verified only if ``trust`` holds a CA in PEM.
+
+        ``preamble`` is sent first, before any TLS handshake.
+        """
         plain = socket.create_connection((self.address, port), _SECONDS)
+        plain.sendall(preamble)
         if not (tls or trust):
             return plain
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

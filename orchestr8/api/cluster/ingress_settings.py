@@ -56,6 +56,17 @@ class IngressSettings(ApiStruct, frozen=True, kw_only=True):
         ),
     ] = ()
     acme: Annotated[AcmeSettings, about("Automatic certificates from an ACME certificate authority.")] = AcmeSettings()
+    trusted_proxies: Annotated[
+        tuple[str, ...],
+        about(
+            "CIDRs of the load balancers and tunnels in front of the proxy. Their X-Forwarded-* headers determine the "
+            "client's address and scheme. Defaults to none."
+        ),
+    ] = ()
+    proxy_protocol: Annotated[
+        bool | None,
+        about("Whether connections from trustedProxies must begin with a PROXY protocol header. Defaults to false."),
+    ] = None
 
 
 def check_ingress_settings(errors: FieldErrors, settings: IngressSettings, path: str) -> None:
@@ -66,6 +77,11 @@ def check_ingress_settings(errors: FieldErrors, settings: IngressSettings, path:
         errors.invalid(f"{path}.httpsPort", settings.https_port, "must differ from the HTTP port")
     for index, name in enumerate(settings.external_names):
         check_host(errors, name, f"{path}.externalNames[{index}]")
+    for index, network in enumerate(settings.trusted_proxies):
+        if problem := syntax.network(network):
+            errors.invalid(f"{path}.trustedProxies[{index}]", network, problem)
+    if settings.proxy_protocol and not settings.trusted_proxies:
+        errors.required(f"{path}.trustedProxies", "the CIDRs of the load balancers that send the PROXY protocol")
     acme = settings.acme
     if acme.directory:
         url = urlsplit(acme.directory)

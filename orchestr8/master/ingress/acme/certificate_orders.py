@@ -2,7 +2,7 @@
 
 An order covers an Ingress ``tls`` entry with hosts and a secretName, or a listener with a hostname and a Secret in its
 own namespace, if that Secret is missing or was created by this issuer. Other Secrets are never modified, and objects
-annotated for cert-manager are left to it. Wildcards are skipped, because HTTP-01 cannot validate them.
+annotated for cert-manager are left to it. An order leaves out wildcards, which HTTP-01 cannot validate.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from orchestr8.api.validation.syntax import subdomain
 from orchestr8.api.well_known import TLS_SECRET
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import certificates, routing
+from orchestr8.master.ingress.classic.canaries import is_canary
 from orchestr8.master.ingress.gateway.addresses import service_of
 from orchestr8.master.ingress.gateway.hosts import hosts
 from orchestr8.master.ingress.gateway.objects import Parsed
@@ -63,7 +64,7 @@ def due_orders(view: View, settings: AcmeSettings, now: dt.datetime) -> list[Cer
     """Return the due orders, at most one per Secret: Ingresses first, oldest first, then listeners."""
     orders: dict[str, CertificateOrder] = {}
     for order in (*_ingress_orders(view), *_listener_orders(view)) if settings.directory else ():
-        if len(order.hosts) <= _HOSTS_MAX and not any("*" in host for host in order.hosts):
+        if len(order.hosts) <= _HOSTS_MAX:
             orders.setdefault(order.name, order)
     return [order for order in orders.values() if _is_due(view, order, settings, now)]
 
@@ -73,9 +74,9 @@ def _ingress_orders(view: View) -> Iterator[CertificateOrder]:
     owned = certificates.host_owners(ingresses)
     for ingress in ingresses:
         namespace = ingress.metadata.namespace
-        for tls in () if _is_for_cert_manager(view, ingress) else ingress.spec.tls:
-            named = tuple(dict.fromkeys(host.lower() for host in tls.hosts))
-            if not tls.secret_name or not named or certificates.ownership_problem(ingress, tls, owned):
+        for tls in () if is_canary(ingress) or _is_for_cert_manager(view, ingress) else ingress.spec.tls:
+            named = tuple(dict.fromkeys(host.lower() for host in tls.hosts if "*" not in host))
+            if not tls.secret_name or not named or any(owned[host] != namespace for host in named):
                 continue
             if not any(hosts(view).older_claim(host, namespace, None) for host in named):
                 subject = Key("Ingress", namespace, ingress.metadata.name)
@@ -93,7 +94,7 @@ def _listener_orders(view: View) -> Iterator[CertificateOrder]:
             owner, host = listener.owner, listener.spec.hostname
             for to in listener.spec.tls.certificate_refs[:1] if host and listener.spec.ends_tls else ():
                 is_own = kind_text(to) == "Secret" and to.namespace in ("", owner.namespace) and not subdomain(to.name)
-                if is_own and not hosts(view).older_claim(host, owner.namespace, gateway):
+                if is_own and "*" not in host and not hosts(view).older_claim(host, owner.namespace, gateway):
                     hosts_by_secret.setdefault((owner, to.name), {})[host] = None
         for (owner, secret), named in hosts_by_secret.items():
             if not _is_for_cert_manager(view, owner.obj) and not _is_for_cert_manager(view, gateway.resource.obj):

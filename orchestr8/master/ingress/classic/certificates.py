@@ -10,6 +10,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
 from orchestr8.api.network.ingress import Ingress, IngressTLS
+from orchestr8.master.ingress.classic.canaries import is_canary
+from orchestr8.master.ingress.classic.nginx import www_aliases
 from orchestr8.master.ingress.routes.certificates import read_certificate
 from orchestr8.master.ingress.routes.model import Certificate
 from orchestr8.pki.user_certificates import host_names
@@ -26,9 +28,12 @@ def host_owners(ingresses: Iterable[Ingress]) -> dict[str, str]:
 
 
 def named_hosts(ingress: Ingress) -> list[str]:
+    """Return the hosts that the Ingress claims. A canary claims none."""
+    if is_canary(ingress):
+        return []
     named = [(rule.host or "").lower() for rule in ingress.spec.rules]
     named += [host.lower() for tls in ingress.spec.tls for host in tls.hosts]
-    return [*named, *([""] if ingress.spec.default_backend is not None else [])]
+    return [*named, *www_aliases(ingress), *([""] if ingress.spec.default_backend is not None else [])]
 
 
 def ownership_problem(ingress: Ingress, tls: IngressTLS, owned: Mapping[str, str]) -> str:

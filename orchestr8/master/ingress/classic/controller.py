@@ -31,6 +31,7 @@ from orchestr8.master.controllers import Moment
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import nginx, routing
 from orchestr8.master.ingress.classic.certificates import named_hosts
+from orchestr8.master.ingress.classic.sites import full_name
 from orchestr8.master.ingress.gateway import node_ports, objects
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
 from orchestr8.master.ingress.gateway.inputs import changes_routes
@@ -192,7 +193,7 @@ def problems(view: View) -> dict[str, tuple[str, ...]]:
 def _warning_events(view: View, served: Iterable[Ingress], left_out: Collection[ConfigEntry]) -> Iterator[PlannedEvent]:
     desired, unserved = routing.ingress_routes(view), problems(view)
     for ingress in served:
-        name, namespace = routing.full_name(ingress), ingress.metadata.namespace
+        name, namespace = full_name(ingress), ingress.metadata.namespace
         named = [*named_hosts(ingress), *(f"{namespace}/{tls.secret_name}" for tls in ingress.spec.tls)]
         if lost := [each for each in named if ConfigEntry(namespace, each) in left_out]:
             yield PlannedEvent(

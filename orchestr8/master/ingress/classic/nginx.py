@@ -1,7 +1,7 @@
 """Parse ingress-nginx annotations. Pure.
 
 An annotation that cannot be applied is reported in an event. If it restricts access, the Ingress fails closed instead
-of being served without the restriction.
+of being served without the restriction. ``guards.py`` extends this to the annotations of other controllers.
 
 Source: ingress-nginx's documentation, "Annotations".
 """
@@ -12,37 +12,37 @@ import re
 
 import msgspec
 
-from orchestr8.api.core.configuration import Secret
 from orchestr8.api.network.ingress import OLD_CLASS, Ingress
+from orchestr8.master.ingress.classic.annotation_reader import PREFIX, AnnotationReader, short_name
+from orchestr8.master.ingress.classic.canaries import read_canary
 from orchestr8.master.ingress.proxy import quoting
 from orchestr8.master.ingress.proxy.checks import rule_problem
+from orchestr8.master.ingress.proxy.filters import REDIRECT_STATUSES
 from orchestr8.master.ingress.proxy.haproxy import HEADER_BYTES_MAX
 from orchestr8.master.ingress.routes.certificates import authorities_problem
 from orchestr8.master.ingress.routes.model import (
     AccessRules,
     BasicAuth,
+    Canary,
     ClientCertificates,
     Cors,
+    Redirect,
     Rule,
     SessionCookie,
     Timeouts,
 )
 from orchestr8.store.view import View
 
-PREFIX = "nginx.ingress.kubernetes.io/"
 _NGINX_CLASS = "nginx"
-_MIDDLEWARES = "traefik.ingress.kubernetes.io/router.middlewares"  # reported because middlewares may restrict access
 _SECRETS = ("auth-secret", "auth-tls-secret")
 _NETWORKS = ("whitelist-source-range", "allowlist-source-range", "denylist-source-range")
-_EXTERNAL_AUTH = ("auth-url", "auth-tls-match-cn")
-_ACCESS_CONTROL = (*_SECRETS, *_NETWORKS, *_EXTERNAL_AUTH, "auth-type")
 _PROTOCOLS = ("HTTP", "AUTO_HTTP", "HTTPS", "GRPC", "GRPCS")
-_UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
 _FIXED_SETTINGS = {
     "proxy-request-buffering": "off",
     "proxy-buffering": "off",
     "proxy-http-version": "1.1",
     "service-upstream": "true",
+    "session-cookie-change-on-failure": "true",
 }
 _CORS_METHODS = "GET, PUT, POST, DELETE, PATCH, OPTIONS"
 _CORS_HEADERS = (
@@ -55,12 +55,15 @@ _CORS_SECONDS = 20 * 24 * 3600
 class Annotated(msgspec.Struct, frozen=True, kw_only=True):
     """The parsed annotations of one Ingress.
 
-    ``rule`` holds the filters for all its paths. ``closed`` explains why no path may be served. ``ignored`` holds
-    messages about annotations that have no effect.
+    ``rule`` holds the filters for all its paths. ``closed`` explains why no path may be served. With ``closes_host``
+    that includes the other Ingresses on its hosts. ``ignored`` holds messages about annotations that have no effect.
     """
 
     rule: Rule = Rule()
+    canary: Canary | None = None
     regex: bool = False
+    string_prefixes: bool = False
+    app_root: str = ""
     rewrite_target: str = ""
     redirect_with_tls: bool = False
     redirect_always: bool = False
@@ -68,33 +71,48 @@ class Annotated(msgspec.Struct, frozen=True, kw_only=True):
     passthrough: bool = False
     client_certificates: ClientCertificates | None = None
     closed: str = ""
+    closes_host: bool = False
     ignored: tuple[str, ...] = ()
 
-
-def is_guarded(ingress: Ingress) -> bool:
-    return any(PREFIX + name in ingress.metadata.annotations for name in _ACCESS_CONTROL)
+    @property
+    def restrictions(self) -> tuple[object, ...]:
+        """Return the settings that determine who has access. Empty if everyone has."""
+        access = self.rule.access
+        settings = (access.allowed, access.denied, access.basic_auth, self.client_certificates, self.closed)
+        return settings if any(settings) else ()
 
 
 def dials_pods(ingress: Ingress) -> bool:
-    return PREFIX + "affinity" in ingress.metadata.annotations
+    return any(PREFIX + name in ingress.metadata.annotations for name in ("affinity", "upstream-hash-by"))
 
 
 def secret_names(ingress: Ingress) -> list[str]:
-    return [ingress.metadata.annotations.get(PREFIX + name, "").strip().rpartition("/")[2] for name in _SECRETS]
+    annotations = ingress.metadata.annotations.items()
+    return [text.strip().rpartition("/")[2] for key, text in annotations if short_name(key) in _SECRETS]
+
+
+def www_aliases(ingress: Ingress) -> dict[str, str]:
+    """Return the hosts that from-to-www-redirect adds to the Ingress, each with the host that it redirects to."""
+    if ingress.metadata.annotations.get(f"{PREFIX}from-to-www-redirect", "").strip().lower() != "true":
+        return {}
+    hosts = [rule.host.lower() for rule in ingress.spec.rules if rule.host and not rule.host.startswith("*")]
+    aliases = {host.removeprefix("www.") if host.startswith("www.") else f"www.{host}": host for host in hosts}
+    return {alias: host for alias, host in aliases.items() if alias not in hosts}
 
 
 def annotated(view: View, ingress: Ingress) -> Annotated:
-    reader = _AnnotationReader(view, ingress)
-    is_nginx = (ingress.spec.ingress_class_name or ingress.metadata.annotations.get(OLD_CLASS)) == _NGINX_CLASS
-    if _MIDDLEWARES in ingress.metadata.annotations:
-        reader.ignored.append(f"annotation {_MIDDLEWARES} has no effect: the proxy is not Traefik")
+    reader = AnnotationReader(view, ingress)
+    class_name = ingress.spec.ingress_class_name or ingress.metadata.annotations.get(OLD_CLASS, "")
+    is_nginx, string_prefixes = class_name == _NGINX_CLASS, _NGINX_CLASS in class_name
     if not reader.unread:
-        return Annotated(redirect_with_tls=is_nginx, ignored=tuple(reader.ignored))
+        return Annotated(redirect_with_tls=is_nginx, string_prefixes=string_prefixes)
     idle_timeouts = [reader.number(f"proxy-{direction}-timeout", "s") for direction in ("read", "send")]
     rule = Rule(
         access=_access(reader),
         cors=_cors(reader),
         session=_session(reader),
+        hash_by=_hash_by(reader),
+        redirect=_redirect(reader),
         rewrite_host=_upstream_host(reader),
         timeouts=Timeouts(
             connect_seconds=reader.number("proxy-connect-timeout", "s"),
@@ -107,14 +125,15 @@ def annotated(view: View, ingress: Ingress) -> Annotated:
         reader.ignore("proxy-buffer-size", f"headers are limited to {HEADER_BYTES_MAX // 1024}k")
     for name, value in _FIXED_SETTINGS.items():
         reader.choice(name, value)
-    for name in _EXTERNAL_AUTH:
-        if reader.text(name):
-            reader.close(name, "the proxy does not support it")
+    reader.flag("from-to-www-redirect")  # only validated here: see www_aliases
     target = reader.text("rewrite-target")
     if re.search(r"\?|://|\$(?![1-9])", target):
         reader.close("rewrite-target", "it must be a path, with no variables other than $1 to $9")
     parsed = Annotated(
         rule=rule,
+        canary=read_canary(reader, ingress),
+        string_prefixes=string_prefixes,
+        app_root=_app_root(reader),
         regex=reader.flag("use-regex") or bool(target),
         rewrite_target=target,
         redirect_with_tls=reader.flag("ssl-redirect", default=is_nginx),
@@ -128,76 +147,41 @@ def annotated(view: View, ingress: Ingress) -> Annotated:
             "ssl-passthrough",
             "the proxy cannot require a password or client certificate on TLS passthrough connections",
         )
-    for name in sorted(reader.unread):
-        reader.ignore(name, "the proxy is not nginx" if name.endswith("-snippet") else "the proxy has no equivalent")
-    return msgspec.structs.replace(parsed, closed=reader.closed, ignored=tuple(dict.fromkeys(reader.ignored)))
+    reader.report_unread()
+    return msgspec.structs.replace(
+        parsed, closed=reader.closed, closes_host=reader.closes_host, ignored=tuple(dict.fromkeys(reader.ignored))
+    )
 
 
-class _AnnotationReader:
-    """Reader for the annotations of one Ingress, by short name. It collects the errors that it finds."""
-
-    def __init__(self, view: View, ingress: Ingress) -> None:
-        self._view = view
-        self.namespace, self.name = ingress.metadata.namespace, ingress.metadata.name
-        annotations = ingress.metadata.annotations.items()
-        self.unread = {name.removeprefix(PREFIX): text for name, text in annotations if name.startswith(PREFIX)}
-        self.ignored: list[str] = []
-        self.closed = ""
-
-    def ignore(self, name: str, reason: str) -> None:
-        self.ignored.append(f"annotation {PREFIX}{name} has no effect: {reason}")
-
-    def close(self, name: str, reason: str) -> None:
-        self.closed = self.closed or (
-            f"annotation {PREFIX}{name} cannot be enforced, so all requests get a 503 response: {reason}"
-        )
-
-    def discard(self, *prefixes: str) -> None:
-        """Silently discard the annotations of a disabled feature, as nginx does."""
-        self.unread = {name: text for name, text in self.unread.items() if not name.startswith(prefixes)}
-
-    def text(self, name: str, default: str = "") -> str:
-        return self.unread.pop(name, "").strip() or default
-
-    def items(self, name: str, default: str = "") -> tuple[str, ...]:
-        return tuple(filter(None, (each.strip() for each in self.text(name, default).split(","))))
-
-    def choice(self, name: str, *choices: str) -> str:
-        text = self.text(name)
-        chosen = text and next((each for each in choices if each.lower() == text.lower()), "")
-        if text and not chosen:
-            self.ignore(name, f"it must be {' or '.join(choices)}")
-        return chosen
-
-    def flag(self, name: str, *, default: bool = False) -> bool:
-        return {"true": True, "false": False, "": default}[self.choice(name, "true", "false")]
-
-    def number(self, name: str, unit: str = "") -> int | None:
-        text = self.text(name).removesuffix(unit)
-        if re.fullmatch("[0-9]{1,8}", text):
-            return int(text)
-        if text:
-            self.ignore(name, "it must be an integer of at most 8 digits")
-        return None
-
-    def size(self, name: str) -> int | None:
-        text = self.text(name)
-        if found := re.fullmatch("([0-9]{1,15})([kmg]?)", text.lower()):
-            return min(int(found[1]) * _UNITS[found[2]], 2**62)
-        if text:
-            self.ignore(name, "it must be a size such as 8m")
-        return None
-
-    def secret(self, name: str) -> dict[str, bytes]:
-        """Return the data of the Secret that the annotation names. If there is none, the Ingress fails closed."""
-        namespace, _, secret_name = self.text(name).rpartition("/")
-        secret = self._view.get(Secret, self.namespace, secret_name) if namespace in ("", self.namespace) else None
-        if secret is None:
-            self.close(name, f"it must name a Secret that exists in the namespace {self.namespace}")
-        return secret.data if secret is not None else {}
+def _redirect(reader: AnnotationReader) -> Redirect | None:
+    redirect = None
+    for name, status in (("permanent-redirect", 301), ("temporal-redirect", 302)):  # the latter wins
+        location, code = reader.text(name), reader.choice(f"{name}-code", *map(str, REDIRECT_STATUSES))
+        if location and not re.fullmatch(r"(?:(?:https?|\$scheme)://|/)[!-~]*", location):
+            reader.close(name, "it must be a URL that starts with http:// or https://")
+        elif location:
+            redirect = Redirect(status=int(code or status), location=location)
+    return redirect
 
 
-def _upstream_host(reader: _AnnotationReader) -> str:
+def _app_root(reader: AnnotationReader) -> str:
+    path = reader.text("app-root")
+    if path and not re.fullmatch(r"/(?![/\\])[!-#%-~]{1,2000}", path):
+        reader.ignore("app-root", "it must be a path other than /, without variables")
+        return ""
+    return path
+
+
+def _hash_by(reader: AnnotationReader) -> str:
+    text = reader.text("upstream-hash-by")
+    try:
+        return text and quoting.template(text) and text
+    except quoting.InvalidProxyValue as error:
+        reader.ignore("upstream-hash-by", str(error))
+        return ""
+
+
+def _upstream_host(reader: AnnotationReader) -> str:
     text = reader.text("upstream-vhost")
     try:
         return text and quoting.host(text)
@@ -206,14 +190,16 @@ def _upstream_host(reader: _AnnotationReader) -> str:
         return ""
 
 
-def _access(reader: _AnnotationReader) -> AccessRules:
+def _access(reader: AnnotationReader) -> AccessRules:
     networks = []
     for name in _NETWORKS:
         try:
-            networks.append(tuple(map(quoting.network, reader.items(name))))
+            networks.append(tuple(map(quoting.network, reader.text(name).replace(",", " ").split())))
         except quoting.InvalidProxyValue as error:
             reader.close(name, str(error))
             networks.append(())
+    if networks[0] and networks[1] and set(networks[0]) != set(networks[1]):
+        reader.close(_NETWORKS[0], "the allowlist annotation has different addresses")
     rate = reader.number("limit-rps") or None
     return AccessRules(
         allowed=networks[1] or networks[0],
@@ -225,16 +211,18 @@ def _access(reader: _AnnotationReader) -> AccessRules:
     )
 
 
-def _basic_auth(reader: _AnnotationReader) -> BasicAuth | None:
-    kind = reader.text("auth-type")
-    if not kind:
+def _basic_auth(reader: AnnotationReader) -> BasicAuth | None:
+    # Some controllers need only the Secret.
+    kind = reader.text("auth-type", "basic" if reader.unread.get("auth-secret") else "none").lower()
+    if kind == "none":
         return None
-    if kind.lower() != "basic":
+    if kind not in ("basic", "basic-auth", "basicauth"):
         reader.close("auth-type", "it must be basic")
     data = {name: value.decode("utf-8-sig", "replace") for name, value in reader.secret("auth-secret").items()}
-    is_map = reader.choice("auth-secret-type", "auth-file", "auth-map") == "auth-map"
+    layout = reader.choice("auth-secret-type", "auth-file", "auth-map")
+    is_map = layout == "auth-map" if layout else "auth" not in data
     lines = [f"{name}:{hashed}" for name, hashed in data.items()] if is_map else data.get("auth", "").splitlines()
-    users, reason = [], "the Secret's auth key must contain lines in the format of htpasswd -B"
+    users, reason = [], "the Secret's auth key must contain lines in the format of htpasswd"
     for name, _, hashed in (line.strip().partition(":") for line in lines if line.strip()[:1] not in ("", "#")):
         try:
             quoting.word(name)
@@ -249,7 +237,7 @@ def _basic_auth(reader: _AnnotationReader) -> BasicAuth | None:
     return BasicAuth(realm=reader.text("auth-realm"), users=tuple(users[:_USERS_MAX]))
 
 
-def _client_certificates(reader: _AnnotationReader) -> ClientCertificates | None:
+def _client_certificates(reader: AnnotationReader) -> ClientCertificates | None:
     if "auth-tls-secret" not in reader.unread:
         return None
     pem = reader.secret("auth-tls-secret").get("ca.crt", b"").decode(errors="replace")
@@ -260,7 +248,7 @@ def _client_certificates(reader: _AnnotationReader) -> ClientCertificates | None
     return ClientCertificates(authorities=pem)
 
 
-def _cors(reader: _AnnotationReader) -> Cors | None:
+def _cors(reader: AnnotationReader) -> Cors | None:
     if not reader.flag("enable-cors"):
         reader.discard("cors-")
         return None
@@ -276,7 +264,7 @@ def _cors(reader: _AnnotationReader) -> Cors | None:
     )
 
 
-def _session(reader: _AnnotationReader) -> SessionCookie | None:
+def _session(reader: AnnotationReader) -> SessionCookie | None:
     if reader.text("session-cookie-hash"):
         reader.ignore("session-cookie-hash", "the cookie always uses SHA-256")
     if not reader.choice("affinity", "cookie"):
@@ -285,8 +273,13 @@ def _session(reader: _AnnotationReader) -> SessionCookie | None:
     # in both modes a client sticks to its pod while the pod exists
     reader.choice("affinity-mode", "balanced", "persistent")
     ages = reader.number("session-cookie-max-age"), reader.number("session-cookie-expires")
+    reader.choice("affinity-canary-behavior", "sticky")
+    same_site = reader.choice("session-cookie-samesite", "None", "Lax", "Strict")
     return SessionCookie(
         cookie=reader.text("session-cookie-name", "INGRESSCOOKIE"),
         max_age_seconds=ages[0] or ages[1] or None,
         path=reader.text("session-cookie-path", "/"),
+        domain=reader.text("session-cookie-domain"),
+        same_site=same_site,
+        secure=reader.flag("session-cookie-secure") or same_site == "None",  # browsers reject it otherwise
     )

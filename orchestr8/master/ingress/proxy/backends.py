@@ -7,7 +7,6 @@ random number is drawn per request instead, because filters run before HAProxy s
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from importlib import resources
 
 from msgspec.structs import replace
 
@@ -30,13 +29,16 @@ _WEIGHT_MAX = 256
 _SHARES_MAX = 2**31 - 1
 _MILLISECONDS_MAX = 2**31 - 1  # about 24 days, HAProxy's maximum timeout
 _CONNECTION = "tcp-request content"
+_CONSISTENT_HASHING = ("balance hash var(txn.key)", "hash-type consistent")
 _UNCHANGED = HeaderChanges()
-_DEADLINE = resources.files(__package__).joinpath("deadline.lua").read_text()
+_SERVER_IDS = 2**20 - 1  # consistent hashing ignores the higher bits of a server's ID
+_HASH_WEIGHT = 16  # a higher weight gives a server more points on the hash ring, which evens out the shares
 
 
 def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> list[str]:
     """Return the backend for the requests that ``match`` of ``rule`` selects."""
     lines = [
+        *(filters.https_redirect_lines(rule.https_port) if rule.https_port is not None else ()),
         *filters.address_lines(rule.access, files),
         # before authentication, because a preflight has no credentials
         *(filters.cors_lines(rule.cors) if rule.cors is not None else ()),
@@ -46,6 +48,8 @@ def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> li
     ]
     if rule.redirect is not None:
         return [*lines, *filters.redirect_lines(rule.redirect, match, listener)]
+    if rule.hash_by:
+        lines += [f"{REQUEST} set-var-fmt(txn.key) {quoting.template(rule.hash_by)}", *_CONSISTENT_HASHING]
     if rule.rewrite_host:
         lines.append(f"{REQUEST} set-header host {quoting.host(rule.rewrite_host)}")
     if rule.rewrite_path is not None:
@@ -54,7 +58,12 @@ def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> li
         lines.append(_cookie(rule.session))
     if not any(backend.weight > 0 for backend in rule.backends):
         return [*lines, _reject_line(rule, 500, "", is_http=True)]
-    return [*_timeouts(rule.timeouts, files), *lines, *_traffic_split_lines(rule, files, is_http=True)]
+    return [
+        *_timeouts(rule.timeouts),
+        *_lua_filters(rule, files),
+        *lines,
+        *_traffic_split_lines(rule, files, is_http=True),
+    ]
 
 
 def tcp_lines(rule: Rule, files: Files, *, is_decrypted: bool) -> list[str]:
@@ -70,14 +79,23 @@ def tcp_lines(rule: Rule, files: Files, *, is_decrypted: bool) -> list[str]:
     return [*lines, *_traffic_split_lines(rule, files, is_http=False)]
 
 
-def _timeouts(timeouts: Timeouts, files: Files) -> Iterator[str]:
+def _timeouts(timeouts: Timeouts) -> Iterator[str]:
     for name, seconds in (("connect", timeouts.connect_seconds), ("server", timeouts.silence_seconds)):
         if seconds is not None:
             is_limited = 0 < seconds * 1000 < _MILLISECONDS_MAX
             yield f"timeout {name} {max(round(seconds * 1000), 1) if is_limited else _MILLISECONDS_MAX}"
-    if 0 < timeouts.total_seconds * 1000 < _MILLISECONDS_MAX:
-        files.file("lua", [_DEADLINE])
-        yield f"filter lua.deadline {max(round(timeouts.total_seconds * 1000), 1)}"
+
+
+def _lua_filters(rule: Rule, files: Files) -> Iterator[str]:
+    limits = {}
+    if 0 < rule.timeouts.total_seconds * 1000 < _MILLISECONDS_MAX:
+        limits["deadline"] = max(round(rule.timeouts.total_seconds * 1000), 1)
+    if rule.access.body_bytes_max is not None:
+        limits["body_limit"] = rule.access.body_bytes_max
+    for name, limit in limits.items():
+        files.load_script(f"{name}.lua")
+        yield f"filter lua.{name} {limit}"
+    if limits:
         # With a filter, HAProxy would apply the server timeout to a WebSocket instead of the tunnel timeout.
         yield f"{REQUEST} set-timeout server be_tunnel_timeout if {{ req.hdr(upgrade) -i websocket }}"
 
@@ -86,7 +104,27 @@ def _cookie(session: SessionCookie) -> str:
     line = f"cookie {quoting.token(session.cookie)} insert indirect nocache httponly"
     if session.max_age_seconds is not None:
         line += f" attr Max-Age={quoting.number(session.max_age_seconds, 0, _SHARES_MAX)}"
-    return line if session.path == "/" else f"{line} attr {quoting.cookie_attribute('Path', session.path)}"
+    attributes = {
+        "Path": session.path if session.path != "/" else "",
+        "Domain": session.domain,
+        "SameSite": session.same_site,
+    }
+    line += "".join(f" attr {quoting.cookie_attribute(name, value)}" for name, value in attributes.items() if value)
+    return f"{line} secure" if session.secure else line
+
+
+def cookie_value(address: str, port: int) -> str:
+    """Return the value of the session cookie that selects this server."""
+    return digest(quoting.endpoint(address, port))
+
+
+def _server_id(endpoint: str, taken: set[int]) -> int:
+    """Return an ID that depends on the address, so that other servers keep their keys when one is added or removed."""
+    number = int(digest(endpoint), 16) % _SERVER_IDS + 1
+    while number in taken:
+        number = number % _SERVER_IDS + 1
+    taken.add(number)
+    return number
 
 
 def _reject_line(rule: Rule, status: int, condition: str, *, is_http: bool) -> str:
@@ -132,6 +170,7 @@ def _servers(
 ) -> list[str]:
     heaviest = max((each.weight / len(each.addresses) for each in backends if each.addresses), default=1)
     lines = []
+    server_ids: set[int] = set()
     for index, backend in enumerate(backends):
         options = _server_options(backend, files, is_http=is_http)
         servers = []
@@ -143,7 +182,11 @@ def _servers(
             weight = max(round(backend.weight / len(backend.addresses) / heaviest * _WEIGHT_MAX), 1)
             endpoint = quoting.endpoint(address, port)
             line = f"server s{index}-{number} {endpoint}{options}{f' weight {weight}' if len(backends) > 1 else ''}"
-            servers.append(f"{line} cookie {digest(endpoint)}" if rule.session is not None and is_http else line)
+            if rule.hash_by and is_http:
+                line += f" id {_server_id(endpoint, server_ids)} weight {_HASH_WEIGHT}"
+            if rule.session is not None and is_http:
+                line += f" cookie {cookie_value(address, port)}"
+            servers.append(line)
         trusts_system = backend.tls is not None and backend.tls.authorities == ""
         lines += [".if defined(AUTHORITIES)", *servers, ".endif"] if trusts_system else servers
     return lines

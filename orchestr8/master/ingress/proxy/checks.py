@@ -18,6 +18,8 @@ def rule_problem(rule: Rule) -> str:
     try:
         for match in rule.matches:
             matches.conditions(match)
+            if rule.canary is not None:
+                matches.canary_choices(rule, rule.canary, Files())
             backends.http_lines(rule, match, _ANY_LISTENER, Files())
     except InvalidProxyValue as error:
         return str(error)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
+from functools import cache
+from importlib import resources
 
 from orchestr8.master.ingress.proxy.quoting import InvalidProxyValue
 from orchestr8.master.ingress.routes.model import Certificate
@@ -18,6 +20,11 @@ def digest(text: str) -> str:
 
 def section_text(head: str, lines: Iterable[str]) -> str:
     return "\n  ".join((head, *lines)) + "\n"
+
+
+@cache
+def _script_text(name: str) -> str:
+    return resources.files(__package__).joinpath(name).read_text()
 
 
 class Files:
@@ -41,6 +48,10 @@ class Files:
         name = f"{digest(text)}.{suffix}"
         self.texts[name] = text
         return name
+
+    def load_script(self, name: str) -> None:
+        """Make HAProxy load one of this package's Lua scripts."""
+        self.file("lua", [_script_text(name)])
 
     def certificate(self, certificate: Certificate) -> str:
         return self.file("pem", (certificate.key, certificate.chain))  # OpenSSL loads it faster with the key first

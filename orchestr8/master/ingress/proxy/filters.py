@@ -8,6 +8,7 @@ from orchestr8.master.ingress.proxy import quoting
 from orchestr8.master.ingress.proxy.files import Files, digest
 from orchestr8.master.ingress.routes.model import (
     AccessRules,
+    BasicAuth,
     Cors,
     HeaderChanges,
     Listener,
@@ -19,8 +20,12 @@ from orchestr8.master.ingress.routes.model import (
 REQUEST, RESPONSE = "http-request", "http-after-response"  # the latter also applies to the proxy's own responses
 RATES = "rates"
 BURST_SECONDS = 5  # a client can burst this many seconds' worth of requests, as in ingress-nginx
-_WELL_KNOWN_PORTS = {"http": 80, "https": 443}
-_REDIRECTS = (301, 302, 303, 307, 308)
+WELL_KNOWN_PORTS = {"http": 80, "https": 443}
+FORWARDED_SCHEME = "txn.forwarded"  # variable: the client's scheme, if a trusted proxy reported it
+_IS_FORWARDED = f"{{ var({FORWARDED_SCHEME}) -m found }}"
+_REQUEST_HOST = r"%[req.fhdr(host),regsub(:\d*$,)]"
+_LUA_HASHES = ("$apr1$", "{SHA}")
+REDIRECT_STATUSES = (301, 302, 303, 307, 308)
 _INT_MAX = 2**31 - 1
 _TEXTS = {
     400: "this path cannot be served",
@@ -61,15 +66,33 @@ def limit_lines(access: AccessRules, files: Files) -> Iterator[str]:
         yield f"{REQUEST} sc-inc-gpc0(0)"
     if access.body_bytes_max is not None:
         yield answer(413, f" if {{ req.hdr_val(content-length) gt {quoting.number(access.body_bytes_max, 0, 2**62)} }}")
-    if (auth := access.basic_auth) is not None:
-        users = [
-            f"user {quoting.word(name)} password {quoting.password_hash(hashed)}"
-            for name, hashed in dict(auth.users).items()
-        ]
-        realm = auth.realm.replace("\\", "\\\\").replace('"', '\\"')
-        challenge = quoting.literal(f'Basic realm="{realm}"')
-        unless_authenticated = f" unless {{ http_auth({files.section('userlist', users)}) }}" if users else ""
-        yield f"{REQUEST} return status 401 hdr www-authenticate {challenge}{unless_authenticated}"
+    if access.basic_auth is not None:
+        yield from _basic_auth_lines(access.basic_auth, files)
+
+
+def _basic_auth_lines(auth: BasicAuth, files: Files) -> Iterator[str]:
+    by_crypt, by_lua, accepted = [], [], []
+    for name, hashed in dict(auth.users).items():
+        line = f"user {quoting.word(name)} password {quoting.password_hash(hashed)}"
+        if hashed.startswith(_LUA_HASHES):
+            by_lua.append(f"{name.encode().hex().upper()} {hashed}")  # in hex, because maps do not support quoting
+        else:
+            by_crypt.append(line)
+    if by_crypt:
+        accepted.append(f"{{ http_auth({files.section('userlist', by_crypt)}) }}")
+    if by_lua:
+        files.load_script("htpasswd.lua")
+        login = "req.fhdr(authorization),word(2,' '),b64dec"
+        is_basic = "{ req.fhdr(authorization) -m beg -i 'basic ' }"
+        yield f'{REQUEST} set-var(txn.hash) "{login},field(1,:),hex,map_str({files.file("map", by_lua)})" if {is_basic}'
+        yield "acl has_hash var(txn.hash) -m found"
+        yield f'{REQUEST} set-var(txn.password) "{login},regsub(^[^:]*:?,)" if has_hash'
+        yield f"{REQUEST} lua.check_password if has_hash"
+        accepted.append("{ var(txn.authenticated) -m found }")
+    realm = auth.realm.replace("\\", "\\\\").replace('"', '\\"')
+    challenge = quoting.literal(f'Basic realm="{realm}"')
+    unless_accepted = f" unless {' || '.join(accepted)}" if accepted else ""
+    yield f"{REQUEST} return status 401 hdr www-authenticate {challenge}{unless_accepted}"
 
 
 def cors_lines(cors: Cors) -> Iterator[str]:
@@ -120,13 +143,28 @@ def path_lines(change: PathChange, match: Match) -> Iterator[str]:
         yield f"{REQUEST} replace-path '^//+(.*)' '/\\1'"
 
 
+def https_redirect_lines(port: int) -> Iterator[str]:
+    """Yield the lines that redirect a client to HTTPS unless it already uses HTTPS, here or at a trusted proxy."""
+    redirect, is_plain = f"{REQUEST} redirect code 308 location", "{ req.hdr(x-forwarded-proto) -m str http }"
+    if port != WELL_KNOWN_PORTS["https"]:  # the client of a trusted proxy does not connect to our ports
+        location = f"'https://{_REQUEST_HOST}:{quoting.number(port, 1, 65535)}%[pathq]'"
+        yield f"{redirect} {location} if {is_plain} !{_IS_FORWARDED}"
+    yield f"{redirect} 'https://{_REQUEST_HOST}%[pathq]' if {is_plain}"
+
+
 def redirect_lines(redirect: Redirect, match: Match, listener: Listener) -> Iterator[str]:
-    if redirect.status not in _REDIRECTS:
+    if redirect.status not in REDIRECT_STATUSES:
         raise quoting.InvalidProxyValue(redirect.status, "is not a redirect status")
+    if redirect.location:
+        yield f"{REQUEST} redirect location {quoting.template(redirect.location)} code {redirect.status}"
+        return
     scheme = quoting.scheme(redirect.scheme or ("http" if listener.protocol == "HTTP" else "https"))
-    port = redirect.port or (_WELL_KNOWN_PORTS[scheme] if redirect.scheme else listener.public_port or listener.port)
-    port_suffix = "" if port == _WELL_KNOWN_PORTS[scheme] else f":{quoting.number(port, 1, 65535)}"
-    host = quoting.host(redirect.host) if redirect.host else r"%[req.fhdr(host),regsub(:\d*$,)]"
+    port = redirect.port or (WELL_KNOWN_PORTS[scheme] if redirect.scheme else listener.public_port or listener.port)
+    port_suffix = "" if port == WELL_KNOWN_PORTS[scheme] else f":{quoting.number(port, 1, 65535)}"
+    host = quoting.host(redirect.host) if redirect.host else _REQUEST_HOST
     if redirect.path is not None:
         yield from path_lines(redirect.path, match)
+    if not redirect.scheme and not redirect.port:
+        location = f"'%[var({FORWARDED_SCHEME})]://{host}%[pathq]'"
+        yield f"{REQUEST} redirect location {location} code {redirect.status} if {_IS_FORWARDED}"
     yield f"{REQUEST} redirect location '{scheme}://{host}{port_suffix}%[pathq]' code {redirect.status}"

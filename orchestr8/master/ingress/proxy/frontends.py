@@ -10,14 +10,18 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
-from orchestr8.master.ingress.proxy import backends, filters, matches, quoting, server_names
+from msgspec.structs import replace
+
+from orchestr8.master.ingress.proxy import backends, filters, forwarding, matches, quoting, server_names
 from orchestr8.master.ingress.proxy.files import CACHED, Files, section_text
 from orchestr8.master.ingress.proxy.filters import REQUEST
 from orchestr8.master.ingress.routes import order
-from orchestr8.master.ingress.routes.model import HostPattern, Listener, Match, Pairs, Rule
+from orchestr8.master.ingress.routes.model import HostPattern, Listener, Match, Pairs, Routes, Rule, TrustedProxies
 
 CHALLENGE_PATH = "/.well-known/acme-challenge/"
 _CONNECTION = "tcp-request content"
+_TRANSPORTS = {"HTTP": "HTTP", "HTTPS": "TLS", "TLS": "TLS", "TCP": "TCP"}
+_TCP_LOG = 'log-format "%ci %ft to %si:%sp failed: %ts"'
 _HOST = "req.fhdr(host),field(1,:),rtrim(.),lower"
 # Match the normalized path, as backends will see it. Otherwise /%61dmin would bypass the rules for /admin.
 _PATH_LINES = (
@@ -33,30 +37,37 @@ _PATH_LINES = (
 )
 
 
-def port_sections(port: int, port_listeners: Sequence[Listener], challenges: Pairs, files: Files) -> Iterator[str]:
-    """Yield the frontends for the listeners on ``port``. The first listener determines whether the port uses TLS."""
-    is_plain = port_listeners[0].protocol == "HTTP"
+def port_sections(port: int, port_listeners: Sequence[Listener], routes: Routes, files: Files) -> Iterator[str]:
+    """Yield the frontends for the listeners on ``port``. The first listener determines the port's protocol."""
+    transport, trusted = _TRANSPORTS[port_listeners[0].protocol], routes.trusted
     listeners = order.by_host(
-        each for each in port_listeners if (each.protocol == "HTTP") == is_plain and _is_valid_host(each.host)
+        each for each in port_listeners if _TRANSPORTS[each.protocol] == transport and _is_valid_host(each.host)
     )
     sites = [site for site in order.sites(listeners) if _is_valid_host(site.host)]
-    if is_plain:
-        lines = [*_binds(port, ""), *_challenges(challenges), *_http_lines(sites, "http", files)]
-        yield section_text(f"frontend http-{port}", lines)
+    public_port = port_listeners[0].public_port or port
+    if transport == "TCP":
+        yield section_text(f"frontend tcp-{port}", [*_binds(port, "", trusted, files), *_tcp_route_lines(sites, files)])
+        return
+    if transport == "HTTP":
+        lines = [*_challenges(routes.challenges), *_http_lines(sites, "http", public_port, trusted, files)]
+        yield section_text(f"frontend http-{port}", [*_binds(port, "", trusted, files), *lines])
         return
     tls = server_names.bind_options(sites, listeners, files)
+    is_served = tls and any(site.listener.protocol == "HTTPS" for site in sites)
+    https = list(_http_lines(sites, "https", public_port, trusted, files)) if is_served else []
     if any(each.protocol == "TLS" for each in listeners.values()):
-        yield from _sni_frontends(port, sites, tls, files)
-    elif tls:
-        yield section_text(f"frontend https-{port}", [*_binds(port, f" {tls}"), *_http_lines(sites, "https", files)])
+        yield from _sni_frontends(port, sites, tls, _binds(port, "", trusted, files), https, files)
+    elif https:
+        yield section_text(f"frontend https-{port}", [*_binds(port, f" {tls}", trusted, files), *https])
 
 
 def _is_valid_host(host: HostPattern) -> bool:
     return not host.name or quoting.is_host(host.name)
 
 
-def _binds(port: int, options: str) -> list[str]:
-    return [f'bind "${{ADDRESS}}:{port}"{options}', ".if defined(IPV6)", f"bind :::{port} v6only{options}", ".endif"]
+def _binds(port: int, options: str, trusted: TrustedProxies, files: Files) -> list[str]:
+    binds = [f'bind "${{ADDRESS}}:{port}"{options}', ".if defined(IPV6)", f"bind :::{port} v6only{options}", ".endif"]
+    return [*binds, *forwarding.connection_lines(trusted, files)]
 
 
 def _challenges(challenges: Pairs) -> Iterator[str]:
@@ -66,16 +77,14 @@ def _challenges(challenges: Pairs) -> Iterator[str]:
             yield f"{REQUEST} return status 200 content-type text/plain string {quoting.word(answer)} if {condition}"
 
 
-def _http_lines(sites: Sequence[order.Site], scheme: str, files: Files) -> Iterator[str]:
-    yield "tcp-request session set-var(sess.client) src,concat()"  # converted to text once per connection
+def _http_lines(
+    sites: Sequence[order.Site], scheme: str, public_port: int, trusted: TrustedProxies, files: Files
+) -> Iterator[str]:
+    yield from forwarding.request_lines(scheme, public_port, trusted, files)
     yield from _PATH_LINES
     yield from matches.site_lines(REQUEST, _HOST, "txn.site", sites, files)
     if scheme == "https":
         yield from _misdirected_lines(sites, files)
-    yield f"{REQUEST} set-header x-forwarded-for %[var(sess.client)]"
-    yield f"{REQUEST} set-header x-real-ip %[var(sess.client)]"
-    yield f"{REQUEST} set-header x-forwarded-proto {scheme}"
-    yield f"{REQUEST} set-header x-forwarded-host %[req.fhdr(host)]"
     yield f"{REQUEST} disable-l7-retry unless {{ method GET HEAD OPTIONS }}"
     found = matches.Matches()
     for number, site in enumerate(sites):
@@ -86,6 +95,11 @@ def _http_lines(sites: Sequence[order.Site], scheme: str, files: Files) -> Itera
             files.update(backend_files)
             with contextlib.suppress(quoting.InvalidProxyValue):
                 found.add(number, rank, match, backend)
+                if rule.canary is not None:
+                    canary, canary_files = _backend(replace(rule, backends=(rule.canary.backend,)), match, listener_key)
+                    files.update(canary_files)
+                    for condition, is_canary in matches.canary_choices(rule, rule.canary, files):
+                        found.divert(number, rank, condition, canary if is_canary else backend)
     yield from found.lines(files)
 
 
@@ -121,7 +135,9 @@ def _misdirected_lines(sites: Sequence[order.Site], files: Files) -> Iterator[st
         yield filters.answer(421, " if guarded !same || guarded !{ ssl_c_used }")
 
 
-def _sni_frontends(port: int, sites: Sequence[order.Site], tls: str, files: Files) -> Iterator[str]:
+def _sni_frontends(
+    port: int, sites: Sequence[order.Site], tls: str, binds: list[str], https: list[str], files: Files
+) -> Iterator[str]:
     inner = {protocol: f'"unix@${{RUN}}/{protocol}-{port}"' for protocol in ("HTTPS", "TLS")}
     outer: list[str] = []
     terminated: list[str] = []
@@ -137,16 +153,23 @@ def _sni_frontends(port: int, sites: Sequence[order.Site], tls: str, files: File
                 (terminated if listener.certificates else outer).append(f"{number} {backend}")
     await_hello = ["tcp-request inspect-delay 10s", f"{_CONNECTION} reject unless {{ req.ssl_hello_type 1 }}"]
     choice = _tcp_lines("req.ssl_sni,lower", sites, outer, files)
-    yield section_text(f"frontend names-{port}", ["mode tcp", *_binds(port, ""), *await_hello, *choice])
-    if tls and any(site.listener.protocol == "HTTPS" for site in sites):
-        lines = [f"bind {inner['HTTPS']} accept-proxy {tls}", *_http_lines(sites, "https", files)]
-        yield section_text(f"frontend https-{port}", lines)
+    yield section_text(f"frontend names-{port}", ["mode tcp", *binds, *await_hello, *choice])
+    if https:
+        yield section_text(f"frontend https-{port}", [f"bind {inner['HTTPS']} accept-proxy {tls}", *https])
     if terminated:
         choice = _tcp_lines("ssl_fc_sni,lower", sites, terminated, files)
         yield section_text(f"frontend tls-{port}", ["mode tcp", f"bind {inner['TLS']} accept-proxy {tls}", *choice])
 
 
+def _tcp_route_lines(sites: Sequence[order.Site], files: Files) -> Iterator[str]:
+    """Yield the lines that forward every connection to the first rule. Without a rule, connections are closed."""
+    yield from ("mode tcp", _TCP_LOG)
+    for _, rule in sites[0].steps[:1] if sites else ():
+        with contextlib.suppress(quoting.InvalidProxyValue):
+            yield f"default_backend {files.section('backend', backends.tcp_lines(rule, files, is_decrypted=False))}"
+
+
 def _tcp_lines(name: str, sites: Sequence[order.Site], chosen: list[str], files: Files) -> Iterator[str]:
-    yield 'log-format "%ci %ft to %si:%sp failed: %ts"'
+    yield _TCP_LOG
     yield from matches.site_lines(_CONNECTION, name, "txn.site", sites, files)
     yield f"use_backend %[var(txn.site),map_str({files.file('map', chosen)})]"

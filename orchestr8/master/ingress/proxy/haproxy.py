@@ -65,7 +65,7 @@ def configuration(routes: Routes) -> dict[str, str]:
         section
         for port, listeners in sorted(ports.items())
         if 0 < port < 65536
-        for section in frontends.port_sections(port, listeners, routes.challenges, files)
+        for section in frontends.port_sections(port, listeners, routes, files)
     ]
     verifies_clients = any(listener.client_certificates is not None for listener in routes.listeners)
     rates = f"stick-table type string len 72 size 100k expire 1m store gpc0,gpc0_rate({filters.BURST_SECONDS}s)"

@@ -9,14 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from orchestr8.master.ingress.proxy import quoting
+from orchestr8.master.ingress.proxy import backends, quoting
 from orchestr8.master.ingress.proxy.files import Files
 from orchestr8.master.ingress.proxy.filters import REQUEST
-from orchestr8.master.ingress.routes.model import Match, ValueMatch
+from orchestr8.master.ingress.routes.model import Canary, Match, Rule, ValueMatch
 from orchestr8.master.ingress.routes.order import Site
 
 UNMATCHED = "unmatched"
 _LAST_RANK = 2**31 - 1
+_CHOSEN_RANK = "var(txn.to),field(1,:) -m int"
 # Appended to the normalized request path, which cannot contain this segment. One lookup then finds both exact paths and
 # prefixes, and the prefix /foo does not match /foobar.
 _END = "/../"
@@ -49,16 +50,41 @@ def conditions(match: Match) -> list[str]:
     """Return the ACL conditions that a request must meet. Raises InvalidProxyValue."""
     if match.path_type == "Regex":
         found = [f"var(txn.path) -m reg {quoting.regex(match.path)}"]
+    elif match.path_type == "StringPrefix":
+        found = [f"var(txn.path) -m beg -- {quoting.word(_key(match))}"]
     else:
         found = [f"var(txn.path),concat({_END}) -m beg -- {quoting.word(_key(match))}"]
     if match.method:
         found.append(f"method -- {quoting.token(match.method)}")
-    found += [f"{quoting.fetch('req.fhdr', each.name)} {_value_comparison(each)}" for each in match.headers]
+    found += map(_header_condition, match.headers)
     found += [
         f"{quoting.fetch('url_param', each.name, '),url_dec(1)')} {_value_comparison(each)}" for each in match.query
     ]
     quoting.number(len(found), 1, 48)  # a configuration line is limited to 64 words
     return found
+
+
+def canary_choices(rule: Rule, canary: Canary, files: Files) -> list[tuple[str, bool]]:
+    """Return ACL conditions, each with whether it selects the canary. The last one that holds decides.
+
+    Raises InvalidProxyValue.
+    """
+    choices = []
+    if canary.weight:
+        choices.append((f"rand({quoting.number(canary.weight_total, 1, _LAST_RANK)}) lt {canary.weight}", True))
+    if rule.session is not None and 0 < canary.weight < canary.weight_total:  # a session stays on its side
+        for backend, is_canary in ((rule.backends[0], False), (canary.backend, True)):
+            values = files.file("list", (backends.cookie_value(*each) for each in backend.addresses))
+            choices.append((f"{quoting.fetch('req.cook', rule.session.cookie)} -m str -f {values}", is_canary))
+    if canary.cookie:
+        cookie = quoting.fetch("req.cook", canary.cookie)
+        choices += [(f"{cookie} -m str always", True), (f"{cookie} -m str never", False)]
+    headers = ((canary.always, True), (canary.never, False))
+    return choices + [(_header_condition(header), is_canary) for header, is_canary in headers if header is not None]
+
+
+def _header_condition(match: ValueMatch) -> str:
+    return f"{quoting.fetch('req.fhdr', match.name)} {_value_comparison(match)}"
 
 
 def _value_comparison(match: ValueMatch) -> str:
@@ -69,6 +95,8 @@ def _value_comparison(match: ValueMatch) -> str:
 
 def _key(match: Match) -> str:
     path = quoting.decoded_path(match.path)
+    if match.path_type == "StringPrefix":
+        return path
     return path + _END if match.path_type == "Exact" else path.rstrip("/") + "/"
 
 
@@ -79,18 +107,28 @@ class Matches:
         self._paths: dict[str, str] = {}
         self._acls: dict[str, str] = {}
         self._lines: list[str] = []
+        self._diversions: list[str] = []
 
     def add(self, site: int, rank: int, match: Match, backend: str) -> None:
         """Route the requests that ``match`` selects to ``backend``. Raises InvalidProxyValue."""
         is_plain = match.path_type != "Regex" and not (match.method or match.headers or match.query)
-        if is_plain and quoting.is_map_key(key := f"{site}{_key(match)}"):
+        # As a map key, a string prefix that ends with a dot could match the beginning of _END.
+        if is_plain and quoting.is_map_key(key := f"{site}{_key(match)}") and not key.endswith("."):
             # The longest key wins in the map, so skip a key that is below a higher-ranked prefix.
             if not any(key[: end + 1] in self._paths for end, char in enumerate(key) if char == "/"):
                 self._paths[key] = f"{rank}:{backend}"
             return
-        required = (f"var(txn.site) -m str {site}", f"var(txn.to),field(1,:) -m int gt {rank}", *conditions(match))
-        names = [self._acls.setdefault(each, f"c{len(self._acls)}") for each in required]
-        self._lines.append(f"{REQUEST} set-var(txn.to) str({rank}:{backend}) if {' '.join(names)}")
+        self._lines.append(self._line(site, rank, backend, [f"{_CHOSEN_RANK} gt {rank}", *conditions(match)]))
+
+    def divert(self, site: int, rank: int, condition: str, backend: str) -> None:
+        """Send the requests that the match at ``rank`` has taken to another backend, if they meet the condition."""
+        self._diversions.append(self._line(site, rank, backend, [f"{_CHOSEN_RANK} eq {rank}", condition]))
+
+    def _line(self, site: int, rank: int, backend: str, required: list[str]) -> str:
+        names = [
+            self._acls.setdefault(each, f"c{len(self._acls)}") for each in (f"var(txn.site) -m str {site}", *required)
+        ]
+        return f"{REQUEST} set-var(txn.to) str({rank}:{backend}) if {' '.join(names)}"
 
     def lines(self, files: Files) -> Iterator[str]:
         paths = files.file("map", (f"{key} {value}" for key, value in self._paths.items()))
@@ -98,4 +136,5 @@ class Matches:
         yield f"{REQUEST} set-var(txn.to) {lookup}"
         yield from (f"acl {name} {condition}" for condition, name in self._acls.items())
         yield from self._lines
+        yield from self._diversions
         yield "use_backend %[var(txn.to),field(2,:)]"

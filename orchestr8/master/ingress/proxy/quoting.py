@@ -28,6 +28,7 @@ _PLAIN = re.compile("[!-~]*")
 # HAProxy computes the hash on every request, so a more expensive one would let one site stall all others.
 _PASSWORD_HASH = re.compile(
     r"\$2[aby]\$(0[4-9]|10)\$[./A-Za-z0-9]{53}|\$[156]\$[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{22,86}"
+    r"|\$apr1\$[!-#%-~]{0,8}\$[./A-Za-z0-9]{22}|\{SHA\}[+/A-Za-z0-9]{27}="
 )
 _ESCAPE = r"\\[dDwWsS -/:-@\[-`{-~]"
 # The regex constructs that HAProxy's PCRE2 is known to accept wherever Python's ``re`` does.
@@ -36,6 +37,18 @@ _REGEX_PART = re.compile(
     r"|\(\?(?:[:=!]|i[:)]|P<[A-Za-z]\w{0,30}>)|\((?!\?)|\{(?P<least>\d{1,4})(?:,(?P<most>\d{0,4}))?\}|[^\\\[({]"
 )
 _GROUPS_MAX = 50
+_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w*))", re.ASCII)
+_VARIABLE_FETCHES = {
+    "request_uri": "pathq",
+    "uri": "path",
+    "args": "query",
+    "query_string": "query",
+    "host": "req.fhdr(host),field(1,:),lower",
+    "scheme": "req.hdr(x-forwarded-proto)",
+    "remote_addr": "src",
+    "binary_remote_addr": "src",
+}
+_NAMED_VARIABLE_FETCHES = {"http": "req.fhdr", "cookie": "req.cook", "arg": "url_param"}
 _REGEX_STEPS = "(*LIMIT_MATCH=100000)"  # runaway backtracking counts as no match
 
 
@@ -57,6 +70,21 @@ def word(text: str) -> str:
 def literal(text: str) -> str:
     """Quote text for a position where HAProxy expects a log format."""
     return word(text).replace("%", "%%") if text else "%[str()]"
+
+
+def template(text: str) -> str:
+    """Quote text with nginx variables, such as $host, as a log format."""
+    word(text)
+    return _quoted(_VARIABLE.sub(lambda found: f"%[{_variable_fetch(found[1] or found[2])}]", text.replace("%", "%%")))
+
+
+def _variable_fetch(variable: str) -> str:
+    kind, _, name = variable.partition("_")
+    if name and kind in _NAMED_VARIABLE_FETCHES:
+        return f"{_NAMED_VARIABLE_FETCHES[kind]}({name.replace('_', '-') if kind == 'http' else name})"
+    if variable not in _VARIABLE_FETCHES:
+        raise InvalidProxyValue(f"${variable}", "is not a supported variable")
+    return _VARIABLE_FETCHES[variable]
 
 
 def token(text: str) -> str:
@@ -128,7 +156,7 @@ def password_hash(text: str) -> str:
     if not _PASSWORD_HASH.fullmatch(text):
         raise InvalidProxyValue(
             "the password hash",
-            "must be bcrypt with a cost of at most 10 (htpasswd -B), SHA-256 crypt or SHA-512 crypt",
+            "must come from htpasswd with the default format, -B (with a cost of at most 10), -2, -5 or -s",
         )
     return _quoted(text)
 

@@ -15,7 +15,7 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServicePort
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.routes.model import BackendTls, Listener, Routes, RuleBackend
+from orchestr8.master.ingress.routes.model import BackendTls, Listener, Routes, RuleBackend, TrustedProxies
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.view import View
 from orchestr8.util.addresses import is_routable_unicast, parse_address
@@ -36,7 +36,7 @@ _LOCAL_AND_SPECIAL_CIDRS = (
 def routes_of(view: View, listeners: Iterable[Listener]) -> Routes:
     """Return the complete routes for a proxy with ``listeners``."""
     challenges = view.get(ConfigMap, names.NAMESPACE, names.CHALLENGES)
-    own = set()
+    settings, own = cluster_settings.cluster_settings(view).spec.ingress, set()
     for text in _cluster_hosts(view):
         with contextlib.suppress(ValueError):  # a hostname
             own.add(str(parse_address(text)))
@@ -44,6 +44,7 @@ def routes_of(view: View, listeners: Iterable[Listener]) -> Routes:
         listeners=tuple(listeners),
         challenges=tuple(sorted(challenges.data.items())) if challenges is not None else (),
         forbidden=(*_LOCAL_AND_SPECIAL_CIDRS, *sorted(own)),
+        trusted=TrustedProxies(networks=settings.trusted_proxies, proxy_protocol=bool(settings.proxy_protocol)),
     )
 
 

@@ -48,10 +48,14 @@ class ValueMatch(_Part, frozen=True, kw_only=True):
 
 
 class Match(_Part, frozen=True, kw_only=True):
-    """Conditions that must all hold. A ``Prefix`` matches whole segments, and a ``Regex`` the whole path."""
+    """Conditions that must all hold.
+
+    A ``Prefix`` matches whole segments, a ``StringPrefix`` can end inside a segment, and a ``Regex`` matches the whole
+    path.
+    """
 
     path: str = "/"
-    path_type: Literal["Exact", "Prefix", "Regex"] = "Prefix"
+    path_type: Literal["Exact", "Prefix", "StringPrefix", "Regex"] = "Prefix"
     method: str = ""
     headers: tuple[ValueMatch, ...] = ()
     query: tuple[ValueMatch, ...] = ()
@@ -76,6 +80,7 @@ class Redirect(_Part, frozen=True, kw_only=True):
     """A redirect response. Unset fields are taken from the request.
 
     ``port`` defaults to the well-known port of ``scheme`` or, without a scheme, to the listener's public port.
+    ``location`` replaces the whole URL, and may contain nginx variables such as $request_uri.
     """
 
     status: int = 302
@@ -83,6 +88,7 @@ class Redirect(_Part, frozen=True, kw_only=True):
     host: str = ""
     port: int | None = None
     path: PathChange | None = None
+    location: str = ""
 
 
 class Cors(_Part, frozen=True, kw_only=True):
@@ -97,7 +103,7 @@ class Cors(_Part, frozen=True, kw_only=True):
 
 
 class BasicAuth(_Part, frozen=True, kw_only=True):
-    """HTTP basic authentication. ``users`` holds pairs of name and crypt(3) password hash."""
+    """HTTP basic authentication. ``users`` holds pairs of name and htpasswd hash."""
 
     realm: str
     users: Pairs
@@ -123,6 +129,9 @@ class SessionCookie(_Part, frozen=True, kw_only=True):
     cookie: str
     max_age_seconds: int | None = None
     path: str = "/"
+    domain: str = ""
+    same_site: str = ""
+    secure: bool = False
 
 
 class Timeouts(_Part, frozen=True, kw_only=True):
@@ -167,11 +176,27 @@ class RuleBackend(_Part, frozen=True, kw_only=True):
     problem: str = ""
 
 
+class Canary(_Part, frozen=True, kw_only=True):
+    """An alternative backend for some of a rule's requests.
+
+    The header matches ``always`` and ``never`` decide first. Then the ``cookie`` decides, if its value is "always" or
+    "never". Of the remaining requests, ``weight`` out of ``weight_total`` go to the canary.
+    """
+
+    backend: RuleBackend = RuleBackend()
+    always: ValueMatch | None = None
+    never: ValueMatch | None = None
+    cookie: str = ""
+    weight: int = 0
+    weight_total: int = 100
+
+
 class Rule(_Part, frozen=True, kw_only=True):
     """A rule that handles requests selected by any of its matches, with a ``redirect`` or its backends.
 
     If no backend has any weight, the response is 500. If ``grpc`` is set, the proxy reports its own failures as gRPC
-    UNAVAILABLE. ``namespace`` is the owning namespace.
+    UNAVAILABLE. ``namespace`` is the owning namespace. If ``https_port`` is set, a client that does not use HTTPS is
+    redirected to it. Requests with the same value of ``hash_by``, a text with nginx variables, go to the same address.
     """
 
     matches: tuple[Match, ...] = (Match(),)
@@ -184,6 +209,9 @@ class Rule(_Part, frozen=True, kw_only=True):
     cors: Cors | None = None
     access: AccessRules = AccessRules()
     session: SessionCookie | None = None
+    hash_by: str = ""
+    canary: Canary | None = None
+    https_port: int | None = None
     timeouts: Timeouts = Timeouts()
     grpc: bool = False
     namespace: str = ""
@@ -192,8 +220,8 @@ class Rule(_Part, frozen=True, kw_only=True):
 class VirtualHost(_Part, frozen=True, kw_only=True):
     """The rules for a host, with those of the oldest route first.
 
-    ``default`` handles unmatched requests. ``since`` is the creation time of the oldest route, in RFC 3339. A TLS
-    listener uses only the backends of the first rule.
+    ``default`` handles unmatched requests. ``since`` is the creation time of the oldest route, in RFC 3339. A TLS or
+    TCP listener uses only the backends of the first rule.
     """
 
     host: HostPattern = HostPattern()
@@ -218,7 +246,7 @@ class Listener(_Part, frozen=True, kw_only=True):
     """
 
     port: int
-    protocol: Literal["HTTP", "HTTPS", "TLS"] = "HTTP"
+    protocol: Literal["HTTP", "HTTPS", "TLS", "TCP"] = "HTTP"
     host: HostPattern = HostPattern()
     virtual_hosts: tuple[VirtualHost, ...] = ()
     certificates: tuple[Certificate, ...] = ()
@@ -226,6 +254,13 @@ class Listener(_Part, frozen=True, kw_only=True):
     public_port: int | None = None
     misdirected: bool = False
     namespace: str = ""
+
+
+class TrustedProxies(_Part, frozen=True, kw_only=True):
+    """The CIDRs of proxies that may report a client's address. With ``proxy_protocol`` they send a PROXY header."""
+
+    networks: tuple[str, ...] = ()
+    proxy_protocol: bool = False
 
 
 class Routes(_Part, frozen=True, kw_only=True):
@@ -238,3 +273,4 @@ class Routes(_Part, frozen=True, kw_only=True):
     listeners: tuple[Listener, ...] = ()
     challenges: Pairs = ()
     forbidden: tuple[str, ...] = ()
+    trusted: TrustedProxies = TrustedProxies()

@@ -15,7 +15,7 @@ import msgspec
 
 from orchestr8.master.ingress.routes.model import HostPattern, Listener, Match, Rule, VirtualHost
 
-_PATH_TYPES = ("Exact", "Regex", "Prefix")
+_PATH_RANKS = {"Exact": 0, "Regex": 1, "Prefix": 2, "StringPrefix": 2}
 _EVERYTHING = Match()
 
 
@@ -81,5 +81,5 @@ def _steps(virtual_hosts: Iterable[VirtualHost]) -> Iterator[tuple[Match, Rule]]
 
 
 def _precedence(match: Match) -> tuple[int, int, bool, int, int]:
-    length = len(match.path.rstrip("/")) if match.path_type == "Prefix" else 0
-    return _PATH_TYPES.index(match.path_type), -length, not match.method, -len(match.headers), -len(match.query)
+    length = len(match.path.rstrip("/")) if match.path_type.endswith("Prefix") else 0
+    return _PATH_RANKS[match.path_type], -length, not match.method, -len(match.headers), -len(match.query)

@@ -16,6 +16,7 @@ import msgspec
 from orchestr8.api.network.ingress import IngressClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.ingress.classic import CONTROLLER, controller, routing
+from orchestr8.master.ingress.classic.sites import full_name
 from orchestr8.master.ingress.gateway import addresses, hosts
 from orchestr8.master.ingress.gateway.survey import survey
 from orchestr8.master.ingress.proxy import pods, secret
@@ -158,7 +159,7 @@ def _without_a_controller(view: View) -> list[Problem]:
         Problem(
             reason="IngressIsOff",
             cause="not served: ingress is disabled, and no other ingress controller is installed",
-            hurts=f"ingress {routing.full_name(each)}",
+            hurts=f"ingress {full_name(each)}",
             remedy=f"orchestr8 patch clustersettings cluster --type merge -p '{_ENABLE_PATCH}'",
             since=each.metadata.creation_timestamp,
             lasting=True,
@@ -180,16 +181,16 @@ def _validity_periods(view: View) -> list[tuple[str, dt.datetime, dt.datetime]]:
 
 def expiring_certificates(view: View, now: dt.datetime) -> Iterator[Problem]:
     """Yield the Ingress and Gateway certificates that have expired or will expire soon."""
-    for full_name, not_before, not_after in view.derived(_KINDS, _validity_periods):
+    for secret_name, not_before, not_after in view.derived(_KINDS, _validity_periods):
         if not_after - now < min(_EXPIRY_WARNING, (not_after - not_before) * _EXPIRY_WARNING_SHARE):
-            namespace, _, name = full_name.partition("/")
+            namespace, _, name = secret_name.partition("/")
             recreate = (
                 f"orchestr8 create secret tls {name} -n {namespace} --cert=FILE --key=FILE --dry-run=client -o yaml"
             )
             yield Problem(
                 reason="IngressCertificateEnds",
                 cause=f"the Ingress certificate {'expired' if not_after < now else 'expires'} on {not_after:%Y-%m-%d}",
-                hurts=f"secret {full_name}",
+                hurts=f"secret {secret_name}",
                 remedy=f"{recreate} | orchestr8 apply -f -  # with ACME: orchestr8 events -n {namespace}",
                 since=not_after if not_after < now else None,
                 lasting=True,

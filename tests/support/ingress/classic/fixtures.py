@@ -11,6 +11,8 @@ from msgspec.structs import replace
 from orchestr8.master.ingress.classic import routing
 from orchestr8.master.ingress.proxy import haproxy
 from orchestr8.master.ingress.routes.backends import routes_of
+from tests.support.ingress.classic.annotated import CLASS, A, B
+from tests.support.ingress.classic.objects import tls, view_of
 from tests.support.ingress.proxy.routes import HTTP, HTTPS
 
 
@@ -32,3 +34,16 @@ def serve(proxy, echoes):
         return proxy
 
     return serving
+
+
+@pytest.fixture
+def asking(serve):
+    """Return a function that serves valid objects, and returns a function that sends a request for h.com."""
+
+    def served(*objects):
+        view = view_of(*objects, A, B, CLASS, tls("have"))
+        assert (routing.ingress_routes(view).problems, routing.ingress_routes(view).ignored) == ({}, {})
+        proxy = serve(view)
+        return lambda path="/", tls=False, **how: proxy.ask(HTTPS if tls else HTTP, "h.com", path, tls=tls, **how)
+
+    return served

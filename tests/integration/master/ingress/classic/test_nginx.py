@@ -2,43 +2,28 @@
 
 from __future__ import annotations
 
-import base64
+import contextlib
+import http.client
 import random
+import subprocess
+from pathlib import Path
 
 import pytest
+import wsproto
+import wsproto.events
 
-from orchestr8.master.ingress.classic import nginx, routing
+from orchestr8.master.ingress.classic import routing
+from orchestr8.master.ingress.classic.annotation_reader import PREFIX
+from tests.support.haproxy import Http2Stream
+from tests.support.ingress.classic.annotated import TLS, A, B, endpoints, login, read_manifests, secret, web
 from tests.support.ingress.classic.objects import ingress, service, tls, view_of
 from tests.support.ingress.classic.other_namespaces import of, plain_host
 from tests.support.ingress.proxy.filters import SECRET_HASH
 from tests.support.ingress.proxy.hostile_text import hostile
 from tests.support.ingress.proxy.routes import HTTP, HTTPS, TRUST, certificate, shown
 
-A, B = service("a", "10.96.0.1"), service("b", "10.96.0.2")
-CLASS = {"kind": "IngressClass", "metadata": {"name": "nginx"}, "spec": {"controller": "orchestr8.io/ingress"}}
-TLS = {"tls": [{"hosts": ["h.com"], "secretName": "have"}]}
-APR1 = "$apr1$abcdefgh$0123456789012345678901"
-
-
-def web(annotations, path="/", *, name="web", host="h.com", target="a:80", **more):
-    prefixed = {nginx.PREFIX + key: value for key, value in annotations.items()}
-    return ingress(name, (host, "ImplementationSpecific", path, target), annotations=prefixed, **more)
-
-
-def secret(name, data):
-    encoded = {key: base64.b64encode(value.encode()).decode() for key, value in data.items()}
-    return {"kind": "Secret", "metadata": {"name": name, "namespace": "shop"}, "data": encoded}
-
-
-@pytest.fixture
-def asking(serve):
-    def served(*objects):
-        view = view_of(*objects, A, B, CLASS, tls("have"))
-        assert (routing.ingress_routes(view).problems, routing.ingress_routes(view).ignored) == ({}, {})
-        proxy = serve(view)
-        return lambda path="/", tls=False, **how: proxy.ask(HTTPS if tls else HTTP, "h.com", path, tls=tls, **how)
-
-    return served
+CANARY_OPTIONS = ("header", "header-value", "header-pattern", "cookie")
+MANIFESTS = Path(__file__).with_name("manifests")
 
 
 @pytest.fixture
@@ -127,9 +112,7 @@ def test_tls_passthrough_coexists_with_tls_termination(asking, own_backend, prox
 
 
 def test_cookie_affinity_pins_a_client_to_a_pod(asking):
-    pods = {"kind": "EndpointSlice", "addressType": "IPv4", "ports": [{"name": "http", "port": 8080}]}
-    pods["metadata"] = {"name": "a-1", "namespace": "shop", "labels": {"kubernetes.io/service-name": "a"}}
-    pods["endpoints"] = [{"addresses": [f"10.70.1.{number}"], "conditions": {"ready": True}} for number in (2, 3)]
+    pods = endpoints("a", "10.70.1.2", "10.70.1.3")
     cookie = {f"session-cookie-{key}": value for key, value in (("name", "route"), ("expires", "60"), ("path", "/a"))}
     ask = asking(web({"affinity": "cookie", "affinity-mode": "persistent", **cookie}), pods)
     first = ask()
@@ -137,6 +120,129 @@ def test_cookie_affinity_pins_a_client_to_a_pod(asking):
     assert given.startswith("route=") and {"Max-Age=60", "Path=/a"} <= set(attributes)
     assert {ask(headers={"Cookie": given}).backend for _ in range(4)} == {first.backend}
     assert {ask().backend for _ in range(4)} == {"10.70.1.2:8080", "10.70.1.3:8080"}
+
+
+def test_everyday_ingresses_behave_as_under_nginx(serve):
+    view = view_of(*read_manifests(MANIFESTS / "everyday.yaml"))
+    proxy = serve(view)
+    statuses = [proxy.ask(HTTP, "login.test", headers=login("jo", word)).status for word in ("open", "shut")]
+    assert (statuses, proxy.ask(HTTP, "login.test").status) == ([200, 401], 401)
+    redirects = [proxy.ask(HTTP, host) for host in ("root.test", "moved.test")]
+    assert [(each.status, each.headers["location"]) for each in redirects] == [
+        (302, "/start"),
+        (301, "https://new.example.org"),
+    ]
+    assert [proxy.ask(HTTP, "root.test", "/start").status, proxy.ask(HTTP, "api.test", "/api.json").status] == [
+        200,
+        200,
+    ]
+    assert (routing.ingress_routes(view).problems, routing.ingress_routes(view).ignored) == ({}, {})
+
+
+def test_every_htpasswd_format_accepts_only_its_password(asking):
+    def hashed(option, password):
+        command = ["openssl", "passwd", option, "-stdin"]
+        return subprocess.run(command, input=password, capture_output=True, text=True, check=True).stdout.strip()
+
+    passwords = ["a", "with: colon", "pässwörd", "x" * 16, "y" * 33, "z" * 255]
+    users = {f"user {n}": (password, hashed("-apr1", password)) for n, password in enumerate(passwords)}
+    users |= {"sha1": ("secret", "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="), "sha512": ("other", hashed("-6", "other"))}
+    lines = "".join(f"{name}:{stored}\n" for name, (_, stored) in users.items())
+    ask = asking(web({"auth-type": "basic", "auth-secret": "users"}), secret("users", {"auth": lines}))
+    for name, (password, stored) in users.items():
+        tried = (password, password[:-1], password + "x", stored)
+        assert [ask(headers=login(name, each)).status for each in tried] == [200, 401, 401, 401], name
+    for header in ("Basic", "Basic !", "Basic dXNlciAw", "Bearer dXNlciAwOmE=", login("nobody", "a")["Authorization"]):
+        assert ask(headers={"Authorization": header}).status == 401
+
+
+@pytest.mark.parametrize(
+    ("annotations", "status", "location"),
+    [
+        (
+            {"permanent-redirect": "https://new.com$request_uri", "permanent-redirect-code": "308"},
+            308,
+            "https://new.com/a%20b?q=1",
+        ),
+        ({"temporal-redirect": "$scheme://www.${host}/100%25"}, 302, "http://www.h.com/100%25"),
+    ],
+)
+def test_redirects_expand_variables_and_need_no_service(asking, annotations, status, location):
+    answer = asking(web(annotations, target="none:80"))("/a%20b?q=1")
+    assert (answer.status, answer.headers["location"]) == (status, location)
+
+
+def test_www_redirect_never_takes_a_host_that_is_served(asking, proxy):
+    both = {"from-to-www-redirect": "true"}
+    others = web(both, name="www", host="www.w.com"), web(both, name="x", host="x.com")
+    asking(web(both), *others, web({}, name="taken", host="www.x.com", target="b:80"))
+    moved = [proxy.ask(HTTP, host, "/p?q") for host in ("www.h.com", "w.com")]
+    assert [(each.status, each.headers["location"]) for each in moved] == [
+        (308, f"http://{host}:{HTTP}/p?q") for host in ("h.com", "www.w.com")
+    ]
+    assert proxy.ask(HTTP, "www.x.com").backend == "10.96.0.2:80"
+
+
+@pytest.mark.parametrize("among_regexes", [False, True])
+def test_implementation_specific_path_depends_on_the_class(asking, among_regexes):
+    paths = {"/api": "nginx", "/dir/": "nginx", "/dot/.": "nginx", "/plain": None, "/star/*": None}
+    objects = [
+        web({}, path, name=f"p{n}", target="b:80", ingressClassName=name)
+        for n, (path, name) in enumerate(paths.items())
+    ]
+    longer = ingress("longer", ("h.com", "Prefix", "/api/v1", "a:80"), ingressClassName="nginx")
+    ask = asking(web({"use-regex": str(among_regexes)}), longer, *objects)
+    taken = ["/api", "/api.json", "/api/v10", "/dir/x", "/dot/.git", "/plain/x", "/star/x"]
+    others = ["/ap", "/api/v1/x", "/dirty", "/dot", "/plainer", "/stars"]
+    assert [path for path in (*taken, *others) if ask(path).backend == "10.96.0.2:80"] == taken
+
+
+def test_body_size_limits_uploads_without_a_content_length(asking, proxy):
+    asking(web({"proxy-body-size": "100k"}), web({"proxy-body-size": "1k"}, "/small", name="small"))
+
+    def chunked(size_bytes, path="/", **headers):
+        connection = http.client.HTTPConnection("h.com")
+        with proxy.connect(HTTP) as connection.sock:
+            with contextlib.suppress(ConnectionError):  # the response can arrive before the upload ends
+                connection.request("POST", path, (b"x" * 512 for _ in range(size_bytes // 512)), headers)
+            with connection.getresponse() as response:
+                return response.status, "x-echo-backend" in response.headers
+
+    assert [chunked(size) for size in (102_400, 102_912)] == [(200, True), (413, False)]
+    assert chunked(2048, "/small", Upgrade="other") == (413, False)
+    for size, status in ((1024, 200), (1025, 413)):
+        with proxy.connect(HTTP, http2=True) as peer:
+            assert Http2Stream(peer, "h.com", "/small", "POST", {}).finish(b"x" * size).status == status
+
+
+def test_body_size_does_not_limit_a_websocket(asking, proxy):
+    asking(web({"proxy-body-size": "1k"}))
+    client = wsproto.WSConnection(wsproto.ConnectionType.CLIENT)
+    with proxy.connect(HTTP) as peer:
+        for event in (wsproto.events.Request("h.com", "/"), *[wsproto.events.Message("x" * 600)] * 4):
+            peer.sendall(client.send(event))
+            while not list(client.events()):
+                data = peer.recv(65536)
+                assert data, "the connection was closed"
+                client.receive_data(data)
+
+
+def test_session_cookie_has_the_requested_attributes(asking):
+    options = {"secure": "true", "samesite": "strict", "domain": ".h.com", "change-on-failure": "true"}
+    annotations = {"affinity": "cookie", **{f"session-cookie-{name}": value for name, value in options.items()}}
+    cookie = asking(web(annotations), endpoints("a", "10.70.1.2"))().headers["set-cookie"]
+    assert {"Secure", "SameSite=Strict", "Domain=.h.com", "HttpOnly"} <= set(cookie.split("; "))
+
+
+def test_hash_keeps_a_key_on_its_pod_when_another_pod_leaves(asking):
+    def pods_by_key(*numbers):
+        pods = endpoints("a", *(f"10.70.1.{number}" for number in numbers))
+        ask = asking(web({"upstream-hash-by": "${arg_k}-$http_x_tenant"}), pods)
+        return [ask(f"/{numbers[0]}?k={key % 8}", headers={"X-Tenant": str(key // 8)}).backend for key in range(48)]
+
+    before, after = pods_by_key(2, 3, 4), pods_by_key(3, 4)
+    assert len(set(before)) == 3
+    assert all(old in (new, "10.70.1.2:8080") for old, new in zip(before, after, strict=True))
 
 
 def test_cors_allows_credentials_only_for_listed_origins(asking):
@@ -155,8 +261,10 @@ def test_cors_allows_credentials_only_for_listed_origins(asking):
 def test_basic_auth_and_client_certificates_are_required(asking, proxy):
     users = secret("users", {"auth": f"\ufeffann:{SECRET_HASH}\r\n# nobody\r\n"})
     ask = asking(web({"auth-type": "basic", "auth-secret": "shop/users", "auth-realm": "Shop"}), users)
-    login = {"Authorization": f"Basic {base64.b64encode(b'ann:secret').decode()}"}
-    assert (ask().headers["www-authenticate"], ask(headers=login).status) == ('Basic realm="Shop"', 200)
+    assert (ask().headers["www-authenticate"], ask(headers=login("ann", "secret")).status) == (
+        'Basic realm="Shop"',
+        200,
+    )
     ask = asking(web({"auth-tls-secret": "shop/ca"}, **TLS), secret("ca", {"ca.crt": TRUST}))
     assert (ask().status, ask(tls=True, client=certificate("ann")).status) == (308, 200)
     with pytest.raises(OSError):
@@ -170,14 +278,16 @@ def test_basic_auth_and_client_certificates_are_required(asking, proxy):
         ({"auth-type": "digest", "auth-secret": "users"}, "auth-type"),
         ({"auth-type": "basic", "auth-secret": "gone"}, "auth-secret"),
         ({"auth-type": "basic", "auth-secret": "other/users"}, "auth-secret"),
-        ({"auth-type": "basic", "auth-secret": "apr1"}, "htpasswd -B"),
+        ({"auth-type": "basic", "auth-secret": "plain"}, "htpasswd"),
         ({"whitelist-source-range": "10.0.0.0/33"}, "whitelist-source-range"),
         ({"rewrite-target": "/$host"}, "rewrite-target"),
+        ({"permanent-redirect": "new.com"}, "permanent-redirect"),
+        ({"temporal-redirect": "https://new.com/$1"}, "$1"),
     ],
 )
 def test_unenforceable_access_control_returns_503_and_is_reported(serve, annotations, named):
     users = secret("users", {"auth": f"ann:{SECRET_HASH}"})
-    view = view_of(web(annotations), users, of("other", users), secret("apr1", {"auth": f"ann:{APR1}"}), A)
+    view = view_of(web(annotations), users, of("other", users), secret("plain", {"auth": "ann:secret"}), A)
     (problem,) = routing.ingress_routes(view).problems["shop/web"]
     assert named in problem and serve(view).ask(HTTP, "h.com").status == 503
 
@@ -185,17 +295,19 @@ def test_unenforceable_access_control_returns_503_and_is_reported(serve, annotat
 def test_unsupported_annotations_are_reported_and_the_rest_is_served(serve):
     idle = {
         "configuration-snippet": "more_set_headers x;",
-        "server-snippet": "return 404;",
+        "server-snippet": "gzip on;",
         "backend-protocol": "FCGI",
         "session-cookie-hash": "sha1",
         "proxy-buffer-size": "128k",
         "proxy-request-buffering": "on",
         "proxy-body-size": "large",
         "upstream-vhost": "$service_name",
-        "canary": "true",
+        "canary-weight": "5",
+        "upstream-hash-by": "$pid",
+        "app-root": "//other.com",
     }
     view = view_of(web(idle), A)
-    named = [text.split()[1].removeprefix(nginx.PREFIX) for text in routing.ingress_routes(view).ignored["shop/web"]]
+    named = [text.split()[1].removeprefix(PREFIX) for text in routing.ingress_routes(view).ignored["shop/web"]]
     assert sorted(named) == sorted(idle) and serve(view).ask(HTTP, "h.com").status == 200
 
 
@@ -207,12 +319,7 @@ def test_annotations_in_another_namespace_do_not_affect_the_host_owner(serve, an
     theirs = [web(annotations, "/(.*)", name="more", minute=1, target="b:80"), B, secret("ca", {"ca.crt": TRUST})]
     view = view_of(web({}, **TLS), tls("have"), A, *(of("thief", each) for each in theirs))
     assert serve(view).ask(HTTPS, "h.com", "/any", tls=True).backend == "10.96.0.1:80"
-    assert all(rule.redirect is None for rule in plain_host(view, "h.com").rules)
-
-
-def test_traefik_middlewares_are_reported_as_unsupported():
-    marked = ingress(annotations={"traefik.ingress.kubernetes.io/router.middlewares": "shop-auth@kubernetescrd"})
-    assert "router.middlewares has no effect" in routing.ingress_routes(view_of(marked)).ignored["shop/web"][0]
+    assert all(rule.redirect is None and rule.https_port is None for rule in plain_host(view, "h.com").rules)
 
 
 def test_hostile_text_does_not_affect_other_ingresses(serve):
@@ -221,7 +328,8 @@ def test_hostile_text_does_not_affect_other_ingresses(serve):
     names = [*valid, "rewrite-target", "use-regex", "proxy-body-size", "proxy-read-timeout", "limit-rps", "auth-realm"]
     names += ["whitelist-source-range", "upstream-vhost", "auth-tls-secret", "backend-protocol", "cors-max-age"]
     names += [f"cors-allow-{each}" for each in ("origin", "methods", "headers")]
-    names += [f"session-cookie-{each}" for each in ("name", "path", "max-age")]
+    names += [f"session-cookie-{each}" for each in ("name", "path", "max-age", "domain", "samesite")]
+    names += ["permanent-redirect", "app-root", "upstream-hash-by", "server-snippet"]
 
     def text():
         return hostile(rng).replace("\ud800", "")  # JSON cannot encode a lone surrogate
@@ -229,5 +337,14 @@ def test_hostile_text_does_not_affect_other_ingresses(serve):
     bad = [web({**valid, name: text()}, name=f"a{n}", host=f"a{n}.com") for n, name in enumerate(names * 12)]
     bad += [web({"use-regex": str(n % 2 == 0)}, f"/{text()}", name=f"p{n}", host=f"p{n}.com") for n in range(100)]
     bad += [web({}, name=f"s{n}", host=f"s{n}.com", target=f"a:x{text()}") for n in range(20)]
+    for n in range(40):
+        texts = {
+            "permanent-redirect": f"https://{text()}",
+            "app-root": f"/{text()}",
+            "upstream-hash-by": f"$http_{text()}",
+        }
+        bad += [web({name: value}, name=f"{name}{n}", host=f"{name}{n}.com") for name, value in texts.items()]
+        canary = {"canary": "true", "canary-by-header": "h", f"canary-by-{rng.choice(CANARY_OPTIONS)}": text()}
+        bad += [web({}, name=f"m{n}", host=f"c{n}.com"), web(canary, name=f"c{n}", host=f"c{n}.com")]
     view = view_of(web({}), *bad, A, secret("users", {"auth": f"ann:{SECRET_HASH}\n{text()}:{text()}"}))
     assert serve(view).ask(HTTP, "h.com").status == 200 and "shop/web" not in routing.ingress_routes(view).problems

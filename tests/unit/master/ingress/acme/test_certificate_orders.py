@@ -71,5 +71,14 @@ def test_wildcards_entries_without_hosts_and_other_classes_are_left_out() -> Non
     )
 
 
+def test_wildcard_does_not_cancel_the_order_for_the_other_hosts() -> None:
+    assert orders(ingress("web", tls=[{"hosts": ["*.h.com", "h.com"], "secretName": "t"}])) == [WANTED]
+
+
+def test_canary_orders_no_certificate() -> None:
+    canary = {"nginx.ingress.kubernetes.io/canary": "true"}
+    assert orders(ingress("web", annotations=canary, tls=[{"hosts": ["h.com"], "secretName": "t"}])) == []
+
+
 def test_certificate_is_renewed_after_two_thirds_of_its_lifetime() -> None:
     assert certificate_orders.renewal_time(NOW, NOW + dt.timedelta(days=90)) == NOW + dt.timedelta(days=60)

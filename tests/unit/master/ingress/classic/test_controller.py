@@ -125,7 +125,7 @@ def test_disabling_ingress_deletes_proxies_and_configuration() -> None:
 
 def test_warning_is_reported_once_without_a_reload() -> None:
     there = [settings(), A, running("w1"), running("w2"), *NODES]
-    snippet = {"nginx.ingress.kubernetes.io/server-snippet": "return 404;"}
+    snippet = {"nginx.ingress.kubernetes.io/server-snippet": "gzip on;"}
     annotated = ingress("web", ("h.com", "Prefix", "/", "a:80"), annotations=snippet)
     (before,) = created(plan(*there, WEB), Secret)
     made = plan(*there, annotated, codec.to_builtins(before))
