@@ -21,7 +21,9 @@ PROXIES = "/api/v1/namespaces/kube-system/pods?labelSelector=orchestr8.io%2Fingr
 @pytest.fixture(scope="package")
 def ingress_on(shared_cluster: Cluster) -> Iterator[Cluster]:
     api = shared_cluster.api
-    api.request("POST", SETTINGS, settings(enabled=True))
+    shared_cluster.cli(
+        "patch", "clustersettings", "cluster", "--type=merge", "-p", '{"spec":{"ingress":{"enabled":true}}}'
+    )
     until(
         "a proxy is ready on every worker",
         lambda: api.items(PROXIES),

@@ -9,11 +9,12 @@ import json
 import pytest
 
 from orchestr8.master.ingress.gateway import installation
+from orchestr8.worker.agent.host.builtin_images import EXAMPLE_IMAGE
 from tests.cluster.api import Refused, until
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
 from tests.cluster.ingress.conftest import SETTINGS, apply
-from tests.cluster.manifests import service
+from tests.cluster.manifests import pod, service
 from tests.cluster.services.conftest import POOL, use_pools
 from tests.support.cluster.ingress.ingress import AUTHORITY, ingress, wait_for_response, web
 from tests.support.ingress.gateway.manifests import GROUP, backend, gateway, https, listener, route, rule
@@ -22,6 +23,13 @@ DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
 PODS = "/api/v1/namespaces/kube-system/pods?labelSelector=orchestr8.io%2Fingress%3Dgateway"
 WHO = "/cgi-bin/who"
+UDP_SERVER = """
+import socket
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind(("", 5353))
+while True:
+    server.sendto(socket.gethostname().encode(), server.recvfrom(100)[1])
+"""
 
 
 def configure(cluster, **spec):
@@ -134,3 +142,43 @@ def test_gateways_get_pool_addresses_and_reach_every_service_type(gateways_on, h
         assert wait_for_response(second, "own.lab", WHO, trust=authority.issuer).startswith("a-")
     kubectl.until(("describe", "gateway", "second"), lambda text: "CertificateObtained" in text)
     assert ask(second, "a.lab")[0] == 404
+
+
+def ask_by_udp(address, port):
+    with socket.socket(type=socket.SOCK_DGRAM) as client, contextlib.suppress(OSError):
+        client.settimeout(1)
+        client.connect((address, port))
+        client.send(b"?")
+        return client.recv(100).decode()
+
+
+@pytest.mark.conformance("UDPRoute")
+def test_tcp_and_udp_routes_share_an_address_and_reach_pods_on_every_node(gateways_on, here, kubectl):
+    use_pools(gateways_on, POOL)
+    server = {
+        "name": "main",
+        "image": EXAMPLE_IMAGE,
+        "imagePullPolicy": "Never",
+        "command": ["python3", "-c", UDP_SERVER],
+    }
+    nodes = dict(enumerate((worker.name for worker in gateways_on.workers), 80))
+    listeners = [listener(node, port=port, protocol="UDP") for port, node in nodes.items()]
+    here(
+        *web("a"),
+        gateway(listener("tcp", protocol="TCP"), *listeners),
+        route(to("a"), kind="TCPRoute", parents=["main"]),
+    )
+    for node in nodes.values():
+        here(
+            pod(node, server, nodeName=node, terminationGracePeriodSeconds=0),
+            service(node, {"port": 80, "targetPort": 5353, "protocol": "UDP"}),
+            route(to(node), name=node, kind="UDPRoute", parents=[f"main#{node}"]),
+        )
+    (address,) = addresses_of(kubectl, "main")
+    assert wait_for_response(address, "any.lab", WHO).startswith("a-")
+    until(
+        "each UDP port reaches its pod",
+        lambda: {port: ask_by_udp(address, port) for port in nodes},
+        holds=lambda answers: answers == nodes,
+        seconds=60,
+    )

@@ -2,7 +2,8 @@
 
 objects.py parses the objects. survey.py resolves listeners, references, rules and route attachment, once per state.
 addresses.py exposes a Gateway at an address from a pool, and node_ports.py on the nodes' ports alongside Ingress.
-controller.py turns the result into a plan, which includes the statuses from status.py.
+udp.py serves UDP listeners without the proxy. controller.py turns the result into a plan, which includes the statuses
+from status.py.
 
 Source: Gateway API v1.6, its API reference and GEP-1762.
 """

@@ -8,7 +8,7 @@ mapping is recorded in the slice. Users cannot write slices, so they cannot poin
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -33,7 +33,7 @@ from orchestr8.api.network.service import (
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.validation import syntax
 from orchestr8.master.controllers.network.endpoint_slices import MANAGED_BY
-from orchestr8.master.ingress.gateway import GROUP
+from orchestr8.master.ingress.gateway import GROUP, udp
 from orchestr8.master.ingress.gateway.conditions import Fault
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
 from orchestr8.master.ingress.gateway.objects import GatewaySpec, Parsed
@@ -102,10 +102,10 @@ def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[Plan, dict[S
     for gateway, own_ports in ports.items():
         resource, name = gateway.resource, service_name(gateway.resource)
         service = service_of(view, resource)
-        desired = _service(resource, service, own_ports)
+        desired = _service(resource, service, own_ports, udp.public_ports(gateway))
         if service is not None:
             writes += [Update(desired)] if desired != service else []
-            writes += _slice_writes(view, service, own_ports, proxies)
+            writes += _slice_writes(view, gateway, service, own_ports, proxies)
             placements[gateway] = _placement(resource.spec, service, proxies)
         elif view.get(Service, resource.namespace, name) is not None or (resource.namespace, name) in planned:
             placements[gateway] = GatewayPlacement(
@@ -149,10 +149,10 @@ def chosen_nodes(view: View) -> list[Node]:
 
 
 def _public_ports(view: View, gateway: SurveyedGateway) -> list[int]:
-    """Return the listeners' ports, plus the port for HTTP-01 challenges if ACME is configured."""
+    """Return the listeners' TCP ports, plus the port for HTTP-01 challenges if ACME is configured."""
     has_acme = bool(cluster_settings.cluster_settings(view).spec.ingress.acme.directory)
     challenged = [HTTP_PORT for each in gateway.accepted if has_acme and each.spec.ends_tls]
-    return sorted({*(each.spec.port for each in gateway.accepted), *challenged})
+    return sorted({*(each.spec.port for each in gateway.accepted if not each.spec.is_udp), *challenged})
 
 
 def _inner_ports(view: View, gateways: Sequence[SurveyedGateway]) -> dict[SurveyedGateway, dict[int, int]]:
@@ -181,7 +181,7 @@ def _inner_ports(view: View, gateways: Sequence[SurveyedGateway]) -> dict[Survey
 
 def _listeners(gateway: SurveyedGateway, ports: Mapping[int, int]) -> list[model.Listener]:
     served = [replace(each, port=ports[each.port], public_port=each.port) for each in gateway.served()]
-    if HTTP_PORT in ports and all(each.spec.port != HTTP_PORT for each in gateway.accepted):
+    if HTTP_PORT in ports and all(each.spec.is_udp or each.spec.port != HTTP_PORT for each in gateway.accepted):
         served.append(model.Listener(port=ports[HTTP_PORT], public_port=HTTP_PORT))  # only for ACME challenges
     return served
 
@@ -190,7 +190,9 @@ def _port_name(public: int) -> str:
     return f"port-{public}"
 
 
-def _service(gateway: Parsed[GatewaySpec], old: Service | None, ports: Mapping[int, int]) -> Service:
+def _service(
+    gateway: Parsed[GatewaySpec], old: Service | None, ports: Iterable[int], udp_ports: Sequence[int]
+) -> Service:
     """Return the desired Service. Labels and annotations added by others are kept until the Gateway changes."""
     infrastructure, requested = gateway.spec.infrastructure, requested_gateway_addresses(gateway.spec)
     labels = {**infrastructure.labels, **_labels(gateway.name[:_NAME_CHARACTERS_MAX].rstrip("-."))}
@@ -200,20 +202,23 @@ def _service(gateway: Parsed[GatewaySpec], old: Service | None, ports: Mapping[i
     owners = (owner_reference(gateway.obj),)
     service = old or Service(
         metadata=ObjectMeta(name=service_name(gateway), namespace=gateway.namespace, owner_references=owners),
-        # Local preserves the client's source address.
-        spec=ServiceSpec(
-            external_traffic_policy="Local", allocate_load_balancer_node_ports=False, ip_family_policy="PreferDualStack"
-        ),
+        spec=ServiceSpec(allocate_load_balancer_node_ports=False, ip_family_policy="PreferDualStack"),
     )
     if service.metadata.annotations.get(_GENERATION) == annotations[_GENERATION]:
         labels, annotations = service.metadata.labels | labels, service.metadata.annotations | annotations
-    known = {each.port: each for each in service.spec.ports if each.name == _port_name(each.port)}
+    known = {each.name: each for each in service.spec.ports}
+    wanted = [ServicePort(name=_port_name(public), port=public, protocol="TCP") for public in ports]
+    wanted += [ServicePort(name=udp.port_name(public), port=public, protocol="UDP") for public in udp_ports]
     spec = replace(
         service.spec,
         type="LoadBalancer",
         selector={},
-        ports=tuple(known.get(public) or ServicePort(name=_port_name(public), port=public) for public in ports),
+        ports=tuple(kept if (kept := known.get(each.name)) and kept.port == each.port else each for each in wanted),
     )
+    if udp_ports:  # the node that has the address need not run one of the backend's pods
+        spec = replace(spec, external_traffic_policy="Cluster", health_check_node_port=None)
+    elif old is None or any(each.protocol == "UDP" for each in old.spec.ports):
+        spec = replace(spec, external_traffic_policy="Local")  # preserves the client's source address
     return apply_defaults(with_metadata(replace(service, spec=spec), labels=labels, annotations=annotations))
 
 
@@ -226,24 +231,32 @@ def _slices(view: View, service: Service) -> list[EndpointSlice]:
     return view.matching(EndpointSlice, service.metadata.namespace, selector)
 
 
-def _slice_writes(view: View, service: Service, ports: Mapping[int, int], proxies: Sequence[Pod]) -> Iterator[Write]:
-    meta = service.metadata
+def _slice_writes(
+    view: View, gateway: SurveyedGateway, service: Service, ports: Mapping[int, int], proxies: Sequence[Pod]
+) -> Iterator[Write]:
+    meta, stale = service.metadata, {each.metadata.name: each for each in _slices(view, service)}
+    labels = {**_labels(meta.labels.get(GATEWAY_NAME, "")), SERVICE_NAME: meta.name, MANAGED_BY: _MANAGER}
+    tcp_ports = tuple(
+        SliceEndpointPort(name=_port_name(public), port=inner, protocol="TCP") for public, inner in ports.items()
+    )
     for family in service.spec.ip_families or ("IPv4",):
-        name = f"{meta.name}-{family.lower()}"
-        old = view.get(EndpointSlice, meta.namespace, name)
-        labels = {**_labels(meta.labels.get(GATEWAY_NAME, "")), SERVICE_NAME: meta.name, MANAGED_BY: _MANAGER}
-        own = old.metadata if old else ObjectMeta(name=name, namespace=meta.namespace)
-        desired = EndpointSlice(
-            metadata=replace(own, labels=labels, owner_references=(owner_reference(service),)),
-            address_type=family,
-            endpoints=tuple(endpoint for pod in proxies for endpoint in _endpoints(pod, family)),
-            ports=tuple(
-                SliceEndpointPort(name=_port_name(public), port=inner, protocol="TCP")
-                for public, inner in ports.items()
-            ),
-        )
-        if desired != old:
-            yield Update(desired) if old else Create(desired)
+        prefix = f"{meta.name}-{family.lower()}"
+        contents = {prefix: (tcp_ports, tuple(endpoint for pod in proxies for endpoint in _endpoints(pod, family)))}
+        for port, endpoints in udp.endpoint_groups(gateway, family):
+            contents[f"{prefix}-{port.name}-{port.port}"] = (port,), endpoints
+        for name, (slice_ports, endpoints) in contents.items():
+            stale.pop(name, None)
+            old = view.get(EndpointSlice, meta.namespace, name)
+            own = old.metadata if old else ObjectMeta(name=name, namespace=meta.namespace)
+            desired = EndpointSlice(
+                metadata=replace(own, labels=labels, owner_references=(owner_reference(service),)),
+                address_type=family,
+                endpoints=endpoints,
+                ports=slice_ports,
+            )
+            if desired != old:
+                yield Update(desired) if old else Create(desired)
+    yield from (Remove(each) for each in stale.values() if each.metadata.deletion_timestamp is None)
 
 
 def _endpoints(pod: Pod, family: str) -> Iterator[Endpoint]:

@@ -25,14 +25,24 @@ def changes_routes(change: Change, view: View) -> bool:
     referenced = view.derived(objects.KINDS, _referenced_keys)
     if kind != "EndpointSlice":
         return change.key in referenced
-    # The proxy connects directly to endpoints only for headless Services.
+    # The proxy connects directly to endpoints only for headless Services. UDP listeners always use endpoints.
     owners = {side.obj.metadata.labels.get(SERVICE_NAME, "") for side in (change.before, change.after) if side}
+    if any(Key("Service", namespace, each) in view.derived(objects.KINDS, _udp_backends) for each in owners):
+        return True
     services = (view.get(Service, namespace, each) for each in owners if Key("Service", namespace, each) in referenced)
     return any(each is not None and each.spec.is_headless for each in services)
 
 
 def _referenced_keys(view: View) -> frozenset[Key]:
     return frozenset(Key(to.kind, to.namespace or source.namespace, to.name) for source, to in _references(view))
+
+
+def _udp_backends(view: View) -> frozenset[Key]:
+    return frozenset(
+        Key(to.kind, to.namespace or source.namespace, to.name)
+        for source, to in _references(view)
+        if source.kind == "UDPRoute"
+    )
 
 
 def _references(view: View) -> Iterator[tuple[Parsed[Any], TargetRef]]:

@@ -15,12 +15,17 @@ from orchestr8.master.ingress.gateway import GROUP, references
 from orchestr8.master.ingress.gateway.conditions import Fault, merge_faults
 from orchestr8.master.ingress.gateway.objects import GatewaySpec, ListenerSpec, Parsed
 from orchestr8.master.ingress.routes import order
-from orchestr8.master.ingress.routes.model import Certificate, ClientCertificates, HostPattern
+from orchestr8.master.ingress.routes.model import TRANSPORTS, Certificate, ClientCertificates, HostPattern
 from orchestr8.store.view import View
 
-ROUTE_KINDS = {"HTTP": ("HTTPRoute", "GRPCRoute"), "HTTPS": ("HTTPRoute", "GRPCRoute"), "TLS": ("TLSRoute",)}
+ROUTE_KINDS = {
+    "HTTP": ("HTTPRoute", "GRPCRoute"),
+    "HTTPS": ("HTTPRoute", "GRPCRoute"),
+    "TLS": ("TLSRoute",),
+    "TCP": ("TCPRoute",),
+    "UDP": ("UDPRoute",),
+}
 INSECURE = "AllowInsecureFallback"
-_TRANSPORTS = {"HTTP": "HTTP", "HTTPS": "TLS", "TLS": "TLS"}  # listeners with the same transport can share a port
 
 
 class CheckedListener(msgspec.Struct, kw_only=True, eq=False):
@@ -61,16 +66,16 @@ def checked_listeners(
     ``ports`` is the only port allowed for each protocol, if the Gateway uses the nodes' own addresses.
     """
     by_owner = {}
-    held: dict[int, dict[str, CheckedListener]] = {}  # port -> host -> listener
+    held: dict[tuple[int, bool], dict[str, CheckedListener]] = {}  # socket -> host -> listener
     for owner in owners:
         by_owner[owner] = own = [_check_listener(view, gateway, owner, spec, ports) for spec in owner.spec.listeners]
         rivals = [each for each in own if each.refusal is None]
         for listener in own:
-            listener.conflict = _conflict(listener, held.get(listener.spec.port, {}), rivals)
+            listener.conflict = _conflict(listener, held.get(listener.spec.socket, {}), rivals)
             listener.refusal = listener.conflict or listener.refusal
         for listener in rivals:
             if listener.conflict is None:
-                held.setdefault(listener.spec.port, {})[listener.spec.hostname] = listener
+                held.setdefault(listener.spec.socket, {})[listener.spec.hostname] = listener
     for by_host in held.values():
         _flag_overlaps({host: each for host, each in by_host.items() if each.spec.protocol == "HTTPS"})
     return by_owner
@@ -113,11 +118,16 @@ def _kinds(spec: ListenerSpec) -> tuple[tuple[str, ...], Fault | None]:
 
 def _validate_listener(spec: ListenerSpec, ports: Mapping[str, int] | None) -> Fault | None:
     if spec.protocol not in ROUTE_KINDS:
-        return Fault("UnsupportedProtocol", f"{spec.protocol} is not supported: use HTTP, HTTPS or TLS")
+        return Fault("UnsupportedProtocol", f"{spec.protocol} is not supported: use HTTP, HTTPS, TLS, TCP or UDP")
     if spec.protocol == "HTTPS" and not spec.ends_tls:
         return Fault("UnsupportedValue", "an HTTPS listener must terminate TLS: use the protocol TLS for passthrough")
     if spec.tls.frontend_validation is not None:
         return Fault("UnsupportedValue", "tls.frontendValidation is not supported: use the Gateway's spec.tls.frontend")
+    if ports is not None and spec.protocol not in ports:
+        return Fault(
+            "PortUnavailable",
+            f"a {spec.protocol} listener needs an address of its own: set spec.loadBalancer.pools in ClusterSettings",
+        )
     if ports is not None and spec.port != ports[spec.protocol]:
         return Fault(
             "PortUnavailable",
@@ -134,9 +144,9 @@ def _conflict(
     spec = listener.spec
     rivals = [each for each in (next(iter(held.values()), None), held.get(spec.hostname)) if each is not None]
     if listener in siblings:
-        rivals += [each for each in siblings if each.spec.port == spec.port and each is not listener]
-    for rival in rivals if spec.protocol != "UDP" else ():
-        if _TRANSPORTS.get(rival.spec.protocol) != _TRANSPORTS.get(spec.protocol):
+        rivals += [each for each in siblings if each.spec.socket == spec.socket and each is not listener]
+    for rival in rivals:
+        if TRANSPORTS.get(rival.spec.protocol) != TRANSPORTS.get(spec.protocol):
             # A sibling that lost the port to another object does not invalidate this listener.
             if rival.owner is listener.owner and held:
                 continue

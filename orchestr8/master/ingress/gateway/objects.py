@@ -76,6 +76,15 @@ class ListenerSpec(_Part, frozen=True, kw_only=True):
     allowed_routes: Allowed = Allowed()
 
     @property
+    def is_udp(self) -> bool:
+        return self.protocol == "UDP"
+
+    @property
+    def socket(self) -> tuple[int, bool]:
+        """Return a key that is equal for listeners that compete for a port. UDP and TCP ports are independent."""
+        return self.port, self.is_udp
+
+    @property
     def ends_tls(self) -> bool:
         return self.protocol in ("HTTPS", "TLS") and self.tls.mode == "Terminate"
 
@@ -319,7 +328,7 @@ gateways = KindReader("Gateway", GatewaySpec)
 listener_sets = KindReader("ListenerSet", ListenerSetSpec)
 grants = KindReader("ReferenceGrant", ReferenceGrantSpec)
 policies = KindReader("BackendTLSPolicy", BackendTlsPolicySpec)
-_ROUTES = tuple(KindReader(kind, RouteSpec) for kind in ("HTTPRoute", "GRPCRoute", "TLSRoute"))
+_ROUTES = tuple(KindReader(kind, RouteSpec) for kind in ("HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute"))
 _READERS: tuple[KindReader[Any], ...] = (classes, gateways, listener_sets, grants, policies, *_ROUTES)
 KINDS = frozenset(each.stored_as for each in _READERS)
 

@@ -1,4 +1,4 @@
-"""Translate the rules of an HTTPRoute, GRPCRoute or TLSRoute into the route model, one rule at a time.
+"""Translate the rules of a route of any kind into the route model, one rule at a time.
 
 An unresolved backend responds with 500 for its share of requests. A rule with an unsupported filter responds with 500
 for all of them, because omitting the rule would send its requests to another rule that lacks the filter.
@@ -79,7 +79,7 @@ def route_rules(view: View, route: Parsed[RouteSpec], policies: BackendPolicies)
         )
         extensions = list(_extensions(spec))
         unresolved += extensions
-        if fault := _unsupported(spec, rule):
+        if fault := _unsupported(route.kind, spec, rule):
             dropped.append(Fault(fault.reason, f"Dropped Rule spec.rules[{index}]: {fault.message}"))
         if not fault and not extensions:
             rules.append(rule)
@@ -103,17 +103,26 @@ def _backend(
     if fault := references.grant_fault(view, route, reference):
         return fault
     namespace, name = reference.namespace or route.namespace, reference.name
-    backend = service_backend(view, namespace, name, reference.port or 0)
+    protocol = "UDP" if route.kind == "UDPRoute" else "TCP"
+    backend = service_backend(
+        view, namespace, name, reference.port or 0, endpoints=protocol == "UDP", protocol=protocol
+    )
     service = view.get(Service, namespace, name)
     is_external = service is not None and service.spec.type == "ExternalName"
+    if is_external and protocol == "UDP":
+        return Fault("UnsupportedProtocol", f"service {namespace}/{name} is an ExternalName, which UDP cannot reach")
     ports = [each for each in (service.spec.ports if service else ()) if each.port == reference.port]
     if not ports and not is_external:
         return Fault("BackendNotFound", backend.problem)
     if is_external and backend.problem:
         return Fault("RefNotPermitted", backend.problem)
-    port = next((each for each in ports if each.protocol in (None, "TCP")), None)
+    port = next((each for each in ports if (each.protocol or "TCP") == protocol), None)
     if ports and port is None:
-        return Fault("UnsupportedProtocol", f"port {reference.port} of service {namespace}/{name} is not a TCP port")
+        return Fault(
+            "UnsupportedProtocol", f"port {reference.port} of service {namespace}/{name} is not a {protocol} port"
+        )
+    if route.kind in ("TCPRoute", "UDPRoute"):
+        return replace(backend, http2=False, tls=None)
     if route.kind == "TLSRoute":
         backend = replace(backend, http2=False, tls=None)
     elif route.kind == "GRPCRoute":
@@ -130,7 +139,7 @@ def _extensions(spec: RouteRule) -> Iterator[Fault]:
             yield Fault("InvalidKind", f"filters of kind {references.kind_text(each.extension_ref)} are not supported")
 
 
-def _unsupported(spec: RouteRule, rule: model.Rule) -> Fault | None:
+def _unsupported(kind: str, spec: RouteRule, rule: model.Rule) -> Fault | None:
     names = [f"the filter {each.type}" for each in spec.filters if each.type not in (*_RULE_FILTERS, "ExtensionRef")]
     names += [
         f"the filter {each.type} on a backend"
@@ -140,6 +149,8 @@ def _unsupported(spec: RouteRule, rule: model.Rule) -> Fault | None:
     ]
     experimental = (("retry", spec.retry), ("sessionPersistence", spec.session_persistence))
     names += [name for name, value in experimental if value is not None]
+    if kind == "UDPRoute" and sum(each.weight > 0 for each in spec.backend_refs) > 1:
+        names.append("splitting UDP traffic between several backends")
     if names:
         return Fault("UnsupportedValue", f"{names[0]} is not supported")
     if {"RequestRedirect", "URLRewrite"} <= {each.type for each in spec.filters}:

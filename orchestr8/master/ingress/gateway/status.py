@@ -31,6 +31,7 @@ from orchestr8.master.state import cluster_settings
 from orchestr8.store.plan import UpdateStatus
 from orchestr8.store.view import View
 
+# UDPRoute is served but not listed, because the feature includes weighted backends.
 SUPPORTED_FEATURES = (
     *("BackendTLSPolicy", "GRPCRoute", "GRPCRouteNamedRouteRule", "Gateway", "GatewayAddressEmpty"),
     *("GatewayBackendClientCertificate", "GatewayFrontendClientCertificateValidation"),
@@ -43,9 +44,9 @@ SUPPORTED_FEATURES = (
     *("HTTPRouteNamedRouteRule", "HTTPRouteParentRefPort", "HTTPRoutePathRedirect", "HTTPRoutePathRewrite"),
     *("HTTPRoutePortRedirect", "HTTPRouteQueryParamMatching", "HTTPRouteRequestTimeout"),
     *("HTTPRouteResponseHeaderModification", "HTTPRouteSchemeRedirect", "ListenerSet", "ReferenceGrant"),
-    *("TLSRoute", "TLSRouteModeMixed", "TLSRouteModeTerminate"),
+    *("TCPRoute", "TLSRoute", "TLSRouteModeMixed", "TLSRouteModeTerminate"),
 )
-_NEED_POOLS = ("GatewayInfrastructurePropagation", "GatewayPort8080", "GatewayStaticAddresses")
+_NEED_POOLS = ("GatewayInfrastructurePropagation", "GatewayPort8080", "GatewayStaticAddresses", "TCPRoute")
 HOST_CONFLICT = "HostConflict"  # orchestr8's own condition: an older Ingress owns the host
 _DISABLED_MESSAGE = "Gateway API is disabled: set spec.gateway.enabled in ClusterSettings"
 # also used for Gateways that are not accepted

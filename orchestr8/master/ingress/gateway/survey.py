@@ -76,7 +76,7 @@ class SurveyedGateway(msgspec.Struct, kw_only=True, eq=False):
     def served(self) -> Iterator[model.Listener]:
         """Yield the Gateway's listeners for the proxy, with their public ports."""
         for listener in self.accepted:
-            if listener.fault is None:
+            if listener.fault is None and not listener.spec.is_udp:
                 yield model.Listener(
                     port=listener.spec.port,
                     protocol=listener.spec.protocol,  # type: ignore[arg-type]

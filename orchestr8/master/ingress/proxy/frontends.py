@@ -16,11 +16,19 @@ from orchestr8.master.ingress.proxy import backends, filters, forwarding, matche
 from orchestr8.master.ingress.proxy.files import CACHED, Files, section_text
 from orchestr8.master.ingress.proxy.filters import REQUEST
 from orchestr8.master.ingress.routes import order
-from orchestr8.master.ingress.routes.model import HostPattern, Listener, Match, Pairs, Routes, Rule, TrustedProxies
+from orchestr8.master.ingress.routes.model import (
+    TRANSPORTS,
+    HostPattern,
+    Listener,
+    Match,
+    Pairs,
+    Routes,
+    Rule,
+    TrustedProxies,
+)
 
 CHALLENGE_PATH = "/.well-known/acme-challenge/"
 _CONNECTION = "tcp-request content"
-_TRANSPORTS = {"HTTP": "HTTP", "HTTPS": "TLS", "TLS": "TLS", "TCP": "TCP"}
 _TCP_LOG = 'log-format "%ci %ft to %si:%sp failed: %ts"'
 _HOST = "req.fhdr(host),field(1,:),rtrim(.),lower"
 # Match the normalized path, as backends will see it. Otherwise /%61dmin would bypass the rules for /admin.
@@ -39,9 +47,9 @@ _PATH_LINES = (
 
 def port_sections(port: int, port_listeners: Sequence[Listener], routes: Routes, files: Files) -> Iterator[str]:
     """Yield the frontends for the listeners on ``port``. The first listener determines the port's protocol."""
-    transport, trusted = _TRANSPORTS[port_listeners[0].protocol], routes.trusted
+    transport, trusted = TRANSPORTS[port_listeners[0].protocol], routes.trusted
     listeners = order.by_host(
-        each for each in port_listeners if _TRANSPORTS[each.protocol] == transport and _is_valid_host(each.host)
+        each for each in port_listeners if TRANSPORTS[each.protocol] == transport and _is_valid_host(each.host)
     )
     sites = [site for site in order.sites(listeners) if _is_valid_host(site.host)]
     public_port = port_listeners[0].public_port or port

@@ -95,7 +95,7 @@ def proxies(view: View, proxy_set: ProxySet) -> list[Pod]:
 def proxy_writes(view: View, proxy_set: ProxySet, nodes: Iterable[Node]) -> list[Write]:
     """Return the writes that put one proxy on each of ``nodes`` and remove all others.
 
-    A node without HAProxy gets no new proxy. It keeps a running one, so that it serves until it has been upgraded.
+    A node without HAProxy gets no proxy. It keeps that of an earlier release, to serve until it has been upgraded.
     """
     is_capable = {node.metadata.name: has_haproxy(node) for node in nodes}
     desired = {name: haproxy_pod(proxy_set, name) for name in is_capable if is_capable[name]}
@@ -104,7 +104,8 @@ def proxy_writes(view: View, proxy_set: ProxySet, nodes: Iterable[Node]) -> list
     by_node: dict[str, Pod] = {}
     for pod in pods:
         node_name = pod.spec.node_name or ""
-        if node_name not in is_capable or node_name in by_node or pod.has_finished:
+        may_stay = node_name in desired or (node_name in is_capable and not runs_haproxy(pod))
+        if not may_stay or node_name in by_node or pod.has_finished:
             writes += _removal(pod)
         elif node_name in desired:
             by_node[node_name] = pod

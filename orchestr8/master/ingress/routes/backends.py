@@ -48,12 +48,14 @@ def routes_of(view: View, listeners: Iterable[Listener]) -> Routes:
     )
 
 
-def service_backend(view: View, namespace: str, name: str, port: int | str, *, endpoints: bool = False) -> RuleBackend:
+def service_backend(
+    view: View, namespace: str, name: str, port: int | str, *, endpoints: bool = False, protocol: str = "TCP"
+) -> RuleBackend:
     """Return the backend for a Service port, by number or name. With ``endpoints``, connect directly to the pods."""
     service = view.get(Service, namespace, name)
     if service is None:
         return RuleBackend(problem=f"service {namespace}/{name} does not exist")
-    found = _port(service, port)
+    found = _port(service, port, protocol)
     if found is None:
         return RuleBackend(problem=f"service {namespace}/{name} has no port {port}")
     tls = BackendTls() if found.app_protocol in _SECURE else None  # the pods' certificates are not verified
@@ -106,8 +108,9 @@ def _cluster_hosts(view: View) -> set[str]:
     }
 
 
-def _port(service: Service, requested: int | str) -> ServicePort | None:
-    for port in service.spec.ports:
+def _port(service: Service, requested: int | str, protocol: str) -> ServicePort | None:
+    """Return the requested port, preferably with this protocol: a number can appear once for each."""
+    for port in sorted(service.spec.ports, key=lambda each: (each.protocol or "TCP") != protocol):
         if requested and requested in (port.name, port.port):
             return port
     # an ExternalName Service need not list its ports

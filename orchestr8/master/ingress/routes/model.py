@@ -14,6 +14,8 @@ from typing import Literal
 import msgspec
 
 Pairs = tuple[tuple[str, str], ...]
+# Listeners whose protocols have the same transport can share a port.
+TRANSPORTS = {"HTTP": "HTTP", "HTTPS": "TLS", "TLS": "TLS", "TCP": "TCP"}
 
 
 class _Part(msgspec.Struct, frozen=True, kw_only=True):

@@ -230,7 +230,7 @@ class Lab:
         self._serve("orchestr8-ingress-haproxy" if service is None else "orchestr8-gateway-haproxy")
         if service is None:
             return port
-        (wanted,) = (each.name for each in service.spec.ports if each.port == port)
+        (wanted,) = (each.name for each in service.spec.ports if (each.port, each.protocol) == (port, "TCP"))
         part = self.view.get(EndpointSlice, service.metadata.namespace, f"{service.metadata.name}-ipv4")
         assert [each.is_ready for each in part.endpoints] == [True]
         return next(each.port for each in part.ports if each.name == wanted)

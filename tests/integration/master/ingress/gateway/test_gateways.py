@@ -87,11 +87,11 @@ def test_unknown_route_kinds_are_reported_and_known_ones_are_kept(lab):
 @conformance("GatewayListenerUnsupportedProtocol")
 def test_unknown_protocol_affects_only_its_listener(lab):
     odd = listener("odd", port=1111, protocol="GOPHER")
-    lab.apply(gateway(odd, name="alone"), gateway(listener(), odd, listener("tcp", protocol="TCP")), route())
+    lab.apply(gateway(odd, name="alone"), gateway(listener(), odd, listener("sctp", protocol="SCTP")), route())
     assert lab.says("Gateway", "alone")["Accepted"] == "not ListenersNotValid"
     assert lab.says("Gateway", "main") == {**WELL, "Accepted": "ListenersNotValid"}
     refused = {**GOOD_LISTENER, "Accepted": "not UnsupportedProtocol", "Programmed": "not Invalid", "kinds": []}
-    assert lab.listeners() == {"http": {**GOOD_LISTENER, "routes": 1}, "odd": refused, "tcp": refused}
+    assert lab.listeners() == {"http": {**GOOD_LISTENER, "routes": 1}, "odd": refused, "sctp": refused}
     assert lab.reaches() == "v1"
 
 
