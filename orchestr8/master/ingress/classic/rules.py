@@ -29,7 +29,8 @@ def path_match(path: HTTPIngressPath, options: Annotated, *, among_regexes: bool
     text, is_open_ended = path.path or "/", False
     if path.path_type == "Exact":
         return Match(path=text, path_type="Exact")
-    if options.regex:  # as in nginx: a case-insensitive prefix match
+    # As in nginx, this is a case-insensitive prefix match, which one Ingress enables for the others on its host too.
+    if options.regex or (among_regexes and options.string_prefixes and path.path_type == "ImplementationSpecific"):
         return Match(path=f"(?i)(?:{text}).*", path_type="Regex")
     if path.path_type == "ImplementationSpecific":
         # The load balancers of AWS and Google Cloud write a prefix as /app/* or /app*.

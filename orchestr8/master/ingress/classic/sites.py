@@ -135,7 +135,7 @@ class Sites:
         match = rules.path_match(path, options, among_regexes=host in self._with_regexes)
         rule = rules.rule_of(self._view, ingress.metadata.namespace, path.backend, options, match, text)
         problem = rule_problem(rule)
-        if options.regex and options.restrictions and rule_problem(Rule(matches=(match,))):
+        if problem and match.path_type == "Regex" and options.restrictions and rule_problem(Rule(matches=(match,))):
             # Omitting the match would leave the restricted requests to an unrestricted path.
             problem += ", so all paths that it could match get a 503 response"
             rule = Rule(matches=(rules.covering_match(text),), backends=(RuleBackend(),), namespace=rule.namespace)

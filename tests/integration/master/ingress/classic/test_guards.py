@@ -109,6 +109,12 @@ def test_restricted_path_with_an_unsupported_regex_is_not_left_to_an_open_path(s
     assert [proxy.ask(HTTP, "h.com", path).status for path in ("/ADMIN", "/admins/x", "/shop")] == [503, 503, 200]
 
 
+def test_restricted_regex_path_applies_if_another_ingress_enables_regexes_for_the_host(asking):
+    guarded = web({"whitelist-source-range": "192.0.2.1"}, "/.*/admin", name="admin", ingressClassName="nginx")
+    ask = asking(web({"use-regex": "true"}), guarded)
+    assert [ask(path).status for path in ("/shop/admin", "/shop")] == [403, 200]
+
+
 def test_restriction_on_a_service_closes_its_routes(serve):
     guarded = {**B, "metadata": {**B["metadata"], "annotations": {"haproxy.org/allow-list": "192.0.2.1"}}}
     view = view_of(settings(), web({}, target="b:80"), guarded)
