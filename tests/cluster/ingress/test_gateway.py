@@ -6,6 +6,8 @@ import contextlib
 import datetime as dt
 import json
 import socket
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -156,11 +158,11 @@ def ask_by_udp(address, port):
 @pytest.mark.conformance("UDPRoute")
 def test_tcp_and_udp_routes_share_an_address_and_reach_pods_on_every_node(gateways_on, here, kubectl):
     use_pools(gateways_on, POOL)
-    server = {
+    server = {  # the example image contains this machine's Python
         "name": "main",
         "image": EXAMPLE_IMAGE,
         "imagePullPolicy": "Never",
-        "command": ["python3", "-c", UDP_SERVER],
+        "command": [str(Path(sys.executable).resolve()), "-S", "-c", UDP_SERVER],
     }
     nodes = dict(enumerate((worker.name for worker in gateways_on.workers), 80))
     listeners = [listener(node, port=port, protocol="UDP") for port, node in nodes.items()]
