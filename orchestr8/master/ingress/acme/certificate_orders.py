@@ -21,8 +21,7 @@ from orchestr8.api.network import load_balancer
 from orchestr8.api.validation.syntax import subdomain
 from orchestr8.api.well_known import TLS_SECRET
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.classic import certificates, routing
-from orchestr8.master.ingress.classic.canaries import is_canary
+from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.gateway.addresses import service_of
 from orchestr8.master.ingress.gateway.hosts import hosts
 from orchestr8.master.ingress.gateway.objects import Parsed
@@ -70,15 +69,15 @@ def due_orders(view: View, settings: AcmeSettings, now: dt.datetime) -> list[Cer
 
 
 def _ingress_orders(view: View) -> Iterator[CertificateOrder]:
-    ingresses = routing.served_ingresses(view) if cluster_settings(view).spec.ingress.enabled else []
-    owned = certificates.host_owners(ingresses)
-    for ingress in ingresses:
+    served = summaries.served(view) if cluster_settings(view).spec.ingress.enabled else []
+    owned, claims = summaries.host_owners(served), hosts(view)
+    for ingress in (each.ingress for each in served if each.ingress.spec.tls and not each.is_canary):
         namespace = ingress.metadata.namespace
-        for tls in () if is_canary(ingress) or _is_for_cert_manager(view, ingress) else ingress.spec.tls:
+        for tls in () if _is_for_cert_manager(view, ingress) else ingress.spec.tls:
             named = tuple(dict.fromkeys(host.lower() for host in tls.hosts if "*" not in host))
             if not tls.secret_name or not named or any(owned[host] != namespace for host in named):
                 continue
-            if not any(hosts(view).older_claim(host, namespace, None) for host in named):
+            if not any(claims.older_claim(host, namespace, None) for host in named):
                 subject = Key("Ingress", namespace, ingress.metadata.name)
                 yield CertificateOrder(namespace=namespace, secret=tls.secret_name, subject=subject, hosts=named)
 

@@ -8,56 +8,37 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cache, partial
 
 from orchestr8.api.network.ingress import Ingress, IngressTLS
-from orchestr8.master.ingress.classic.canaries import is_canary
-from orchestr8.master.ingress.classic.nginx import www_aliases
 from orchestr8.master.ingress.routes.certificates import read_certificate
 from orchestr8.master.ingress.routes.model import Certificate
 from orchestr8.pki.user_certificates import host_names
 from orchestr8.store.view import View
 
 
-def host_owners(ingresses: Iterable[Ingress]) -> dict[str, str]:
-    """Return host -> owning namespace; "" is the catch-all host. ``ingresses`` must be sorted oldest first."""
-    owners: dict[str, str] = {}
-    for ingress in ingresses:
-        for host in named_hosts(ingress):
-            owners.setdefault(host, ingress.metadata.namespace)
-    return owners
-
-
-def named_hosts(ingress: Ingress) -> list[str]:
-    """Return the hosts that the Ingress claims. A canary claims none."""
-    if is_canary(ingress):
-        return []
-    named = [(rule.host or "").lower() for rule in ingress.spec.rules]
-    named += [host.lower() for tls in ingress.spec.tls for host in tls.hosts]
-    return [*named, *www_aliases(ingress), *([""] if ingress.spec.default_backend is not None else [])]
-
-
-def ownership_problem(ingress: Ingress, tls: IngressTLS, owned: Mapping[str, str]) -> str:
+def _ownership_problem(ingress: Ingress, tls: IngressTLS, owned: Mapping[str, str]) -> str:
     """Return an error message if another namespace owns one of the hosts in ``tls``, or ""."""
     others = [host for host in tls.hosts if owned.get(host.lower()) != ingress.metadata.namespace]
     return f"{', '.join(others)} belongs to an older Ingress in another namespace" if others else ""
 
 
 def certificates(
-    view: View, ingresses: Sequence[Ingress]
+    view: View, ingresses: Sequence[Ingress], owned: Mapping[str, str]
 ) -> tuple[tuple[Certificate, ...], dict[str, tuple[Certificate, ...]], dict[str, list[str]]]:
     """Return all valid certificates, the certificates per host, and the problems per Ingress (namespace/name)."""
-    owned = host_owners(ingresses)
+    read = cache(partial(read_certificate, view))  # many Ingresses can share a Secret
     by_secret: dict[str, Certificate] = {}
     problems: dict[str, list[str]] = defaultdict(list)
     by_host: dict[str, list[Certificate]] = defaultdict(list)
     for ingress in ingresses:
         namespace, name = ingress.metadata.namespace, ingress.metadata.name
         for tls in ingress.spec.tls:
-            if foreign := ownership_problem(ingress, tls, owned):
+            if foreign := _ownership_problem(ingress, tls, owned):
                 problems[f"{namespace}/{name}"].append(foreign)
             if not tls.secret_name:
                 continue
-            found = read_certificate(view, namespace, tls.secret_name)
+            found = read(namespace, tls.secret_name)
             if isinstance(found, str):
                 problems[f"{namespace}/{name}"].append(f"secret {namespace}/{tls.secret_name} {found}")
                 continue
@@ -85,7 +66,10 @@ def _certificates_by_host(
             by_name[namespace, name].append(certificate)
     presented = {}
     for host, namespace in owned.items():
-        matching = by_name.get((namespace, host)) or by_name.get((namespace, f"*.{host.partition('.')[2]}"))
-        others = by_namespace[namespace] if host[:1] in ("", "*") else matching or by_namespace[namespace][:1]
-        presented[host] = tuple(by_host.get(host) or others)
+        if own := by_host.get(host):
+            presented[host] = tuple(own)
+        elif namespace in by_namespace:
+            matching = by_name.get((namespace, host)) or by_name.get((namespace, f"*.{host.partition('.')[2]}"))
+            others = by_namespace[namespace] if host[:1] in ("", "*") else matching or by_namespace[namespace][:1]
+            presented[host] = tuple(others)
     return presented

@@ -8,6 +8,7 @@ never deleted.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from itertools import chain
 
 import msgspec
 
@@ -25,13 +26,11 @@ from orchestr8.api.network.ingress import (
     IngressStatus,
 )
 from orchestr8.api.network.reservations import API_SERVICE
-from orchestr8.api.network.service import Service
+from orchestr8.api.network.service import SERVICE_NAME, Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.classic import nginx, routing
-from orchestr8.master.ingress.classic.certificates import named_hosts
-from orchestr8.master.ingress.classic.sites import full_name
+from orchestr8.master.ingress.classic import routing, summaries
 from orchestr8.master.ingress.gateway import node_ports, objects
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
 from orchestr8.master.ingress.gateway.inputs import changes_routes
@@ -72,7 +71,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     served = routing.served_ingresses(view)
     routes = node_routes(view)
     left_out = secret.left_out(routes)
-    warnings = [*(_warning_events(view, served, left_out) if ingress_settings.enabled else ())]
+    warnings = [*(_warning_events(view, left_out) if ingress_settings.enabled else ())]
     warnings += config_full_events(view, left_out) if survey(view).shared else ()
     writes = _class_writes(view) if ingress_settings.enabled else []
     events: list[PlannedEvent] = []
@@ -119,7 +118,7 @@ def affected(change: Change, view: View) -> Iterator[Key]:
     elif (
         (namespace == names.NAMESPACE and name in _GENERATED_NAMES)
         or (namespace, name) == API_SERVICE  # ExternalName backends must not point to its addresses
-        or (kind in ("EndpointSlice", "Secret", "Service") and _is_referenced(view, kind, namespace, name))
+        or (kind in ("EndpointSlice", "Secret", "Service") and _is_referenced(change, view))
     ):
         yield _ALL
 
@@ -133,22 +132,23 @@ def all_keys(view: View) -> Iterable[Key]:
     return (_ALL,)
 
 
-def _is_referenced(view: View, kind: str, namespace: str, name: str) -> bool:
-    for ingress in view.list(Ingress, namespace):
-        if kind == "Secret":
-            if name in (*(tls.secret_name for tls in ingress.spec.tls), *nginx.secret_names(ingress)):
-                return True
-            continue
-        backends = [ingress.spec.default_backend]
-        backends += [path.backend for rule in ingress.spec.rules if rule.http is not None for path in rule.http.paths]
-        services = {each.service.name for each in backends if each is not None and each.service is not None}
-        if kind == "Service" and name in services:
-            return True
-        if kind == "EndpointSlice" and any(
-            nginx.dials_pods(ingress) or _is_headless(view.get(Service, namespace, each)) for each in services
-        ):
-            return True
-    return False
+def _is_referenced(change: Change, view: View) -> bool:
+    kind, namespace, name = change.key
+    if not view.count("Ingress", namespace):
+        return False
+    references = view.derived(summaries.KINDS, _references)
+    if kind != "EndpointSlice":
+        return (kind, namespace, name) in references
+    services = {side.obj.metadata.labels.get(SERVICE_NAME, "") for side in (change.before, change.after) if side}
+    return any(
+        (kind, namespace, each) in references
+        or (("Service", namespace, each) in references and _is_headless(view.get(Service, namespace, each)))
+        for each in services
+    )
+
+
+def _references(view: View) -> frozenset[tuple[str, str, str]]:
+    return frozenset(chain.from_iterable(each.references for each in summaries.served(view)))
 
 
 def _is_headless(service: Service | None) -> bool:
@@ -190,11 +190,13 @@ def problems(view: View) -> dict[str, tuple[str, ...]]:
     return {name: (*taken.get(name, ()), *own.get(name, ())) for name in {**own, **taken}}
 
 
-def _warning_events(view: View, served: Iterable[Ingress], left_out: Collection[ConfigEntry]) -> Iterator[PlannedEvent]:
+def _warning_events(view: View, left_out: Collection[ConfigEntry]) -> Iterator[PlannedEvent]:
     desired, unserved = routing.ingress_routes(view), problems(view)
-    for ingress in served:
-        name, namespace = full_name(ingress), ingress.metadata.namespace
-        named = [*named_hosts(ingress), *(f"{namespace}/{tls.secret_name}" for tls in ingress.spec.tls)]
+    for summary in summaries.served(view):
+        if not (left_out or summary.name in unserved or summary.name in desired.ignored):
+            continue
+        ingress, name, namespace = summary.ingress, summary.name, summary.ingress.metadata.namespace
+        named = [*summary.claimed, *(f"{namespace}/{tls.secret_name}" for tls in ingress.spec.tls)]
         if lost := [each for each in named if ConfigEntry(namespace, each) in left_out]:
             yield PlannedEvent(
                 ingress, "Warning", "TooMuch", f"{lost[0] or 'any host'} is not served: {secret.CONFIG_FULL_MESSAGE}"

@@ -1,22 +1,44 @@
-"""Select the Ingresses that we serve, and translate them into the route model. Pure."""
+"""Translate the served Ingresses into the route model: one HTTP and one TLS listener per host. Pure.
+
+Ingresses that share no host cannot affect each other's rules. Each group of Ingresses is therefore merged separately,
+and only again after one of them, or an object that the merge read, has changed.
+"""
 
 from __future__ import annotations
 
-import msgspec
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
 
-from orchestr8.api.network.ingress import OLD_CLASS, Ingress, IngressClass
-from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.classic import nginx
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.classic.certificates import certificates
-from orchestr8.master.ingress.classic.sites import Sites, full_name
+from orchestr8.master.ingress.classic.recording_view import Reads, RecordingView
+from orchestr8.master.ingress.classic.sites import HostRules, MergedGroup, merge_group, wildcard_of
+from orchestr8.master.ingress.classic.summaries import Summary
+from orchestr8.master.ingress.proxy.pods import node_proxies
 from orchestr8.master.ingress.routes.model import (
+    CACHED,
     Certificate,
+    HostPattern,
     Listener,
+    Match,
+    Redirect,
+    Rule,
+    RuleBackend,
+    VirtualHost,
 )
+from orchestr8.master.state import cluster_settings
 from orchestr8.store.view import View
 
 # The kinds that the routes depend on.
 KINDS = frozenset({"ClusterSettings", "EndpointSlice", "Ingress", "IngressClass", "Node", "Secret", "Service"})
+_NOT_FOUND = Rule(backends=(RuleBackend(status=404),))
+_NO_RULES = HostRules()
+# The groups of the latest pass, by their Ingresses, the owners of their hosts and the HTTPS port.
+_latest: dict[tuple[object, ...], tuple[Reads, MergedGroup]] = {}
 
 
 class IngressRoutes(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,10 +56,7 @@ class IngressRoutes(msgspec.Struct, frozen=True, kw_only=True):
 
 def served_ingresses(view: View) -> list[Ingress]:
     """Return the Ingresses that have one of our classes or no class, oldest first."""
-    ingresses = [
-        each for each in view.list(Ingress) if each.metadata.deletion_timestamp is None and _is_ours(each, view)
-    ]
-    return sorted(ingresses, key=lambda each: (str(each.metadata.creation_timestamp), full_name(each)))
+    return [each.ingress for each in summaries.served(view)]
 
 
 def ingress_routes(view: View) -> IngressRoutes:
@@ -46,30 +65,88 @@ def ingress_routes(view: View) -> IngressRoutes:
 
 
 def _merge_ingresses(view: View) -> IngressRoutes:
-    ingresses = served_ingresses(view)
-    requested = [(ingress, nginx.annotated(view, ingress)) for ingress in ingresses]
-    ordinary = [(ingress, options) for ingress, options in requested if options.canary is None]
-    sites = Sites(view, ordinary)
-    found, host_certificates, problems = certificates(view, [ingress for ingress, _ in ordinary])
-    for ingress, options in ordinary:
-        problems[full_name(ingress)] = [*sites.add(ingress, options), *problems.get(full_name(ingress), ())]
-    for ingress, options in requested:
-        if options.canary is not None:
-            problems[full_name(ingress)] = [*sites.add_canary(ingress, options, options.canary)]
-        else:
-            sites.add_www_aliases(ingress)
+    served = summaries.served(view)
+    owned = summaries.host_owners(served)
+    (_, http), (_, https) = node_proxies(cluster_settings.cluster_settings(view).spec.ingress).ports
+    groups = _merged_groups(view, served, owned, https)
+    by_host = {host: rules for group in groups for host, rules in group.hosts.items()}
+    fallback = min((each for group in groups for each in group.fallbacks), key=lambda each: each[0], default=None)
+    with_tls = [each.ingress for each in served if each.ingress.spec.tls and not each.is_canary]
+    found, host_certificates, certificate_problems = certificates(view, with_tls, owned)
+    problems = {name: texts for group in groups for name, texts in group.problems.items()}
+    for name, texts in certificate_problems.items():
+        problems[name] = tuple(dict.fromkeys((*problems.get(name, ()), *texts)))
+    listeners: list[Listener] = []
+    for host in sorted({"", *owned}):
+        # A host that appears only under spec.tls is served by the rules that cover it.
+        rules = by_host.get(host) or by_host.get(wildcard_of(host)) or by_host.get("") or _NO_RULES
+        default = rules.default or (fallback[1] if fallback else None)
+        listeners += _listeners(host, owned.get(host, ""), rules, default, host_certificates.get(host, ()), http, https)
     return IngressRoutes(
-        listeners=tuple(sites.listeners(host_certificates)),
+        listeners=tuple(listeners),
         certificates=found,
-        problems={name: tuple(dict.fromkeys(texts)) for name, texts in problems.items() if texts},
-        ignored={full_name(ingress): options.ignored for ingress, options in requested if options.ignored},
+        problems=problems,
+        ignored={name: texts for group in groups for name, texts in group.ignored.items()},
     )
 
 
-def _is_ours(ingress: Ingress, view: View) -> bool:
-    name = ingress.spec.ingress_class_name
-    name = ingress.metadata.annotations.get(OLD_CLASS) if name is None else name
-    if name is None:
-        return True
-    known = view.get(IngressClass, "", name)
-    return known is not None and known.spec.controller == names.CONTROLLER
+def _merged_groups(view: View, served: Sequence[Summary], owned: Mapping[str, str], https: int) -> list[MergedGroup]:
+    current: dict[tuple[object, ...], tuple[Reads, MergedGroup]] = {}
+    for group in _groups(served):
+        key = (https, *group, *[owned.get(host) for each in group for host in each.routed])
+        known = _latest.get(key)
+        if known is None or not known[0].are_unchanged_in(view):
+            recording = RecordingView(view)
+            known = recording.reads, merge_group(recording, group, owned, https)
+        current[key] = known
+    _latest.clear()
+    _latest.update(current)
+    return [merged for _, merged in current.values()]
+
+
+def _groups(served: Sequence[Summary]) -> list[list[Summary]]:
+    """Return the sets of Ingresses that are connected by shared hosts, each sorted like ``served``."""
+    parents = list(range(len(served)))  # a union-find forest
+    first_with_host: dict[str, int] = {}
+
+    def root(index: int) -> int:
+        while parents[index] != index:
+            parents[index] = parents[parents[index]]
+            index = parents[index]
+        return index
+
+    for index, each in enumerate(served):
+        for host in each.routed:
+            if (first := first_with_host.setdefault(host, index)) != index:
+                parents[root(index)] = root(first)
+    groups: dict[int, list[Summary]] = {}
+    for index, each in enumerate(served):
+        groups.setdefault(root(index), []).append(each)
+    return list(groups.values())
+
+
+@lru_cache(maxsize=CACHED)
+def _listeners(
+    name: str, owner: str, site: HostRules, default: Rule | None, own: tuple[Certificate, ...], http: int, https: int
+) -> tuple[Listener, Listener]:
+    host, rules = HostPattern(name, one_label=name.startswith("*.")), site.rules
+    if site.redirect:
+        rules = tuple(replace(rule, https_port=https) for rule in rules)
+        default = replace(default or _NOT_FOUND, https_port=https)
+    plain = secure = VirtualHost(host=host, rules=rules, default=default, since=site.since)
+    # A client certificate needs TLS up to this proxy, even if a trusted proxy in front of it reports HTTPS.
+    if site.client_certificates is not None:
+        plain = replace(secure, rules=(), default=Rule(redirect=Redirect(status=308, scheme="https", port=https)))
+    for_http = Listener(port=http, host=host, virtual_hosts=(plain,), namespace=owner)
+    if site.passthrough is not None:
+        passed = replace(secure, rules=(replace(site.passthrough, matches=(Match(),)),))
+        return for_http, Listener(port=https, protocol="TLS", host=host, virtual_hosts=(passed,), namespace=owner)
+    return for_http, Listener(
+        port=https,
+        protocol="HTTPS",
+        host=host,
+        virtual_hosts=(secure,),
+        certificates=own,
+        client_certificates=site.client_certificates,
+        namespace=owner,
+    )

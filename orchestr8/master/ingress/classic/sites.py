@@ -1,4 +1,4 @@
-"""Merge the cluster's Ingresses into listeners: one HTTP and one TLS listener per host. Pure.
+"""Merge Ingresses that share hosts into the rules of each host. Pure.
 
 If two Ingresses claim the same host and path, the older wins. A request is matched by host first (exact, then wildcard,
 then rules without a host), then by the longest path, with Exact before Prefix at equal length. Unmatched requests go to
@@ -9,67 +9,102 @@ Source: Kubernetes, "Ingress".
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.network.ingress import HTTPIngressPath, Ingress
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import nginx, rules
-from orchestr8.master.ingress.classic.certificates import host_owners
 from orchestr8.master.ingress.classic.nginx import Annotated
-from orchestr8.master.ingress.proxy.checks import rule_problem
+from orchestr8.master.ingress.classic.summaries import Summary, full_name
+from orchestr8.master.ingress.proxy.checks import REGEX_CHARS_MAX, TOO_MANY_REGEXES, rule_problem
 from orchestr8.master.ingress.proxy.frontends import CHALLENGE_PATH
-from orchestr8.master.ingress.proxy.pods import node_proxies
 from orchestr8.master.ingress.routes.model import (
     Canary,
-    Certificate,
     ClientCertificates,
-    HostPattern,
-    Listener,
     Match,
     Redirect,
     Rule,
     RuleBackend,
-    VirtualHost,
 )
-from orchestr8.master.state import cluster_settings
 from orchestr8.store.view import View
 
-_NOT_FOUND = Rule(backends=(RuleBackend(status=404),))
+_EVERY_PATH = Match(path=".*", path_type="Regex")
 
 
-@dataclass
-class _Site:
-    """The merged rules for one host.
-
-    ``paths`` maps (path, exact) to its rule and to the annotations that produced it. ``app_root`` precedes them.
-    """
+class HostRules(msgspec.Struct, frozen=True, kw_only=True, cache_hash=True):
+    """The rules of one host, in order. With ``redirect``, all plain HTTP requests are redirected to HTTPS."""
 
     since: str = ""
-    paths: dict[tuple[str, bool], tuple[Rule, Annotated]] = field(default_factory=dict)
-    app_root: Rule | None = None
+    rules: tuple[Rule, ...] = ()
     default: Rule | None = None
     redirect: bool = False
     passthrough: Rule | None = None
     client_certificates: ClientCertificates | None = None
 
 
-def full_name(ingress: Ingress) -> str:
-    return f"{ingress.metadata.namespace}/{ingress.metadata.name}"
+class MergedGroup(msgspec.Struct, frozen=True, kw_only=True):
+    """The result for one group of Ingresses.
+
+    ``fallbacks`` holds the default backends with their ranks; the lowest rank wins. ``problems`` and ``ignored`` hold
+    the messages for each Ingress.
+    """
+
+    hosts: dict[str, HostRules]
+    fallbacks: list[tuple[tuple[bool, float, str], Rule]]
+    problems: dict[str, tuple[str, ...]]
+    ignored: dict[str, tuple[str, ...]]
 
 
-class Sites:
-    """The rules of all hosts. Ordinary Ingresses must be added first, oldest first."""
+@dataclass
+class _Site:
+    """The rules of one host while they are being merged.
 
-    def __init__(self, view: View, requested: list[tuple[Ingress, Annotated]]) -> None:
-        self._view = view
-        self._owned = host_owners(ingress for ingress, _ in requested)
+    ``paths`` maps (path, exact) to its rule and to the annotations that produced it. ``app_root`` and
+    ``closed`` precede them.
+    """
+
+    since: str = ""
+    paths: dict[tuple[str, bool], tuple[Rule, Annotated]] = field(default_factory=dict)
+    app_root: Rule | None = None
+    closed: Rule | None = None
+    default: Rule | None = None
+    redirect: bool = False
+    passthrough: Rule | None = None
+    client_certificates: ClientCertificates | None = None
+
+
+def merge_group(view: View, group: Sequence[Summary], owned: Mapping[str, str], https: int) -> MergedGroup:
+    """Merge Ingresses, which must be sorted oldest first. ``owned`` holds the namespace that owns each host."""
+    requested = [(each.ingress, nginx.annotated(view, each.ingress)) for each in group]
+    ordinary = [(ingress, options) for ingress, options in requested if options.canary is None]
+    sites = _Sites(view, ordinary, owned, https)
+    problems = {full_name(ingress): [*sites.add(ingress, options)] for ingress, options in ordinary}
+    for ingress, options in requested:
+        if options.canary is not None:
+            problems[full_name(ingress)] = [*sites.add_canary(ingress, options, options.canary)]
+        else:
+            sites.add_www_aliases(ingress)
+    return MergedGroup(
+        hosts=dict(sites.hosts()),
+        fallbacks=sites.fallbacks,
+        problems={name: tuple(dict.fromkeys(texts)) for name, texts in problems.items() if texts},
+        ignored={full_name(ingress): options.ignored for ingress, options in requested if options.ignored},
+    )
+
+
+class _Sites:
+    def __init__(
+        self, view: View, requested: list[tuple[Ingress, Annotated]], owned: Mapping[str, str], https: int
+    ) -> None:
+        self._view, self._owned, self._https = view, owned, https
         self._sites: dict[str, _Site] = defaultdict(_Site)
-        self._fallbacks: list[tuple[bool, Rule]] = []
-        (_, self._http), (_, self._https) = node_proxies(cluster_settings.cluster_settings(view).spec.ingress).ports
+        self._regex_chars: Counter[str] = Counter()  # per Ingress
+        self.fallbacks: list[tuple[tuple[bool, float, str], Rule]] = []
         of_owners = [
             (host, ingress, options)
             for ingress, options in requested
@@ -90,7 +125,8 @@ class Sites:
             )
             default = rules.rule_of(self._view, namespace, ingress.spec.default_backend, options, Match(), "")
             yield from filter(None, [_backend_problem(default)])
-            self._fallbacks.append((bool(ingress.spec.rules), default))
+            rank = bool(ingress.spec.rules), ingress.metadata.created_seconds, full_name(ingress)
+            self.fallbacks.append((rank, default))
         for rule in ingress.spec.rules:
             host = (rule.host or "").lower()
             site, options = self._sites[host], requested
@@ -133,6 +169,14 @@ class Sites:
         if key in site.paths:
             return f"{host or 'any host'}{text or '/'} belongs to an older Ingress"
         match = rules.path_match(path, options, among_regexes=host in self._with_regexes)
+        self._regex_chars[full_name(ingress)] += len(match.path) if match.path_type == "Regex" else 0
+        if match.path_type == "Regex" and self._regex_chars[full_name(ingress)] > REGEX_CHARS_MAX:
+            # Another namespace must not be able to close the owner's host.
+            if not options.restrictions or self._owned[host] != ingress.metadata.namespace:
+                return f"{TOO_MANY_REGEXES}, so the last paths are not served: split the Ingress"
+            closed = Rule(matches=(_EVERY_PATH,), backends=(RuleBackend(),), namespace=ingress.metadata.namespace)
+            site.closed = closed  # the restricted requests must not reach an unrestricted path
+            return f"{TOO_MANY_REGEXES}, so the host's requests get a 503 response: split the Ingress"
         rule = rules.rule_of(self._view, ingress.metadata.namespace, path.backend, options, match, text)
         problem = rule_problem(rule)
         if problem and match.path_type == "Regex" and options.restrictions and rule_problem(Rule(matches=(match,))):
@@ -152,7 +196,7 @@ class Sites:
             options.redirect_with_tls
             and (
                 options.passthrough
-                or any(not tls.hosts or host in tls.hosts or _wildcard(host) in tls.hosts for tls in ingress.spec.tls)
+                or any(not tls.hosts or host in tls.hosts or wildcard_of(host) in tls.hosts for tls in ingress.spec.tls)
             )
         )
         return self._https if is_redirected else None
@@ -194,41 +238,25 @@ class Sites:
             paths[key] = rule, options
         return problem
 
-    def listeners(self, host_certificates: dict[str, tuple[Certificate, ...]]) -> Iterator[Listener]:
-        http, https = self._http, self._https
-        to_https = Rule(redirect=Redirect(status=308, scheme="https", port=https))
-        fallback = min(self._fallbacks, key=lambda each: each[0])[1] if self._fallbacks else None
-        for name in sorted({"", *self._owned}):
-            # A host that appears only under spec.tls is served by the rules that cover it.
-            site = next((self._sites[each] for each in (name, _wildcard(name), "") if each in self._sites), _Site())
-            host, owner = HostPattern(name, one_label=name.startswith("*.")), self._owned.get(name, "")
+    def hosts(self) -> Iterator[tuple[str, HostRules]]:
+        for name, site in self._sites.items():
             paths = [site.paths[key][0] for key in sorted(site.paths, key=lambda key: (-len(key[0]), not key[1]))]
-            paths, default = [*filter(None, [site.app_root]), *paths], site.default or fallback
-            if site.redirect:
-                paths = [replace(rule, https_port=https) for rule in paths]
-                default = replace(default or _NOT_FOUND, https_port=https)
-            secure = VirtualHost(host=host, rules=tuple(paths), default=default, since=site.since)
-            # A client certificate needs TLS up to this proxy, even if a trusted proxy in front of it reports HTTPS.
-            plain = secure if site.client_certificates is None else replace(secure, rules=(), default=to_https)
-            yield Listener(port=http, host=host, virtual_hosts=(plain,), namespace=owner)
-            if site.passthrough is not None:
-                passed = replace(secure, rules=(replace(site.passthrough, matches=(Match(),)),))
-                yield Listener(port=https, protocol="TLS", host=host, virtual_hosts=(passed,), namespace=owner)
-            else:
-                yield Listener(
-                    port=https,
-                    protocol="HTTPS",
-                    host=host,
-                    virtual_hosts=(secure,),
-                    certificates=host_certificates.get(name, ()),
+            yield (
+                name,
+                HostRules(
+                    since=site.since,
+                    rules=(*filter(None, [site.app_root, site.closed]), *paths),
+                    default=site.default,
+                    redirect=site.redirect,
+                    passthrough=site.passthrough,
                     client_certificates=site.client_certificates,
-                    namespace=owner,
-                )
+                ),
+            )
 
 
 def _backend_problem(rule: Rule) -> str:
     return rule.backends[0].problem if rule.backends else ""
 
 
-def _wildcard(host: str) -> str:
+def wildcard_of(host: str) -> str:
     return f"*.{host.partition('.')[2]}"

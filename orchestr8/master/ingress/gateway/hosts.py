@@ -11,9 +11,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.api.network.ingress import Ingress
-from orchestr8.master.ingress.classic.certificates import named_hosts
-from orchestr8.master.ingress.classic.routing import served_ingresses
+from orchestr8.master.ingress.classic.summaries import Summary, served
 from orchestr8.master.ingress.gateway.listeners import covering
 from orchestr8.master.ingress.gateway.objects import Parsed
 from orchestr8.master.ingress.gateway.survey import READ_KINDS, SurveyedGateway, survey
@@ -44,9 +42,7 @@ class HostClaims:
     def __init__(self, view: View) -> None:
         found = survey(view)
         is_enabled = cluster_settings.cluster_settings(view).spec.ingress.enabled
-        self._ingress_claims = theirs = _oldest(
-            _ingress_claims(served_ingresses(view) if is_enabled and found.gateways else ())
-        )
+        self._ingress_claims = theirs = _oldest(_ingress_claims(served(view) if is_enabled and found.gateways else ()))
         self._claims_by_gateway = {gateway: _oldest(_gateway_claims(gateway)) for gateway in found.placed}
         self._shared = found.shared
         ours = self._claims_by_gateway[found.shared] if found.shared else {}
@@ -83,11 +79,11 @@ def _oldest(claims: Iterable[tuple[str, Claim]]) -> Claims:
     return oldest
 
 
-def _ingress_claims(ingresses: Iterable[Ingress]) -> Iterator[tuple[str, Claim]]:
-    for ingress in ingresses:
-        meta = ingress.metadata
+def _ingress_claims(ingresses: Iterable[Summary]) -> Iterator[tuple[str, Claim]]:
+    for each in ingresses:
+        meta = each.ingress.metadata
         claim = Claim(meta.created_seconds, meta.namespace, f"Ingress {meta.namespace}/{meta.name}")
-        yield from ((host, claim) for host in named_hosts(ingress))
+        yield from ((host, claim) for host in each.claimed)
 
 
 def _gateway_claims(gateway: SurveyedGateway) -> Iterator[tuple[str, Claim]]:

@@ -11,9 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from orchestr8.master.ingress.classic import routing
-from orchestr8.master.ingress.classic.certificates import named_hosts
-from orchestr8.master.ingress.classic.sites import full_name
+from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.gateway.addresses import NO_PROXY, GatewayPlacement, requested_gateway_addresses
 from orchestr8.master.ingress.gateway.conditions import Fault
 from orchestr8.master.ingress.gateway.hosts import hosts
@@ -60,12 +58,10 @@ def taken_from_ingresses(view: View) -> dict[str, tuple[str, ...]]:
     """Return, for each Ingress (namespace/name), messages about the hosts that it lost to the Gateway."""
     won = hosts(view).won
     taken = {
-        full_name(ingress): tuple(
-            f"{host or 'any host'} belongs to {won[host].by}, which is older"
-            for host in dict.fromkeys(named_hosts(ingress))
-            if host in won
+        each.name: tuple(
+            f"{host or 'any host'} belongs to {won[host].by}, which is older" for host in each.claimed if host in won
         )
-        for ingress in (routing.served_ingresses(view) if won else ())
+        for each in (summaries.served(view) if won else ())
     }
     return {name: texts for name, texts in taken.items() if texts}
 

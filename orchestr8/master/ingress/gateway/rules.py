@@ -30,7 +30,7 @@ from orchestr8.master.ingress.gateway.objects import (
     RouteSpec,
     RouteTimeouts,
 )
-from orchestr8.master.ingress.proxy.checks import rule_problem
+from orchestr8.master.ingress.proxy.checks import REGEX_CHARS_MAX, TOO_MANY_REGEXES, rule_problem
 from orchestr8.master.ingress.proxy.haproxy import CONNECT_SECONDS
 from orchestr8.master.ingress.routes import model
 from orchestr8.master.ingress.routes.backends import service_backend
@@ -59,6 +59,9 @@ class RouteRules(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def route_rules(view: View, route: Parsed[RouteSpec], policies: BackendPolicies) -> RouteRules:
+    if sum(_regex_chars(match) for spec in route.spec.rules for match in _matches(spec)) > REGEX_CHARS_MAX:
+        refusal = Fault("UnsupportedValue", f"{TOO_MANY_REGEXES}: split the route")
+        return RouteRules(rules=(), services=frozenset(), unresolved=None, dropped=None, refusal=refusal)
     rules: list[model.Rule] = []
     unresolved: list[Fault] = []
     dropped: list[Fault] = []
@@ -93,6 +96,11 @@ def route_rules(view: View, route: Parsed[RouteSpec], policies: BackendPolicies)
         dropped=None if all_dropped else merge_faults(dropped),
         refusal=merge_faults(dropped) if all_dropped else None,
     )
+
+
+def _regex_chars(match: model.Match) -> int:
+    values = [each.value for each in (*match.headers, *match.query) if each.regex]
+    return sum(map(len, values)) + (len(match.path) if match.path_type == "Regex" else 0)
 
 
 def _backend(

@@ -11,8 +11,6 @@ from orchestr8.master.ingress.proxy.quoting import InvalidProxyValue
 from orchestr8.master.ingress.routes.model import Certificate
 from orchestr8.pki import user_certificates
 
-CACHED = 8192  # size of the per-rule caches; a change leaves most rules untouched
-
 
 def digest(text: str) -> str:
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:24]

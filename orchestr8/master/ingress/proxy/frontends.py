@@ -13,13 +13,15 @@ from functools import lru_cache
 from msgspec.structs import replace
 
 from orchestr8.master.ingress.proxy import backends, filters, forwarding, matches, quoting, server_names
-from orchestr8.master.ingress.proxy.files import CACHED, Files, section_text
+from orchestr8.master.ingress.proxy.files import Files, section_text
 from orchestr8.master.ingress.proxy.filters import REQUEST
 from orchestr8.master.ingress.routes import order
 from orchestr8.master.ingress.routes.model import (
+    CACHED,
     TRANSPORTS,
     HostPattern,
     Listener,
+    ListenerProtocol,
     Match,
     Pairs,
     Routes,
@@ -69,6 +71,7 @@ def port_sections(port: int, port_listeners: Sequence[Listener], routes: Routes,
         yield section_text(f"frontend https-{port}", [*_binds(port, f" {tls}", trusted, files), *https])
 
 
+@lru_cache(maxsize=CACHED)
 def _is_valid_host(host: HostPattern) -> bool:
     return not host.name or quoting.is_host(host.name)
 
@@ -94,21 +97,33 @@ def _http_lines(
     if scheme == "https":
         yield from _misdirected_lines(sites, files)
     yield f"{REQUEST} disable-l7-retry unless {{ method GET HEAD OPTIONS }}"
-    found = matches.Matches()
-    for number, site in enumerate(sites):
+    found = []
+    for site in sites:
         listener = site.listener
-        listener_key = Listener(port=listener.port, protocol=listener.protocol, public_port=listener.public_port)
-        for rank, (match, rule) in enumerate(site.steps if listener.protocol != "TLS" else ()):
-            backend, backend_files = _backend(rule, match, listener_key)
-            files.update(backend_files)
-            with contextlib.suppress(quoting.InvalidProxyValue):
-                found.add(number, rank, match, backend)
-                if rule.canary is not None:
-                    canary, canary_files = _backend(replace(rule, backends=(rule.canary.backend,)), match, listener_key)
-                    files.update(canary_files)
-                    for condition, is_canary in matches.canary_choices(rule, rule.canary, files):
-                        found.divert(number, rank, condition, canary if is_canary else backend)
-    yield from found.lines(files)
+        site_matches, site_files = _site_matches(site.steps, listener.port, listener.protocol, listener.public_port)
+        found.append(site_matches)
+        files.update(site_files)
+    yield from matches.backend_lines(found, files)
+
+
+@lru_cache(maxsize=CACHED)
+def _site_matches(
+    steps: tuple[tuple[Match, Rule], ...], port: int, protocol: ListenerProtocol, public_port: int | None
+) -> tuple[matches.SiteMatches, Files]:
+    """Return the matches of a site, and the sections and files that they need."""
+    found, files = matches.SiteMatches(), Files()
+    listener = Listener(port=port, protocol=protocol, public_port=public_port)
+    for rank, (match, rule) in enumerate(steps if protocol != "TLS" else ()):
+        backend, backend_files = _backend(rule, match, listener)
+        files.update(backend_files)
+        with contextlib.suppress(quoting.InvalidProxyValue):
+            found.add(rank, match, backend)
+            if rule.canary is not None:
+                canary, canary_files = _backend(replace(rule, backends=(rule.canary.backend,)), match, listener)
+                files.update(canary_files)
+                for condition, is_canary in matches.canary_choices(rule, rule.canary, files):
+                    found.divert(rank, condition, canary if is_canary else backend)
+    return found, files
 
 
 @lru_cache(maxsize=CACHED)

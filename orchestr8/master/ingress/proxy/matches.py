@@ -100,41 +100,45 @@ def _key(match: Match) -> str:
     return path + _END if match.path_type == "Exact" else path.rstrip("/") + "/"
 
 
-class Matches:
-    """The matches of one port. They must be added site by site, in rank order."""
+class SiteMatches:
+    """The matches of one site, which must be added in rank order. They do not depend on the site's number.
+
+    ``paths`` holds map entries. ``choices`` holds conditions, each with the value that it selects. ``diversions``
+    are choices that apply after all matches.
+    """
 
     def __init__(self) -> None:
-        self._paths: dict[str, str] = {}
-        self._acls: dict[str, str] = {}
-        self._lines: list[str] = []
-        self._diversions: list[str] = []
+        self.paths: dict[str, str] = {}
+        self.choices: list[tuple[list[str], str]] = []
+        self.diversions: list[tuple[list[str], str]] = []
 
-    def add(self, site: int, rank: int, match: Match, backend: str) -> None:
+    def add(self, rank: int, match: Match, backend: str) -> None:
         """Route the requests that ``match`` selects to ``backend``. Raises InvalidProxyValue."""
         is_plain = match.path_type != "Regex" and not (match.method or match.headers or match.query)
         # As a map key, a string prefix that ends with a dot could match the beginning of _END.
-        if is_plain and quoting.is_map_key(key := f"{site}{_key(match)}") and not key.endswith("."):
+        if is_plain and quoting.is_map_key(key := _key(match)) and not key.endswith("."):
             # The longest key wins in the map, so skip a key that is below a higher-ranked prefix.
-            if not any(key[: end + 1] in self._paths for end, char in enumerate(key) if char == "/"):
-                self._paths[key] = f"{rank}:{backend}"
+            if not any(key[: end + 1] in self.paths for end, char in enumerate(key) if char == "/"):
+                self.paths[key] = f"{rank}:{backend}"
             return
-        self._lines.append(self._line(site, rank, backend, [f"{_CHOSEN_RANK} gt {rank}", *conditions(match)]))
+        self.choices.append(([f"{_CHOSEN_RANK} gt {rank}", *conditions(match)], f"{rank}:{backend}"))
 
-    def divert(self, site: int, rank: int, condition: str, backend: str) -> None:
+    def divert(self, rank: int, condition: str, backend: str) -> None:
         """Send the requests that the match at ``rank`` has taken to another backend, if they meet the condition."""
-        self._diversions.append(self._line(site, rank, backend, [f"{_CHOSEN_RANK} eq {rank}", condition]))
+        self.diversions.append(([f"{_CHOSEN_RANK} eq {rank}", condition], f"{rank}:{backend}"))
 
-    def _line(self, site: int, rank: int, backend: str, required: list[str]) -> str:
-        names = [
-            self._acls.setdefault(each, f"c{len(self._acls)}") for each in (f"var(txn.site) -m str {site}", *required)
-        ]
-        return f"{REQUEST} set-var(txn.to) str({rank}:{backend}) if {' '.join(names)}"
 
-    def lines(self, files: Files) -> Iterator[str]:
-        paths = files.file("map", (f"{key} {value}" for key, value in self._paths.items()))
-        lookup = f"var(txn.site),concat(,txn.path,{_END}),map_beg({paths},{_LAST_RANK}:{UNMATCHED})"
-        yield f"{REQUEST} set-var(txn.to) {lookup}"
-        yield from (f"acl {name} {condition}" for condition, name in self._acls.items())
-        yield from self._lines
-        yield from self._diversions
-        yield "use_backend %[var(txn.to),field(2,:)]"
+def backend_lines(sites: Sequence[SiteMatches], files: Files) -> Iterator[str]:
+    """Yield the lines that select a request's backend. A site's number is its position in ``sites``."""
+    entries = [f"{number}{key} {value}" for number, site in enumerate(sites) for key, value in site.paths.items()]
+    lookup = f"var(txn.site),concat(,txn.path,{_END}),map_beg({files.file('map', entries)},{_LAST_RANK}:{UNMATCHED})"
+    yield f"{REQUEST} set-var(txn.to) {lookup}"
+    acls: dict[str, str] = {}
+    lines = []
+    for number, site in enumerate(sites):
+        for required, value in site.choices + site.diversions:
+            names = [acls.setdefault(each, f"c{len(acls)}") for each in (f"var(txn.site) -m str {number}", *required)]
+            lines.append(f"{REQUEST} set-var(txn.to) str({value}) if {' '.join(names)}")
+    yield from (f"acl {name} {condition}" for condition, name in acls.items())
+    yield from lines
+    yield "use_backend %[var(txn.to),field(2,:)]"

@@ -202,7 +202,8 @@ def regex(text: str) -> str:
         raise InvalidProxyValue(text, "is too large a regular expression")
     try:
         with warnings.catch_warnings(action="ignore"):
-            re.compile(text)
+            # Only parse it: compiling takes ten times as long for case-insensitive character classes.
+            re._parser.parse(text)  # type: ignore[attr-defined]
     except re.error as error:
         raise InvalidProxyValue(text, f"is not a valid regular expression: {error.msg}") from None
     return _quoted(f"{_REGEX_STEPS}^(?s:{text})\\z")

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.machinery import selectors
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServicePort
 from orchestr8.master.ingress import classic as names
@@ -120,10 +121,11 @@ def _port(service: Service, requested: int | str, protocol: str) -> ServicePort 
 
 
 def _ready_endpoints(view: View, service: Service, port: ServicePort) -> tuple[tuple[str, int], ...]:
+    selector = selectors.from_labels({SERVICE_NAME: service.metadata.name})
     found = {
         (address, target.number)
-        for part in view.list(EndpointSlice, service.metadata.namespace)
-        if part.metadata.labels.get(SERVICE_NAME) == service.metadata.name and part.address_type != "FQDN"
+        for part in view.matching(EndpointSlice, service.metadata.namespace, selector)
+        if part.address_type != "FQDN"
         for target in part.ports
         if target.number and (target.name or "") == (port.name or "")
         for endpoint in part.endpoints

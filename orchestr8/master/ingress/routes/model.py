@@ -13,12 +13,14 @@ from typing import Literal
 
 import msgspec
 
+CACHED = 16_384  # size of the caches for each rule or host; a change leaves most of them untouched
 Pairs = tuple[tuple[str, str], ...]
+ListenerProtocol = Literal["HTTP", "HTTPS", "TLS", "TCP"]
 # Listeners whose protocols have the same transport can share a port.
 TRANSPORTS = {"HTTP": "HTTP", "HTTPS": "TLS", "TLS": "TLS", "TCP": "TCP"}
 
 
-class _Part(msgspec.Struct, frozen=True, kw_only=True):
+class _Part(msgspec.Struct, frozen=True, kw_only=True, cache_hash=True):
     pass
 
 
@@ -248,7 +250,7 @@ class Listener(_Part, frozen=True, kw_only=True):
     """
 
     port: int
-    protocol: Literal["HTTP", "HTTPS", "TLS", "TCP"] = "HTTP"
+    protocol: ListenerProtocol = "HTTP"
     host: HostPattern = HostPattern()
     virtual_hosts: tuple[VirtualHost, ...] = ()
     certificates: tuple[Certificate, ...] = ()

@@ -10,16 +10,17 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 
 import msgspec
 
-from orchestr8.master.ingress.routes.model import HostPattern, Listener, Match, Rule, VirtualHost
+from orchestr8.master.ingress.routes.model import CACHED, HostPattern, Listener, Match, Rule, VirtualHost
 
 _PATH_RANKS = {"Exact": 0, "Regex": 1, "Prefix": 2, "StringPrefix": 2}
 _EVERYTHING = Match()
 
 
-class Site(msgspec.Struct, frozen=True, kw_only=True):
+class Site(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The routing for names under ``host`` that no more specific site serves. The first match in ``steps`` wins."""
 
     host: HostPattern
@@ -51,21 +52,35 @@ def by_host(listeners: Iterable[Listener]) -> dict[HostPattern, Listener]:
 
 
 def listener_for(host: HostPattern, listeners: dict[HostPattern, Listener]) -> Listener | None:
-    return next((listeners[each] for each in covering(host) if each in listeners), None)
+    return listeners.get(host) or next((listeners[each] for each in covering(host) if each in listeners), None)
 
 
 def sites(listeners: dict[HostPattern, Listener]) -> list[Site]:
     """Return a site for each host of the port's listeners and their virtual hosts."""
-    virtual: dict[tuple[HostPattern, HostPattern], list[VirtualHost]] = defaultdict(list)
-    for listener in listeners.values():
-        for each in listener.virtual_hosts:
-            virtual[listener.host, each.host].append(each)
+    hosts = [*listeners, *(each.host for listener in listeners.values() for each in listener.virtual_hosts)]
     found = []
-    for host in dict.fromkeys([*listeners, *(host for _, host in virtual)]):
+    indexes: dict[int, dict[HostPattern, list[VirtualHost]]] = {}
+    for host in dict.fromkeys(hosts):
         if (owner := listener_for(host, listeners)) is not None:
-            tried = (each for wider in covering(host) for each in virtual.get((owner.host, wider), ()))
-            found.append(Site(host=host, listener=owner, steps=tuple(_steps(tried))))
+            tried = owner.virtual_hosts
+            if len(tried) != 1 or tried[0].host != host:  # the common case needs no search
+                if id(owner) not in indexes:
+                    indexes[id(owner)] = _index_by_host(owner)
+                tried = tuple(each for wider in covering(host) for each in indexes[id(owner)].get(wider, ()))
+            found.append(Site(host=host, listener=owner, steps=_cached_steps(tried)))
     return found
+
+
+def _index_by_host(listener: Listener) -> dict[HostPattern, list[VirtualHost]]:
+    index = defaultdict(list)
+    for each in listener.virtual_hosts:
+        index[each.host].append(each)
+    return index
+
+
+@lru_cache(maxsize=CACHED)
+def _cached_steps(virtual_hosts: tuple[VirtualHost, ...]) -> tuple[tuple[Match, Rule], ...]:
+    return tuple(_steps(virtual_hosts))
 
 
 def _steps(virtual_hosts: Iterable[VirtualHost]) -> Iterator[tuple[Match, Rule]]:

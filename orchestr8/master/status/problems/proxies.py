@@ -16,7 +16,7 @@ import msgspec
 from orchestr8.api.network.ingress import IngressClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.ingress.classic import CONTROLLER, controller, routing
-from orchestr8.master.ingress.classic.sites import full_name
+from orchestr8.master.ingress.classic.summaries import full_name
 from orchestr8.master.ingress.gateway import addresses, hosts
 from orchestr8.master.ingress.gateway.survey import survey
 from orchestr8.master.ingress.proxy import pods, secret

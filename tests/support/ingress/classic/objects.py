@@ -19,12 +19,16 @@ NOW = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC)
 
 def view_of(*objects: dict[str, Any]) -> View:
     state = State(kinds.LEVEL)
+    put(state, *objects)
+    return state.view()
+
+
+def put(state: State, *objects: dict[str, Any]) -> None:
     for value in objects:
         obj = apply_defaults(codec.from_builtins(value["kind"], value))
         key = Key(obj.kind, obj.metadata.namespace or "", obj.metadata.name)
         (result,) = state.apply(encode_batch([Txn("", (), (Put(key, codec.encode(obj)),))]))
         assert not result.error, result
-    return state.view()
 
 
 def ingress(

@@ -115,6 +115,17 @@ def test_restricted_regex_path_applies_if_another_ingress_enables_regexes_for_th
     assert [ask(path).status for path in ("/shop/admin", "/shop")] == [403, 200]
 
 
+@pytest.mark.parametrize(
+    ("guard", "statuses"), [({}, [200, 404]), ({"haproxy.org/deny-list": "192.0.2.1"}, [503, 503])]
+)
+def test_regexes_over_the_limit_are_reported_and_close_the_host_if_restricted(serve, guard, statuses):
+    paths = [f"/{number}/" + "x" * 400 for number in range(1000)]
+    rules = [("h.com", "ImplementationSpecific", path, "a:80") for path in paths]
+    view = view_of(settings(), ingress("web", *rules, annotations={f"{NGINX}use-regex": "true", **guard}), A)
+    assert [serve(view).ask(HTTP, "h.com", path).status for path in (paths[0], paths[-1])] == statuses
+    assert "exceed the limit of 16384 characters" in reported(view)["ingress shop/web"]
+
+
 def test_restriction_on_a_service_closes_its_routes(serve):
     guarded = {**B, "metadata": {**B["metadata"], "annotations": {"haproxy.org/allow-list": "192.0.2.1"}}}
     view = view_of(settings(), web({}, target="b:80"), guarded)

@@ -205,3 +205,9 @@ def test_misdirected_request_gets_421(lab):
     assert by("one.test") == "421 421 v1 421 421"
     assert by("b.x.test") == "421 421 421 v1 421"
     assert by("in.x.test") == "421 421 421 421 v1"
+
+
+def test_route_with_too_many_regex_characters_is_not_accepted(lab):
+    matches = [{"path": {"type": "RegularExpression", "value": f"/{number}" + "x" * 1000}} for number in range(17)]
+    lab.apply(gateway(), route(rule("v1", *matches)))
+    assert lab.parents()[0]["Accepted"] == "not UnsupportedValue"

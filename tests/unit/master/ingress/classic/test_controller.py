@@ -19,6 +19,7 @@ from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Update, UpdateStatus
 from orchestr8.store.view import Change
+from tests.support.ingress.classic.annotated import endpoints
 from tests.support.ingress.classic.objects import NOW, ingress, node, service, settings, view_of
 
 WEB = ingress("web", ("h.com", "Prefix", "/", "a:80"))
@@ -168,8 +169,8 @@ def test_node_without_haproxy_gets_no_proxy_and_is_reported() -> None:
 
 def test_endpoint_changes_matter_only_when_the_proxy_connects_to_pods() -> None:
     def wakes(*objects: dict[str, Any]) -> bool:
-        change = Change(1, Key("EndpointSlice", "shop", "any-name"), None, None)
-        return bool(list(controller.affected(change, view_of(*objects))))
+        view, key = view_of(endpoints("a", "10.70.1.2"), *objects), Key("EndpointSlice", "shop", "a-1")
+        return bool(list(controller.affected(Change(1, key, None, view.stored(*key)), view)))
 
     sticky = ingress(
         "web", ("h.com", "Prefix", "/", "a:80"), annotations={"nginx.ingress.kubernetes.io/affinity": "cookie"}

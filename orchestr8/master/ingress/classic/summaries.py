@@ -1,0 +1,89 @@
+"""Summarize each Ingress once per version, so that a pass over thousands of unchanged Ingresses is cheap. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from operator import attrgetter
+
+import msgspec
+
+from orchestr8.api.network.ingress import OLD_CLASS, Ingress, IngressClass
+from orchestr8.master.ingress import classic as names
+from orchestr8.master.ingress.classic import nginx
+from orchestr8.master.ingress.classic.canaries import is_canary
+from orchestr8.store.view import View
+
+KINDS = frozenset({"Ingress", "IngressClass"})
+
+
+class Summary(msgspec.Struct, frozen=True, kw_only=True, eq=False):
+    """One version of an Ingress. It compares by identity.
+
+    ``claimed`` holds the hosts that it owns unless an older Ingress does, and ``routed`` the hosts whose rules it can
+    affect. ``references`` holds the kind, namespace and name of its Secrets and Services, and the same for the
+    EndpointSlices of a Service whose pods the proxy connects to.
+    """
+
+    ingress: Ingress
+    name: str
+    age: tuple[float, str]
+    class_name: str | None
+    is_canary: bool
+    claimed: tuple[str, ...]
+    routed: tuple[str, ...]
+    references: tuple[tuple[str, str, str], ...]
+
+
+# The summaries of the latest pass, by the id of their Ingress. A summary keeps its Ingress, and thus that id, alive.
+_latest: dict[int, Summary] = {}
+
+
+def full_name(ingress: Ingress) -> str:
+    return f"{ingress.metadata.namespace}/{ingress.metadata.name}"
+
+
+def served(view: View) -> list[Summary]:
+    """Return the Ingresses that have one of our classes or no class, oldest first."""
+    return view.derived(KINDS, _served)
+
+
+def host_owners(summaries: Iterable[Summary]) -> dict[str, str]:
+    """Return host -> owning namespace; "" is the catch-all host. ``summaries`` must be sorted oldest first."""
+    return {host: each.ingress.metadata.namespace for each in reversed(list(summaries)) for host in each.claimed}
+
+
+def _served(view: View) -> list[Summary]:
+    current = {id(each): _latest.get(id(each)) or _summarize(each) for each in view.list(Ingress)}
+    _latest.clear()
+    _latest.update(current)
+    ours = {None, *(each.metadata.name for each in view.list(IngressClass) if each.spec.controller == names.CONTROLLER)}
+    live = (
+        each for each in current.values() if each.class_name in ours and not each.ingress.metadata.deletion_timestamp
+    )
+    return sorted(live, key=attrgetter("age"))
+
+
+def _summarize(ingress: Ingress) -> Summary:
+    meta, spec, name = ingress.metadata, ingress.spec, full_name(ingress)
+    routed = [*((rule.host or "").lower() for rule in spec.rules), *nginx.www_aliases(ingress)]
+    claimed = [
+        *routed,
+        *(host.lower() for tls in spec.tls for host in tls.hosts),
+        *([""] if spec.default_backend else []),
+    ]
+    backends = [spec.default_backend, *(path.backend for rule in spec.rules if rule.http for path in rule.http.paths)]
+    services = {each.service.name for each in backends if each is not None and each.service is not None}
+    secrets = {*(tls.secret_name or "" for tls in spec.tls), *nginx.secret_names(ingress)}
+    # A canary inherits the session affinity of its main Ingress.
+    dialled = services if nginx.dials_pods(ingress) or is_canary(ingress) else ()
+    by_kind = (("Secret", secrets), ("Service", services), ("EndpointSlice", dialled))
+    return Summary(
+        ingress=ingress,
+        name=name,
+        age=(meta.created_seconds, name),
+        class_name=meta.annotations.get(OLD_CLASS) if spec.ingress_class_name is None else spec.ingress_class_name,
+        is_canary=is_canary(ingress),
+        claimed=() if is_canary(ingress) else tuple(dict.fromkeys(claimed)),
+        routed=tuple(dict.fromkeys(routed)),
+        references=tuple((kind, meta.namespace, each) for kind, named in by_kind for each in named),
+    )
