@@ -21,6 +21,7 @@ PROXIES = "/api/v1/namespaces/kube-system/pods?labelSelector=orchestr8.io%2Fingr
 @pytest.fixture(scope="package")
 def ingress_on(shared_cluster: Cluster) -> Iterator[Cluster]:
     api = shared_cluster.api
+    until("the leader has created the settings", lambda: api.items(SETTINGS), holds=bool)
     shared_cluster.cli(
         "patch", "clustersettings", "cluster", "--type=merge", "-p", '{"spec":{"ingress":{"enabled":true}}}'
     )
