@@ -13,11 +13,6 @@ PREFIX = "nginx.ingress.kubernetes.io/"
 _UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
 
 
-def short_name(key: str) -> str:
-    """Return the name of the ingress-nginx annotation with the same meaning as ``key``, or ""."""
-    return key.removeprefix(PREFIX) if key.startswith(PREFIX) else guards.nginx_equivalent(key)
-
-
 class AnnotationReader:
     """Reader for the annotations of one Ingress, by their short ingress-nginx name.
 
@@ -32,7 +27,7 @@ class AnnotationReader:
         self.closed, self.closes_host = "", False
         self._keys: dict[str, str] = {}
         for key, text in sorted(ingress.metadata.annotations.items()):
-            name = short_name(key)
+            name = key.removeprefix(PREFIX) if key.startswith(PREFIX) else guards.nginx_equivalent(key)
             if not name and guards.is_for_a_controller(key):
                 name = key
             if name in self.unread and self.unread[name].strip() != text.strip():

@@ -26,7 +26,7 @@ from orchestr8.api.network.ingress import (
     IngressStatus,
 )
 from orchestr8.api.network.reservations import API_SERVICE
-from orchestr8.api.network.service import SERVICE_NAME, Service
+from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
 from orchestr8.master.ingress import classic as names
@@ -118,7 +118,7 @@ def affected(change: Change, view: View) -> Iterator[Key]:
     elif (
         (namespace == names.NAMESPACE and name in _GENERATED_NAMES)
         or (namespace, name) == API_SERVICE  # ExternalName backends must not point to its addresses
-        or (kind in ("EndpointSlice", "Secret", "Service") and _is_referenced(change, view))
+        or (kind in ("EndpointSlice", "Secret", "Service") and _may_be_referenced(change, view))
     ):
         yield _ALL
 
@@ -132,23 +132,32 @@ def all_keys(view: View) -> Iterable[Key]:
     return (_ALL,)
 
 
-def _is_referenced(change: Change, view: View) -> bool:
-    kind, namespace, name = change.key
+def _may_be_referenced(change: Change, view: View) -> bool:
+    """Return whether an Ingress may read the changed object.
+
+    An exact answer would need a pass over all Ingresses for each change. An unnecessary reconcile is cheaper, because
+    reconciles are batched and reuse their results. Only endpoints change often enough to justify that pass.
+    """
+    kind, namespace, _ = change.key
     if not view.count("Ingress", namespace):
         return False
-    references = view.derived(summaries.KINDS, _references)
     if kind != "EndpointSlice":
-        return (kind, namespace, name) in references
-    services = {side.obj.metadata.labels.get(SERVICE_NAME, "") for side in (change.before, change.after) if side}
+        return True
+    sides = [side.obj for side in (change.before, change.after) if side is not None]
+    services = {
+        each.metadata.labels.get(SERVICE_NAME, "")
+        for each in sides
+        if isinstance(each, EndpointSlice) and each.endpoints
+    }
     return any(
-        (kind, namespace, each) in references
-        or (("Service", namespace, each) in references and _is_headless(view.get(Service, namespace, each)))
+        _is_headless(view.get(Service, namespace, each))
+        or (namespace, each) in view.derived(summaries.KINDS, _dialled_services)
         for each in services
     )
 
 
-def _references(view: View) -> frozenset[tuple[str, str, str]]:
-    return frozenset(chain.from_iterable(each.references for each in summaries.served(view)))
+def _dialled_services(view: View) -> frozenset[tuple[str, str]]:
+    return frozenset(chain.from_iterable(each.dialled for each in summaries.served(view)))
 
 
 def _is_headless(service: Service | None) -> bool:

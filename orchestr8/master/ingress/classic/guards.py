@@ -39,7 +39,8 @@ _SNIPPET_NAME = re.compile(r"snippets?$|^config-(?:backend|frontend|proxy)")
 _OFF = ("", "false", "off", "none")
 _PUBLIC_ENTRY_POINTS = frozenset({"web", "websecure", "http", "https"})  # Traefik's usual names for ports 80 and 443
 
-_STRING_OR_COMMENT = re.compile(r""""(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'|(?<!\S)#[^\n]*""", re.DOTALL)
+# As in nginx, a quote or # is special only at the beginning of a word.
+_STRING_OR_COMMENT = re.compile(r"""(?<![^\s(;{}])(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'|#[^\n]*)""", re.DOTALL)
 _HARMLESS_DIRECTIVE = re.compile(
     r"(?:more_(?:set|clear)|proxy|grpc|fastcgi|gzip|brotli|client|keepalive|sub_filter|large_client|http2|send)\w*"
     r"|add_header|expires|etag|charset|default_type|server_tokens|chunked_transfer_encoding|underscores_in_headers"

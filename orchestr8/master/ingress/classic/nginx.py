@@ -13,7 +13,7 @@ import re
 import msgspec
 
 from orchestr8.api.network.ingress import OLD_CLASS, Ingress
-from orchestr8.master.ingress.classic.annotation_reader import PREFIX, AnnotationReader, short_name
+from orchestr8.master.ingress.classic.annotation_reader import PREFIX, AnnotationReader
 from orchestr8.master.ingress.classic.canaries import read_canary
 from orchestr8.master.ingress.proxy import quoting
 from orchestr8.master.ingress.proxy.checks import rule_problem
@@ -34,7 +34,6 @@ from orchestr8.master.ingress.routes.model import (
 from orchestr8.store.view import View
 
 _NGINX_CLASS = "nginx"
-_SECRETS = ("auth-secret", "auth-tls-secret")
 _NETWORKS = ("whitelist-source-range", "allowlist-source-range", "denylist-source-range")
 _PROTOCOLS = ("HTTP", "AUTO_HTTP", "HTTPS", "GRPC", "GRPCS")
 _FIXED_SETTINGS = {
@@ -84,11 +83,6 @@ class Annotated(msgspec.Struct, frozen=True, kw_only=True):
 
 def dials_pods(ingress: Ingress) -> bool:
     return any(PREFIX + name in ingress.metadata.annotations for name in ("affinity", "upstream-hash-by"))
-
-
-def secret_names(ingress: Ingress) -> list[str]:
-    annotations = ingress.metadata.annotations.items()
-    return [text.strip().rpartition("/")[2] for key, text in annotations if short_name(key) in _SECRETS]
 
 
 def www_aliases(ingress: Ingress) -> dict[str, str]:

@@ -17,7 +17,7 @@ from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.classic.certificates import certificates
 from orchestr8.master.ingress.classic.recording_view import Reads, RecordingView
 from orchestr8.master.ingress.classic.sites import HostRules, MergedGroup, merge_group, wildcard_of
-from orchestr8.master.ingress.classic.summaries import Summary
+from orchestr8.master.ingress.classic.summaries import IngressSummary
 from orchestr8.master.ingress.proxy.pods import node_proxies
 from orchestr8.master.ingress.routes.model import (
     CACHED,
@@ -90,7 +90,9 @@ def _merge_ingresses(view: View) -> IngressRoutes:
     )
 
 
-def _merged_groups(view: View, served: Sequence[Summary], owned: Mapping[str, str], https: int) -> list[MergedGroup]:
+def _merged_groups(
+    view: View, served: Sequence[IngressSummary], owned: Mapping[str, str], https: int
+) -> list[MergedGroup]:
     current: dict[tuple[object, ...], tuple[Reads, MergedGroup]] = {}
     for group in _groups(served):
         key = (https, *group, *[owned.get(host) for each in group for host in each.routed])
@@ -104,7 +106,7 @@ def _merged_groups(view: View, served: Sequence[Summary], owned: Mapping[str, st
     return [merged for _, merged in current.values()]
 
 
-def _groups(served: Sequence[Summary]) -> list[list[Summary]]:
+def _groups(served: Sequence[IngressSummary]) -> list[list[IngressSummary]]:
     """Return the sets of Ingresses that are connected by shared hosts, each sorted like ``served``."""
     parents = list(range(len(served)))  # a union-find forest
     first_with_host: dict[str, int] = {}
@@ -119,7 +121,7 @@ def _groups(served: Sequence[Summary]) -> list[list[Summary]]:
         for host in each.routed:
             if (first := first_with_host.setdefault(host, index)) != index:
                 parents[root(index)] = root(first)
-    groups: dict[int, list[Summary]] = {}
+    groups: dict[int, list[IngressSummary]] = {}
     for index, each in enumerate(served):
         groups.setdefault(root(index), []).append(each)
     return list(groups.values())

@@ -20,7 +20,7 @@ from orchestr8.api.network.ingress import HTTPIngressPath, Ingress
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import nginx, rules
 from orchestr8.master.ingress.classic.nginx import Annotated
-from orchestr8.master.ingress.classic.summaries import Summary, full_name
+from orchestr8.master.ingress.classic.summaries import IngressSummary, full_name
 from orchestr8.master.ingress.proxy.checks import REGEX_CHARS_MAX, TOO_MANY_REGEXES, rule_problem
 from orchestr8.master.ingress.proxy.frontends import CHALLENGE_PATH
 from orchestr8.master.ingress.routes.model import (
@@ -78,7 +78,7 @@ class _Site:
     client_certificates: ClientCertificates | None = None
 
 
-def merge_group(view: View, group: Sequence[Summary], owned: Mapping[str, str], https: int) -> MergedGroup:
+def merge_group(view: View, group: Sequence[IngressSummary], owned: Mapping[str, str], https: int) -> MergedGroup:
     """Merge Ingresses, which must be sorted oldest first. ``owned`` holds the namespace that owns each host."""
     requested = [(each.ingress, nginx.annotated(view, each.ingress)) for each in group]
     ordinary = [(ingress, options) for ingress, options in requested if options.canary is None]

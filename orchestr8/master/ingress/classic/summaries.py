@@ -16,12 +16,11 @@ from orchestr8.store.view import View
 KINDS = frozenset({"Ingress", "IngressClass"})
 
 
-class Summary(msgspec.Struct, frozen=True, kw_only=True, eq=False):
+class IngressSummary(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     """One version of an Ingress. It compares by identity.
 
     ``claimed`` holds the hosts that it owns unless an older Ingress does, and ``routed`` the hosts whose rules it can
-    affect. ``references`` holds the kind, namespace and name of its Secrets and Services, and the same for the
-    EndpointSlices of a Service whose pods the proxy connects to.
+    affect. ``dialled`` holds the namespace and name of each Service whose pods the proxy may connect to directly.
     """
 
     ingress: Ingress
@@ -31,28 +30,28 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     is_canary: bool
     claimed: tuple[str, ...]
     routed: tuple[str, ...]
-    references: tuple[tuple[str, str, str], ...]
+    dialled: tuple[tuple[str, str], ...]
 
 
 # The summaries of the latest pass, by the id of their Ingress. A summary keeps its Ingress, and thus that id, alive.
-_latest: dict[int, Summary] = {}
+_latest: dict[int, IngressSummary] = {}
 
 
 def full_name(ingress: Ingress) -> str:
     return f"{ingress.metadata.namespace}/{ingress.metadata.name}"
 
 
-def served(view: View) -> list[Summary]:
+def served(view: View) -> list[IngressSummary]:
     """Return the Ingresses that have one of our classes or no class, oldest first."""
     return view.derived(KINDS, _served)
 
 
-def host_owners(summaries: Iterable[Summary]) -> dict[str, str]:
+def host_owners(summaries: Iterable[IngressSummary]) -> dict[str, str]:
     """Return host -> owning namespace; "" is the catch-all host. ``summaries`` must be sorted oldest first."""
     return {host: each.ingress.metadata.namespace for each in reversed(list(summaries)) for host in each.claimed}
 
 
-def _served(view: View) -> list[Summary]:
+def _served(view: View) -> list[IngressSummary]:
     current = {id(each): _latest.get(id(each)) or _summarize(each) for each in view.list(Ingress)}
     _latest.clear()
     _latest.update(current)
@@ -63,7 +62,7 @@ def _served(view: View) -> list[Summary]:
     return sorted(live, key=attrgetter("age"))
 
 
-def _summarize(ingress: Ingress) -> Summary:
+def _summarize(ingress: Ingress) -> IngressSummary:
     meta, spec, name = ingress.metadata, ingress.spec, full_name(ingress)
     routed = [*((rule.host or "").lower() for rule in spec.rules), *nginx.www_aliases(ingress)]
     claimed = [
@@ -73,11 +72,9 @@ def _summarize(ingress: Ingress) -> Summary:
     ]
     backends = [spec.default_backend, *(path.backend for rule in spec.rules if rule.http for path in rule.http.paths)]
     services = {each.service.name for each in backends if each is not None and each.service is not None}
-    secrets = {*(tls.secret_name or "" for tls in spec.tls), *nginx.secret_names(ingress)}
     # A canary inherits the session affinity of its main Ingress.
     dialled = services if nginx.dials_pods(ingress) or is_canary(ingress) else ()
-    by_kind = (("Secret", secrets), ("Service", services), ("EndpointSlice", dialled))
-    return Summary(
+    return IngressSummary(
         ingress=ingress,
         name=name,
         age=(meta.created_seconds, name),
@@ -85,5 +82,5 @@ def _summarize(ingress: Ingress) -> Summary:
         is_canary=is_canary(ingress),
         claimed=() if is_canary(ingress) else tuple(dict.fromkeys(claimed)),
         routed=tuple(dict.fromkeys(routed)),
-        references=tuple((kind, meta.namespace, each) for kind, named in by_kind for each in named),
+        dialled=tuple((meta.namespace, each) for each in dialled),
     )

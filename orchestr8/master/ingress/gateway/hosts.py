@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from orchestr8.master.ingress.classic.summaries import Summary, served
+from orchestr8.master.ingress.classic.summaries import IngressSummary, served
 from orchestr8.master.ingress.gateway.listeners import covering
 from orchestr8.master.ingress.gateway.objects import Parsed
 from orchestr8.master.ingress.gateway.survey import READ_KINDS, SurveyedGateway, survey
@@ -79,7 +79,7 @@ def _oldest(claims: Iterable[tuple[str, Claim]]) -> Claims:
     return oldest
 
 
-def _ingress_claims(ingresses: Iterable[Summary]) -> Iterator[tuple[str, Claim]]:
+def _ingress_claims(ingresses: Iterable[IngressSummary]) -> Iterator[tuple[str, Claim]]:
     for each in ingresses:
         meta = each.ingress.metadata
         claim = Claim(meta.created_seconds, meta.namespace, f"Ingress {meta.namespace}/{meta.name}")

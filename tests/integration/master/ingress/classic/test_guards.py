@@ -46,6 +46,7 @@ CLOSED = [
     {"alb.ingress.kubernetes.io/scheme": "internal"},
     {SNIPPET: "allow 192.0.2.1; deny all;"},
     {SNIPPET: 'add_header a "#"; deny all;'},
+    {SNIPPET: "add_header a it's; deny all; add_header b it's;"},
     {SNIPPET: "auth_request /sso;"},
     {SNIPPET: "access_by_lua_block { ngx.exit(403) }"},
     {SNIPPET: "if ($request_method != GET) { return 405; }"},
