@@ -1,0 +1,1 @@
+"""One module for each parser. Each defines ``TARGET``, and none imports Atheris."""
