@@ -23,6 +23,8 @@ _MINUTE: Final = timedelta(minutes=1)
 _DAY: Final = timedelta(days=1)
 _MAX_CLOCK_CHANGE: Final = timedelta(hours=3)  # the largest clock change in any time zone
 _SEARCH_HORIZON: Final = 8 * 366 * _DAY + _DAY  # leap days can be eight years apart
+_MAX_CHARS: Final = 4_096  # a schedule that lists every value of every field has about 400
+_MAX_PERIOD_HOURS: Final = 2_562_047  # about 292 years, the longest duration that Kubernetes can parse
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _WEEKDAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 _MACROS = {
@@ -108,6 +110,8 @@ class Schedule(msgspec.Struct, frozen=True):
 @lru_cache(maxsize=1024)
 def parse(text: str) -> Schedule:
     """Parse a schedule. Raises ValueError that names the invalid field and its allowed values."""
+    if len(text) > _MAX_CHARS:
+        raise ValueError(f"a schedule may have at most {_MAX_CHARS} characters: use ranges such as 1-5 or */10")
     if text.startswith(("TZ=", "CRON_TZ=")):
         raise ValueError("the schedule must not contain a time zone: use timeZone")
     if text.startswith("@every "):
@@ -145,7 +149,10 @@ def zone(name: str | None) -> tzinfo:
 
 def _parse_period(text: str) -> timedelta:
     """Parse an @every period. The minimum is one minute, because Jobs are named after their minute."""
-    return max(timedelta(seconds=int(durations.parse_seconds(text))), _MINUTE)
+    seconds = durations.parse_seconds(text)
+    if seconds // 3_600 > _MAX_PERIOD_HOURS:
+        raise ValueError(f"the interval of @every is too long: use at most {_MAX_PERIOD_HOURS}h")
+    return max(timedelta(seconds=int(seconds)), _MINUTE)
 
 
 def _parse_field(name: str, text: str, allowed: range, names: tuple[str, ...] = ()) -> tuple[int, ...]:

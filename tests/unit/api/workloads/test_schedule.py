@@ -41,6 +41,7 @@ def at(text: str) -> datetime:
         ("@yearly", "2026-01-05T10:00:00", "2027-01-01T00:00:00"),
         ("@every 30s", "2026-01-05T01:00:00", "2026-01-05T01:01:00"),
         ("@every 90.5s", "2026-01-05T01:00:00", "2026-01-05T01:01:30"),
+        ("@every 2562047h", "2026-01-05T01:00:00", "2262-04-11T23:00:00"),
         ("@every 90m", "2026-01-05T01:00:00", "2026-01-05T01:30:00"),
         ("0 0 31 2 *", "2026-01-05T10:00:00", None),
     ],
@@ -78,6 +79,9 @@ def test_runs_around_daylight_saving_changes(text: str, after: str, run: str) ->
         ("٣ * * * *", "minute: '٣' is not between 0 and 59"),
         ("@often", "'@often' is not a known macro: use @yearly"),
         ("@every now", "is not a duration"),
+        ("@every 99999999h", "use at most 2562047h"),
+        pytest.param("@every " + "999999999h" * 30, "use at most 2562047h", id="sum-of-intervals"),
+        pytest.param("0-59," * 1_000 + "0 * * * *", "at most 4096 characters", id="long-list"),
         ("TZ=UTC 0 0 * * *", "use timeZone"),
     ],
 )
