@@ -5,28 +5,26 @@ optionally the object that it is bound to, in Kubernetes' format ("Managing Serv
 accepts such a token must also check that these objects still exist (master/access/service_accounts.py). Every token
 expires at its ``exp``.
 
-The signature is ES256, with the key that every master has. Only one algorithm, only the cluster's keys and only a
-bounded length are accepted, so nothing in a token can influence how it is verified. Third parties verify tokens with
-``key_set`` (RFC 7517).
+PyJWT parses, signs and verifies the tokens. The signature is ES256, with the key that every master has. Only one
+algorithm, only the cluster's keys and only a bounded length are accepted, so nothing in a token can influence how it is
+verified. Third parties verify tokens with ``key_set`` (RFC 7517).
 """
 
 from __future__ import annotations
 
-import base64
 import datetime as dt
 import hashlib
 from contextlib import suppress
 from typing import Any, TypeVar
 
+import jwt
 import msgspec
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 from cryptography.x509 import Certificate
 
 from orchestr8.errors import Unauthenticated
-from orchestr8.pki.ca import P256_BYTES, Authority, PublicKey, base64url, public_jwk, sign_es256
+from orchestr8.pki.ca import Authority, PublicKey, base64url, public_jwk
 
 TOKEN_CHARS_MAX = 4_096
 ALGORITHM = "ES256"
@@ -34,38 +32,24 @@ NOT_OURS = "the bearer token was not issued by this cluster"
 
 Claims = TypeVar("Claims")
 
-
-class _Header(msgspec.Struct, frozen=True):
-    """A token's header. ``kid`` lets a verifier choose among several keys; older tokens do not have it."""
-
-    alg: str
-    kid: str = ""
-    typ: str = "JWT"
+# PyJWT's own check of the claims reads the host's clock. ``verify`` checks them instead, because it is given the time
+# and must also check cached tokens.
+_jws = jwt.PyJWS(algorithms=[ALGORITHM])
 
 
 def sign_claims(authority: Authority, claims: Any) -> str:
-    header = _Header(ALGORITHM, key_id(authority.key.public_key()))
-    signed = f"{base64url(msgspec.json.encode(header))}.{base64url(msgspec.json.encode(claims))}"
-    return f"{signed}.{sign_es256(authority.key, signed)}"
+    headers = {"kid": key_id(authority.key.public_key())}  # lets a verifier choose among several keys
+    return _jws.encode(msgspec.json.encode(claims), authority.key, ALGORITHM, headers)
 
 
 def read_claims(ca: Certificate, text: str, shape: type[Claims]) -> Claims:
     """Return the claims of a token that this cluster signed. Raises Unauthenticated for any other text."""
-    signed, _, signature = text.rpartition(".")
     key = ca.public_key()
+    if len(text) > TOKEN_CHARS_MAX or not isinstance(key, ec.EllipticCurvePublicKey):
+        raise Unauthenticated(NOT_OURS)
     try:
-        raw = _decode(signature)
-        if len(text) > TOKEN_CHARS_MAX or signed.count(".") != 1 or len(raw) != 2 * P256_BYTES:
-            raise Unauthenticated(NOT_OURS)
-        if not isinstance(key, ec.EllipticCurvePublicKey):
-            raise Unauthenticated(NOT_OURS)
-        r, s = (int.from_bytes(half, "big") for half in (raw[:P256_BYTES], raw[P256_BYTES:]))
-        key.verify(encode_dss_signature(r, s), signed.encode(), ec.ECDSA(hashes.SHA256()))
-        head, _, body = signed.partition(".")
-        if msgspec.json.decode(_decode(head), type=_Header).alg != ALGORITHM:
-            raise Unauthenticated(NOT_OURS)
-        return msgspec.json.decode(_decode(body), type=shape)
-    except (InvalidSignature, ValueError, msgspec.MsgspecError) as error:
+        return msgspec.json.decode(_jws.decode(text, key, algorithms=[ALGORITHM]), type=shape)
+    except (jwt.PyJWTError, ValueError, msgspec.MsgspecError) as error:
         raise Unauthenticated(NOT_OURS) from error
 
 
@@ -93,18 +77,14 @@ def _web_key(ca: Certificate) -> dict[str, str]:
 def named_key_id(token: bytes) -> str:
     """Return the key id in a token's header, or "". The token is not verified."""
     try:
-        return msgspec.json.decode(_decode(token.partition(b".")[0].decode()), type=_Header).kid
-    except ValueError:
+        return str(_jws.get_unverified_header(token).get("kid", ""))
+    except jwt.PyJWTError:
         return ""
 
 
 def key_id(key: PublicKey) -> str:
     der = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return base64url(hashlib.sha256(der).digest())
-
-
-def _decode(text: str) -> bytes:
-    return base64.b64decode(text + "=" * (-len(text) % 4), altchars="-_", validate=True)
 
 
 _USER_ISSUER = "orchestr8"
