@@ -215,6 +215,7 @@ def controllers(
         _controller("pod-garbage-collector", expiry.FinishedPods, "Pod", pause_seconds=10.0),
         _controller("certificate-request-cleaner", expiry.CertificateRequests, "CertificateSigningRequest"),
         _controller("pod-certificate-request-cleaner", expiry.PodCertificateRequests, "PodCertificateRequest"),
+        _controller("token-cleaner", expiry.JoinTokens, "Secret"),
         _controller("event-expiry-controller", expiry.Events, "Event", pause_seconds=10.0),
     )
 

@@ -34,6 +34,7 @@ MASTER_TTL = dt.timedelta(minutes=15)
 ROLES = ("worker", "master")
 
 _ALPHABET = "abcdefghijklmnopqrstuvwxyz0123456789"
+_CHANGED = "this token's Secret has been changed: create a new token"
 _ID_CHARS = 6
 _SECRET_CHARS = 26  # 134 bits
 _PATTERN = re.compile(rf"o8\.([a-z0-9]{{{_ID_CHARS}}})\.([a-z0-9]{{{_SECRET_CHARS}}})\.([0-9a-f]{{64}})")
@@ -97,6 +98,17 @@ def stored(token: JoinToken, *, role: str, uses: int, expires: dt.datetime, name
     )
 
 
+def read_expiry(stored_token: Secret) -> dt.datetime | None:
+    """Return when the token expires, or None if the Secret is not one of our join tokens or has no valid time."""
+    if stored_token.type != BOOTSTRAP_TOKEN_SECRET or "secret-sha256" not in stored_token.data:
+        return None
+    try:
+        expires = dt.datetime.fromisoformat(stored_token.data.get("expiration", b"").decode())
+    except ValueError:
+        return None
+    return expires if expires.tzinfo is not None else None
+
+
 def spend(stored_token: Secret | None, secret: str, role: str, now: dt.datetime, name: str = "") -> Secret | None:
     """Consume one use of a token. Return the Secret to write, or None to delete it. Raises Unauthenticated.
 
@@ -105,21 +117,22 @@ def spend(stored_token: Secret | None, secret: str, role: str, now: dt.datetime,
     data = stored_token.data if stored_token is not None and stored_token.type == BOOTSTRAP_TOKEN_SECRET else {}
     secret_hash = data.get("secret-sha256", b"")
     matches = hmac.compare_digest(secret_hash, secret_sha256(secret).encode())
-    if not matches:
+    if stored_token is None or not matches:
         raise Unauthenticated("unknown or used token: create a new one with `orchestr8 token create`")
     try:
-        expires = dt.datetime.fromisoformat(data["expiration"].decode())
         uses = int(data["uses"])
     except (KeyError, ValueError) as error:
-        raise Unauthenticated("this token's Secret has been changed: create a new token") from error
-    if expires.tzinfo is None or now >= expires:
+        raise Unauthenticated(_CHANGED) from error
+    if (expires := read_expiry(stored_token)) is None:
+        raise Unauthenticated(_CHANGED)
+    if now >= expires:
         raise Unauthenticated("this token has expired: create a new one with `orchestr8 token create`")
     if data.get("role", b"").decode(errors="replace") != role:
         raise Unauthenticated(f"this token is not for a {role}: create one with `orchestr8 token create --role {role}`")
     bound_name = data.get("name", b"").decode(errors="replace")
     if bound_name and bound_name != name:
         raise Unauthenticated(f"this token is for {bound_name}, not for {name or 'a host without a name'}")
-    if uses <= 1 or stored_token is None:
+    if uses <= 1:
         return None
     return msgspec.structs.replace(stored_token, data={**data, "uses": str(uses - 1).encode()})
 

@@ -143,7 +143,7 @@ def member_line(member: str, data_dir: Path | None, config: Path | None) -> str:
 @token.command("list")
 @with_cluster
 def list_(cluster: Cluster) -> None:
-    """List the tokens that can still be used."""
+    """List unused tokens and their expiry times."""
     rows = []
     for secret in cluster.api.get(cluster.find("secrets").path("kube-system")).get("items") or ():
         if secret.get("type") == BOOTSTRAP_TOKEN_SECRET:

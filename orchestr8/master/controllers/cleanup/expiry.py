@@ -1,4 +1,4 @@
-"""Delete expired Events, finished pods and certificate signing requests. Pure.
+"""Delete expired Events, finished pods, certificate signing requests and join tokens. Pure.
 
 Each class is one controller, listed in master/controller_registry.py.
 """
@@ -11,9 +11,11 @@ from datetime import UTC, datetime, timedelta
 from orchestr8 import limits
 from orchestr8.api.access.certificates import CertificateSigningRequest
 from orchestr8.api.access.pod_certificates import PodCertificateRequest
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.core.events import Event
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
+from orchestr8.pki import join_tokens
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Remove
 from orchestr8.store.view import Change, View
@@ -21,6 +23,7 @@ from orchestr8.store.view import Change, View
 FINISHED_PODS_KEPT = 1_000
 DECIDED_REQUEST_KEPT, PENDING_REQUEST_KEPT = timedelta(hours=1), timedelta(hours=24)
 POD_REQUEST_KEPT = timedelta(minutes=30)
+EXPIRED_TOKEN_KEPT = timedelta(days=1)
 _DELETE_BATCH_SIZE = 500
 _CHECK_INTERVAL_SECONDS = 60  # event expiry does not need to be precise
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -133,6 +136,33 @@ class PodCertificateRequests:
     @staticmethod
     def all_keys(view: View) -> Iterator[Key]:
         return (stored.key for stored in view.stored_list(PodCertificateRequest.__name__))
+
+
+class JoinTokens:
+    """Controller that deletes the Secret of a join token a day after the token has expired.
+
+    Until then, a host that tries to join is told that its token has expired, rather than that it is unknown.
+    """
+
+    @staticmethod
+    def decide(view: View, key: Key, now: Moment) -> Plan:
+        """Reconcile one Secret."""
+        secret = view.get(Secret, key.namespace, key.name)
+        if secret is None or (expires := join_tokens.read_expiry(secret)) is None:
+            return NOTHING
+        if now.wall - expires >= EXPIRED_TOKEN_KEPT:
+            return Plan((Remove(secret),))
+        # Adding to an expiry time in the year 9999 could overflow.
+        return Plan((), wake_at=min(expires, now.wall) + EXPIRED_TOKEN_KEPT)
+
+    @staticmethod
+    def affected(change: Change, view: View) -> Iterator[Key]:
+        if change.after is not None and change.key.namespace == join_tokens.NAMESPACE:
+            yield change.key
+
+    @staticmethod
+    def all_keys(view: View) -> Iterator[Key]:
+        return (stored.key for stored in view.stored_list(Secret.__name__, join_tokens.NAMESPACE))
 
 
 def _last_seen(event: Event) -> datetime:
