@@ -124,11 +124,12 @@ def test_masters_proxy_requests_to_the_node(cluster: Cluster, here: Space) -> No
     assert cluster.kubectl("get", "--raw", f"{proxy}/healthz").strip() == "ok"
 
 
-def test_each_path_requires_its_own_permission(cluster: Cluster, here: Space) -> None:
+def test_each_path_requires_its_own_permission_and_an_existing_account(cluster: Cluster, here: Space) -> None:
     assert [ask(cluster, "/healthz", token)[0] for token in ("", "made-up", None)] == [401, 401, 200]
     assert ask(cluster, "/pods", method="POST")[0] == 405
-    token = cluster.kubectl("create", "token", "default", "-n", here.name).strip()
-    user, name = f"system:serviceaccount:{here.name}:default", {"name": "kubelet-test"}
+    cluster.kubectl("create", "serviceaccount", "scraper", "-n", here.name)
+    token = cluster.kubectl("create", "token", "scraper", "-n", here.name).strip()
+    user, name = f"system:serviceaccount:{here.name}:scraper", {"name": "kubelet-test"}
     refusal = f"Forbidden (user={user}, verb=get, resource=nodes, subresource(s)=[metrics])"
     assert ask(cluster, "/metrics", token) == (403, refusal)
     rules = [
@@ -143,6 +144,8 @@ def test_each_path_requires_its_own_permission(cluster: Cluster, here: Space) ->
     try:
         paths = ("/metrics/resource", "/stats/summary", "/pods", "/logs/", "/healthz", "/metrics/../pods")
         assert [ask(cluster, path, token)[0] for path in paths] == [200, 403, 403, 403, 403, 404]
+        cluster.kubectl("delete", "serviceaccount", "scraper", "-n", here.name)
+        assert ask(cluster, "/metrics/resource", token)[0] == 401
     finally:
         for path in (BINDINGS, ROLES):
             cluster.api.request("DELETE", f"{path}/{name['name']}")

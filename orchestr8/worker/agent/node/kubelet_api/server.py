@@ -1,8 +1,8 @@
 """Serves the kubelet API over HTTPS on the node's own port to authorized cluster users.
 
 A master signs the server certificate, whose key stays in memory, and authenticates and authorizes each client. The port
-therefore opens only after a master has been reached, and new clients are rejected while no master is available. If
-another program is using the port, the worker keeps running and retries.
+therefore opens only after a master has been reached, and clients are rejected while no master is available, except
+recently approved certificates. If another program is using the port, the worker keeps running and retries.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _MAX_UNAUTHENTICATED = 32  # connections whose client is not authorized yet
 _IDLE_SECONDS = 120.0  # Prometheus keeps its connection open between scrapes
 _CALL_SECONDS = 10.0
 _MAX_CONCURRENT_CALLS = 4  # unauthenticated clients must not exhaust the session's RPC capacity
-_AUTHORIZATION_CACHE_SECONDS = 60.0  # how long a revoked permission keeps working; certificate revocation is immediate
+_AUTHORIZATION_CACHE_SECONDS = 60.0  # how long a certificate keeps a removed permission; revocation is immediate
 _AUTHORIZATION_CACHE_SIZE = 256
 _RETRY_SECONDS = 30.0
 _RENEWAL_CHECK_SECONDS = 3_600.0
@@ -184,7 +184,10 @@ class KubeletServer:
 
     async def _authorize(self, request: _AuthorizationRequest) -> None:
         """Raise Unauthenticated or Forbidden if a master rejects the client, or another error if none responds."""
-        if not request.authorization and request.certificate is None:
+        if request.authorization:  # never cached, because a token ends as soon as its account or pod is deleted
+            await self._call("kubelet.authorize", msgspec.to_builtins(request))
+            return
+        if request.certificate is None:
             raise Unauthenticated("Unauthorized")
         allowed_until = self._allowed_until  # bind now, so that a cache reset also discards a response in flight
         if allowed_until.get(request, float("-inf")) <= trio.current_time():
