@@ -24,6 +24,8 @@ _SEEDS = (
     b"POST / HTTP/1.1\r\nhost: m\r\n\1content-length: 0\r\n\1\1\r\n",
     b"POST / HTTP/1.1\r\nHost: m\r\nTransfer-Encoding: chunked\r\n\r\n\x001\r\na\r\n0\r\n\r\n",
     b"GET / HTTP/1.1\r\nHost: m\r\nA: b\r\n c\r\n\r\n\1\1HEAD / HTTP/1.0\r\n\r\n",
+    b"PUT / HTTP/1.1\r\nHost: m\r\nContent-Length: \x012\x013\1\r\nContent-Length: 2\r\n\r\nab\1\1c",
+    b"GET / HTTP/1.1\r\nHost: m\n\nGET /b HTTP/1.1\r\nHost: m\r\n\r\n",
 )
 
 

@@ -20,6 +20,8 @@ from orchestr8.master.apiserver.messages import VALUE_SEPARATOR, ClientCertifica
 
 _LINE = re.compile(rb"(GET|POST|PUT|PATCH|DELETE) ([!-~]+) HTTP/1\.1\r\n")
 _LENGTH = re.compile(rb"\r\ncontent-length: ?([0-9]{1,7})(?=\r\n[^ \t])", re.IGNORECASE)
+# h11 also ends a head at bare line feeds, and requires a second content-length to equal the first.
+_AMBIGUOUS = re.compile(rb"(?<!\r)\n|\ncontent-length:", re.IGNORECASE)
 # the only WebSocket header that a browser script can set is the protocol list
 _SESSION_KEY = re.compile(r"session\.orchestr8\.([\w-]+)")
 _NEVER_CACHED = frozenset({"connection", "expect", "transfer-encoding", "upgrade"})
@@ -61,7 +63,9 @@ class HeaderCache:
         if line is None or not _NEVER_CACHED.isdisjoint(headers) or len(self._cached) >= _MAX_CACHED:
             return
         text, length, _ = _split(data, line.end())
-        if text and len(text) <= _MAX_HEADER_BYTES and bool(length) == ("content-length" in headers):
+        if not text or len(text) > _MAX_HEADER_BYTES or _AMBIGUOUS.search(text):
+            return
+        if bool(length) == ("content-length" in headers):
             self._cached[text] = {name: value for name, value in headers.items() if name != "content-length"}
 
 

@@ -386,6 +386,24 @@ async def test_header_cache_does_not_change_how_requests_are_parsed(asked: bytes
     ]
 
 
+async def test_conflicting_lengths_are_rejected_after_a_request_with_equal_ones() -> None:
+    request = b"PUT / HTTP/1.1\r\nHost: m1\r\nContent-Length: %d\r\nContent-Length: 2\r\n\r\n%s"
+    async with connected(Server()) as client:
+        await client.send(request % (2, b"12"))
+        assert (await whole_answer(client.stream)).startswith(b"HTTP/1.1 200 ")
+        await client.send(request % (3, b"123"))
+        assert (await whole_answer(client.stream)).startswith(b"HTTP/1.1 400 ")
+
+
+async def test_request_behind_a_head_with_bare_line_feeds_is_always_served() -> None:
+    server = Server()
+    async with connected(server) as client:
+        for _ in range(2):
+            await client.send(b"GET /1 HTTP/1.1\r\nHost: m1\n\nGET /2 HTTP/1.1\r\nHost: m1\r\n\r\n")
+            await trio.testing.wait_all_tasks_blocked()
+    assert [each.path for each in server.requests] == ["/1", "/2", "/1", "/2"]
+
+
 async def test_requests_with_cached_headers_can_be_split_and_pipelined() -> None:
     server = Server()
     async with connected(server) as client:
