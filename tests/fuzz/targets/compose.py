@@ -49,5 +49,6 @@ TARGET = Target(
     words=(
         *(f"{key}: ".encode() for key in keys.SERVICE),
         *(b"!reset ", b"!override ", b"!!str ", b"<<: ", b"&a ", b"*a", b"${A:-", b"null", b"[]", b"{}", b"1e308"),
+        *(b"!a ", b"? ", b"*a : ", b"!%c3%a4 "),
     ),
 )

@@ -50,5 +50,6 @@ TARGET = Target(
     words=(
         *(b"<<: ", b"&a ", b"*a", b"!!int ", b"!!float ", b"!!binary ", b"!!merge ", b"!!null ", b"! ", b"\n---\n"),
         *(b"1e300", b".inf", b"18446744073709551615", b"\\ud800", b"\xef\xbb\xbf", b"\xff\xfe", b"\xc2\x85", b"%TAG "),
+        *(b"!%c3%a4 ", b"!<a> ", b"[" * 30 + b"*a" + b"]" * 30, b"9" * 60),
     ),
 )
