@@ -52,5 +52,5 @@ def _sample(version: str, name: str, depth: int) -> bytes:
     return encoded
 
 
-# Large bodies are decoded in a thread. A twelfth of the largest body is enough to expose quadratic work.
-TARGET = Target(run, _seeds, max_bytes=limits.HTTP_BODY_BYTES // 12, budget_seconds=1.0)
+# Large bodies are decoded in a thread.
+TARGET = Target(run, _seeds, max_bytes=limits.HTTP_BODY_BYTES, budget_seconds=2.0)

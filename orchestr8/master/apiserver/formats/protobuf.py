@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import base64
 import datetime as dt
+import itertools
 import math
 import struct
 from collections.abc import Iterator
+from contextvars import ContextVar
 from typing import Any
 
 from orchestr8.api.encoding import codec
@@ -28,6 +30,9 @@ CONTENT_TYPE = "application/vnd.kubernetes.protobuf"
 
 MAGIC = b"k8s\x00"
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
+# A field can be two bytes long, so the size of a body does not bound the work. This many take about a second.
+MAX_FIELDS = 300_000
+_field_counter: ContextVar[Iterator[int]] = ContextVar("fields read from the current body")
 
 # The value of a field on the wire: a varint, a fixed-width number, or bytes.
 _Raw = int | float | bytes
@@ -44,10 +49,12 @@ class _Malformed(Exception):
 def decode(body: bytes) -> dict[str, Any]:
     """Decode a body into the value that the equivalent JSON would have.
 
-    Raises BadRequest with the invalid field, or HttpError 415 for a kind that has no protobuf encoding.
+    Raises BadRequest with the invalid field, HttpError 413 for too many fields, or HttpError 415 for a kind that has no
+    protobuf encoding.
     """
     if not body.startswith(MAGIC):
         raise BadRequest("a protobuf body must start with k8s and a zero byte")
+    token = _field_counter.set(itertools.count(1))
     try:
         parts = dict(_fields(body[len(MAGIC) :]))
         type_meta = _message(protobuf_schema.META, "TypeMeta", _bytes(parts.get(1, b"")), 1)
@@ -57,6 +64,8 @@ def decode(body: bytes) -> dict[str, Any]:
     except _Malformed as error:
         location = f" at {'.'.join(reversed(error.path))}" if error.path else ""
         raise BadRequest(f"invalid protobuf body{location}: {error}") from error
+    finally:
+        _field_counter.reset(token)
     if not isinstance(value, dict):  # an unknown message, or one that only occurs inside objects
         raise HttpError(
             415,
@@ -189,8 +198,12 @@ def _is_unset(raw: _Raw, levels: int = 8) -> bool:
 
 
 def _fields(data: bytes) -> Iterator[tuple[int, _Raw]]:
-    position = 0
+    position, counter = 0, _field_counter.get(None) or itertools.count(1)
     while position < len(data):
+        if next(counter) > MAX_FIELDS:
+            raise HttpError(
+                413, "RequestEntityTooLarge", f"the body exceeds the limit of {MAX_FIELDS} protobuf fields: send JSON"
+            )
         tag, position = _varint(data, position)
         match tag & 7:
             case 0:

@@ -147,6 +147,17 @@ def test_embedded_json_is_parsed_as_strictly_as_a_body(text: bytes) -> None:
         protobuf.decode(enveloped("v1", "Pod", field(1, entry)))
 
 
+@pytest.mark.parametrize("number", [2, 900], ids=["containers", "unknown"])
+def test_number_of_fields_is_limited_across_messages(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
+    monkeypatch.setattr(protobuf, "MAX_FIELDS", 100)
+    item = field(number, field(1, b"") * 9)
+    for _ in range(2):  # each body has its own count
+        assert protobuf.decode(enveloped("v1", "Pod", field(2, item * 9)))
+    with pytest.raises(HttpError, match="limit of 100 protobuf fields") as refused:
+        protobuf.decode(enveloped("v1", "Pod", field(2, item * 10)))
+    assert refused.value.status == 413
+
+
 def test_nesting_depth_is_limited() -> None:
     schema = b""
     for _ in range(JSON_DEPTH + 1):
