@@ -23,8 +23,9 @@ from orchestr8.api.encoding import codec
 from orchestr8.errors import BadRequest
 from orchestr8.limits import JSON_DEPTH
 from orchestr8.master.apiserver.formats import protobuf_schema
+from orchestr8.master.apiserver.formats.json_size import check_json_size
 from orchestr8.master.apiserver.formats.protobuf_schema import ProtobufField
-from orchestr8.master.apiserver.messages import HttpError
+from orchestr8.master.apiserver.messages import HttpError, too_large
 
 CONTENT_TYPE = "application/vnd.kubernetes.protobuf"
 
@@ -138,6 +139,7 @@ def _value(field: ProtobufField, raw: _Raw, depth: int) -> Any:
         case "bytes":
             return base64.b64encode(_bytes(raw)).decode()
         case "json":
+            check_json_size(_bytes(raw))
             try:
                 return codec.load_json(_bytes(raw))[0]
             except BadRequest as error:
@@ -201,9 +203,7 @@ def _fields(data: bytes) -> Iterator[tuple[int, _Raw]]:
     position, counter = 0, _field_counter.get(None) or itertools.count(1)
     while position < len(data):
         if next(counter) > MAX_FIELDS:
-            raise HttpError(
-                413, "RequestEntityTooLarge", f"the body exceeds the limit of {MAX_FIELDS} protobuf fields: send JSON"
-            )
+            raise too_large(f"the body exceeds the limit of {MAX_FIELDS} protobuf fields: send JSON")
         tag, position = _varint(data, position)
         match tag & 7:
             case 0:

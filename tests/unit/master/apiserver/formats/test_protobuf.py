@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestr8.errors import BadRequest
-from orchestr8.limits import JSON_DEPTH
+from orchestr8.limits import JSON_CONTAINERS, JSON_DEPTH
 from orchestr8.master.apiserver.formats import protobuf, protobuf_schema
 from orchestr8.master.apiserver.messages import HttpError
 from tests.support.apiserver.formats.packing import enveloped, field, packed, varint
@@ -156,6 +156,12 @@ def test_number_of_fields_is_limited_across_messages(monkeypatch: pytest.MonkeyP
     with pytest.raises(HttpError, match="limit of 100 protobuf fields") as refused:
         protobuf.decode(enveloped("v1", "Pod", field(2, item * 10)))
     assert refused.value.status == 413
+
+
+def test_embedded_json_has_the_size_limit_of_a_body() -> None:
+    entry = field(17, field(7, field(1, b"[" + b"[]," * JSON_CONTAINERS + b"1]")))
+    with pytest.raises(HttpError, match="JSON lists and maps"):
+        protobuf.decode(enveloped("v1", "Pod", field(1, entry)))
 
 
 def test_nesting_depth_is_limited() -> None:
