@@ -34,6 +34,7 @@ DEPLOYMENT_REVISION = "deployment.kubernetes.io/revision"
 REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
 DESIRED_REPLICAS = "deployment.kubernetes.io/desired-replicas"
 MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
+COMPLETED_PODS = "orchestr8.io/completed-pods"  # on a ReplicaSet: comma-separated pods that count as replicas
 # Annotations that are not copied from a Deployment to its ReplicaSet, or back during a rollback
 NON_REVISION_ANNOTATIONS = frozenset(
     {
@@ -43,12 +44,21 @@ NON_REVISION_ANNOTATIONS = frozenset(
         REVISION_HISTORY,
         DESIRED_REPLICAS,
         MAX_REPLICAS,
+        COMPLETED_PODS,
     }
 )
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 DNS_ALIASES = "orchestr8.io/dns-aliases"  # on a Service: comma-separated extra names in its namespace
 FILL_FROM_IMAGE = "orchestr8.io/fill-from-image"  # on a pod: comma-separated volume names
+ALL_PORTS = "orchestr8.io/all-ports"  # on a Service: if "true", its cluster IP forwards every port and protocol
+RESOLVES_TO = "orchestr8.io/resolves-to"  # on a headless Service: the Service whose cluster IP its names resolve to
+DOCKER_OPTIONS = "orchestr8.io/docker-options"  # on a pod; see pods/docker_options.py
+INSPECT_IMAGES = "orchestr8.io/inspect-images"  # on a pod; see images/inspection.py
+RESTART_POLICY = "orchestr8.io/restart-policy"  # on the pod template of a Deployment or ReplicaSet: OnFailure
+
+# Declared by a node that implements ALL_PORTS, RESOLVES_TO, DOCKER_OPTIONS and INSPECT_IMAGES
+DOCKER_FEATURE = "DockerCompatibility"
 
 # Secret types
 TLS_SECRET = "kubernetes.io/tls"

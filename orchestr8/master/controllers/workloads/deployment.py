@@ -19,7 +19,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DEPLOYMENT_REVISION, DESIRED_REPLICAS, MAX_REPLICAS
 from orchestr8.api.workloads.replicas import Deployment, DeploymentStatus, ReplicaSet
 from orchestr8.master.controllers import Moment
-from orchestr8.master.controllers.workloads import deployment_status, revisions, rollout
+from orchestr8.master.controllers.workloads import completed_replicas, deployment_status, revisions, rollout
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.object_state import is_active, is_available, is_controlled_by
 from orchestr8.store.command import Key
@@ -215,6 +215,7 @@ class _Reconciler:
         size = replica_set.spec.replicas or 0
         pods = self._pods(replica_set)
         available = sum(is_active(pod) and is_available(pod, min_ready_seconds or 0, self._now) for pod in pods)
+        available += len(completed_replicas.recorded_names(replica_set))
         return rollout.ReplicaSetSize(size, min(size, available))
 
     def _has_pods(self, replica_set: ReplicaSet) -> bool:

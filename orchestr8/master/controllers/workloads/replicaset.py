@@ -2,6 +2,7 @@
 
 Pods belong to a set by owner reference (workload_pods.py). Terminating and finished pods do not count as replicas, so
 their replacements start immediately. A scale-down deletes the pods that are cheapest to lose (``_deletion_rank``).
+completed_replicas.py describes the exception for finished pods.
 
 Source: Kubernetes, "ReplicaSet", and the ranking in its controller_utils.
 """
@@ -20,15 +21,16 @@ from orchestr8.api.machinery import selectors
 from orchestr8.api.machinery.conditions import find_condition, transition_time
 from orchestr8.api.meta import Object
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.well_known import COMPLETED_PODS
 from orchestr8.api.workloads.replicas import ReplicaSet, ReplicaSetCondition
 from orchestr8.api.workloads.replication_controller import ReplicationController, ReplicationControllerCondition
 from orchestr8.master.controllers import Moment
-from orchestr8.master.controllers.workloads import workload_pods
+from orchestr8.master.controllers.workloads import completed_replicas, workload_pods
 from orchestr8.master.policy import pod_admission
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.object_state import available_at, earliest, is_active, is_available, next_available
 from orchestr8.store.command import Key
-from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, UpdateStatus, Write
+from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import NameGenerator
@@ -54,7 +56,12 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
     claims, pods = workload_pods.claim(view, replica_set, selector)
     active = [pod for pod in pods if is_active(pod)]
     desired = 1 if replica_set.spec.replicas is None else replica_set.spec.replicas
-    missing = desired - len(active)
+    completed = 0
+    if completed_replicas.may_complete(replica_set.spec.template):
+        if recording := _record_completed(replica_set, pods, max(desired - len(active), 0)):
+            return Plan((*claims, *recording))
+        completed = len(completed_replicas.recorded_names(replica_set))
+    missing = desired - completed - len(active)
     retry_at = _backoff_until(pods, desired, now.wall) if missing > 0 else None
     changes: list[Write] = []
     events: tuple[PlannedEvent, ...] = ()
@@ -63,7 +70,9 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
         retry_at = now.wall + timedelta(seconds=_REJECTED_RETRY_SECONDS)
         events = (PlannedEvent(replica_set, "Warning", "FailedCreate", f"Error creating: {rejection}"),)
     elif missing > 0 and retry_at is None:
-        pod = workload_pods.pod_from_template(replica_set, replica_set.spec.template)
+        pod = workload_pods.pod_from_template(
+            replica_set, completed_replicas.with_restart_policy(replica_set.spec.template)
+        )
         created = [
             workload_pods.with_generated_name(pod, names)
             for _ in range(min(missing, workload_pods.creatable_pods(active)))
@@ -75,10 +84,23 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
         changes = [Remove(pod) for pod in victims]
         events = workload_pods.pod_events(replica_set, victims, "SuccessfulDelete", "Deleted")
     return Plan(
-        writes=(*claims, *changes, *_status_writes(replica_set, active, now.wall, rejection)),
+        writes=(*claims, *changes, *_status_writes(replica_set, active, now.wall, rejection, completed)),
         events=events,
         wake_at=earliest(next_available(active, replica_set.spec.min_ready_seconds, now.wall), retry_at),
     )
+
+
+def _record_completed(replica_set: PodSet, pods: list[Pod], limit: int) -> list[Write]:
+    """Return the writes that record up to ``limit`` completed pods and delete the others."""
+    recorded, completed = completed_replicas.recorded_names(replica_set), completed_replicas.completed_pods(pods)
+    names = list(dict.fromkeys((*recorded, *sorted(pod.metadata.name for pod in completed))))[:limit]
+    writes: list[Write] = [Remove(pod) for pod in completed if pod.metadata.name not in names]
+    if names != recorded:
+        annotations = {key: text for key, text in replica_set.metadata.annotations.items() if key != COMPLETED_PODS}
+        annotations |= {COMPLETED_PODS: ",".join(names)} if names else {}
+        metadata = msgspec.structs.replace(replica_set.metadata, annotations=annotations)
+        writes.append(Update(msgspec.structs.replace(replica_set, metadata=metadata)))
+    return writes
 
 
 def pods_to_delete(active: list[Pod], count: int, now: datetime) -> list[Pod]:
@@ -131,17 +153,22 @@ def _deletion_cost(pod: Pod) -> int:
     return int(text) if text.removeprefix("-").isdecimal() and len(text) <= 11 else 0
 
 
-def _status_writes(replica_set: PodSet, active: list[Pod], now: datetime, rejection: str = "") -> Iterator[Write]:
-    """Yield the status update, if there is one. ``rejection`` explains why missing pods cannot be created."""
+def _status_writes(
+    replica_set: PodSet, active: list[Pod], now: datetime, rejection: str = "", completed: int = 0
+) -> Iterator[Write]:
+    """Yield the status update, if there is one. ``rejection`` explains why missing pods cannot be created.
+
+    ``completed`` replicas count as available, because nothing is missing or unhealthy.
+    """
     spec = replica_set.spec
     labels = spec.template.metadata.labels.items()
     min_ready_seconds = spec.min_ready_seconds or 0
     status = msgspec.structs.replace(
         replica_set.status,
-        replicas=len(active),
-        fully_labeled_replicas=sum(labels <= pod.metadata.labels.items() for pod in active) or None,
-        ready_replicas=sum(pod.is_ready for pod in active) or None,
-        available_replicas=sum(is_available(pod, min_ready_seconds, now) for pod in active) or None,
+        replicas=completed + len(active),
+        fully_labeled_replicas=completed + sum(labels <= pod.metadata.labels.items() for pod in active) or None,
+        ready_replicas=completed + sum(pod.is_ready for pod in active) or None,
+        available_replicas=completed + sum(is_available(pod, min_ready_seconds, now) for pod in active) or None,
         observed_generation=replica_set.metadata.generation,
         conditions=_conditions(replica_set, rejection, now),
     )
