@@ -80,6 +80,9 @@ class FakeNetwork:
                 raise NetworkFailed(f"{taken[0]} belongs to pod {uid} on this node")
         self.addresses[pod_uid], self.pids[pod_uid] = ips, network_pid
 
+    async def add_docker_resolver(self, network_pid: int) -> None:
+        await trio.lowlevel.checkpoint()
+
     async def detach(self, pod_uid: str) -> None:
         await trio.lowlevel.checkpoint()
         self.addresses.pop(pod_uid, None)

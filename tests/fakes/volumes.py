@@ -112,6 +112,10 @@ class FakeVolumes:
         await trio.lowlevel.checkpoint()
         self.owned[(pod_uid, volume)] = ownership.gid
 
+    async def read_image_file(self, image_root: str, path: str) -> str:
+        await trio.lowlevel.checkpoint()
+        return ""
+
     async def may_fill(self, path: str) -> bool:
         await trio.lowlevel.checkpoint()
         return path not in self.filled

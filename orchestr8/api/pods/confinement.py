@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import re
 import signal
+from functools import partial
 
+from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import AppArmorProfile, Container, PodSecurityContext, PodSpec, SeccompProfile
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.well_known import DOCKER_OPTIONS
 
 SAFE_SYSCTLS = (
     "kernel.shm_rmid_forced",
@@ -28,12 +31,27 @@ SAFE_SYSCTLS = (
 )
 PROFILES = ("RuntimeDefault", "Unconfined", "Localhost")
 _SYSCTL = re.compile(r"[a-z0-9]([-_a-z0-9]*[a-z0-9])?([./][a-z0-9]([-_a-z0-9]*[a-z0-9])?)*")
+_IPC_SYSCTLS = ("kernel.msg", "kernel.sem", "kernel.shm", "fs.mqueue.")
 _HOSTNAME_CHARS = 64
 
 
 def is_safe_sysctl(name: str) -> bool:
     """Return whether a pod can set this kernel parameter without affecting other pods."""
     return name.replace("/", ".") in SAFE_SYSCTLS
+
+
+def is_namespaced_sysctl(name: str, *, host_network: bool, host_ipc: bool) -> bool:
+    """Return whether a kernel parameter belongs to a namespace that the pod does not share with its node."""
+    dotted = name.replace("/", ".")
+    return not host_network if dotted.startswith("net.") else not host_ipc and dotted.startswith(_IPC_SYSCTLS)
+
+
+def forbidden_sysctls(metadata: ObjectMeta, spec: PodSpec) -> list[str]:
+    """Return the sysctls that a node refuses to set. A pod with Docker options may set any in its own namespaces."""
+    names = [each.name for each in spec.security_context.sysctls] if spec.security_context is not None else []
+    is_own = partial(is_namespaced_sysctl, host_network=bool(spec.host_network), host_ipc=bool(spec.host_ipc))
+    is_docker = DOCKER_OPTIONS in metadata.annotations
+    return [name for name in names if not (is_safe_sysctl(name) or (is_docker and is_own(name)))]
 
 
 def check_confinement(errors: FieldErrors, spec: PodSpec, path: str) -> None:

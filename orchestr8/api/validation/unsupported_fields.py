@@ -16,8 +16,8 @@ import msgspec
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.content_cache import cached_by_content
 from orchestr8.api.meta import Object
-from orchestr8.api.pods.confinement import SAFE_SYSCTLS, is_safe_sysctl
-from orchestr8.api.pods.pod import Pod, PodSpec
+from orchestr8.api.pods.confinement import SAFE_SYSCTLS, forbidden_sysctls, is_safe_sysctl
+from orchestr8.api.pods.pod import Pod, PodSpec, PodTemplateSpec
 from orchestr8.api.storage import volume_validation
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
@@ -192,8 +192,29 @@ _JOB = (
 )
 
 
-def find_unsupported(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
-    """Return warnings for the fields of ``obj`` that have no effect, and causes for those that are rejected."""
+def find_unsupported(obj: Object, *, strict: bool = False) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
+    """Return warnings for the fields of ``obj`` that have no effect, and causes for those that are rejected.
+
+    With ``strict``, unsafe sysctls are rejected even in a pod with Docker options.
+    """
+    warnings, causes = _check_object(obj)
+    if causes and not strict and (pod := _pod_of(obj)) is not None and not forbidden_sysctls(pod.metadata, pod.spec):
+        causes = tuple(each for each in causes if ".securityContext.sysctls[" not in each.field)
+    return warnings, causes
+
+
+def _pod_of(obj: Object) -> Pod | PodTemplateSpec | None:
+    match obj:
+        case Pod():
+            return obj
+        case Deployment() | ReplicaSet() | StatefulSet() | DaemonSet() | ReplicationController() | Job():
+            return obj.spec.template
+        case CronJob():
+            return obj.spec.job_template.spec.template
+    return None
+
+
+def _check_object(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
     match obj:
         case Pod():
             return _check_pod(obj.spec)

@@ -363,7 +363,8 @@ class _Agent:
         core.services_due.set()
         core.limit_due.set()
         self._networking.policies.changed()
-        self._names.update(dns_data(assignments(), node_name, network.node_ips(), network.service_cidr))
+        addresses = self._networking.addresses
+        self._names.update(dns_data(assignments(), node_name, network.node_ips(), network.service_cidr, addresses))
         self._pods.reconcile(before=before, confirmed=confirmed)
         node.volume_cleanup.changed()
         core.static_pods.changed.set()

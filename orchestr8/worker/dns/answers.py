@@ -32,6 +32,7 @@ import dns.reversename
 import dns.rrset
 
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
+from orchestr8.worker.dns.base import DockerClient
 from orchestr8.worker.dns.zone import SrvTarget, Zone
 
 TTL_SECONDS = 5  # how long a pod may keep trying an endpoint that is gone
@@ -84,12 +85,16 @@ def refusal(query: dns.message.Message) -> dns.rcode.Rcode | None:
     return None
 
 
-def from_zone(zone: Zone, ranges: Iterable[str], question: DnsQuestion, shuffle: Shuffle) -> DnsAnswer | None:
+def from_zone(
+    zone: Zone, ranges: Iterable[str], question: DnsQuestion, shuffle: Shuffle, client: DockerClient | None = None
+) -> DnsAnswer | None:
     """Return the zone's answer, or None if the name or address does not belong to the cluster."""
     if question.name == OWN_DOMAIN or question.name.endswith(f".{OWN_DOMAIN}"):
-        return _forward(zone, question, shuffle)
+        return _forward(zone, question, question.name, shuffle, client)
     if question.name.endswith((".in-addr.arpa", ".ip6.arpa")):
         return _reverse(zone, ranges, question)
+    if client is not None and zone.records(name := f"{question.name}.{client.namespace}.svc.{OWN_DOMAIN}"):
+        return _forward(zone, question, name, shuffle, client)
     return None
 
 
@@ -122,10 +127,10 @@ def to_wire(message: dns.message.Message, query: dns.message.Message, *, tcp: bo
 # -- forward lookups --------------------------------------------------------------------------------------------
 
 
-def _forward(zone: Zone, question: DnsQuestion, shuffle: Shuffle) -> DnsAnswer:
-    result, owner, name = DnsAnswer(), question.owner, question.name
+def _forward(zone: Zone, question: DnsQuestion, name: str, shuffle: Shuffle, client: DockerClient | None) -> DnsAnswer:
+    result, owner = DnsAnswer(), question.owner
     for _ in range(_CHAIN_MAX):
-        records = zone.records(name)
+        records = zone.records(name, client)
         if records is None:
             result.rcode = dns.rcode.NXDOMAIN
             break

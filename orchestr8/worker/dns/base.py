@@ -14,18 +14,28 @@ ADDRESS = "169.254.1.1"  # the pods' gateway, which every node has on its loopba
 PORT = 53
 
 
+class DockerClient(msgspec.Struct, frozen=True, kw_only=True):
+    """A pod with Docker options, which resolves the Services of its namespace without a search domain."""
+
+    namespace: str
+    labels: Mapping[str, str]
+    addresses: tuple[str, ...]
+
+
 class DnsData(msgspec.Struct, frozen=True, kw_only=True):
     """The data from which queries are answered.
 
     ``objects`` is keyed by (kind, namespace, name); only Services and EndpointSlices are used. Queries are accepted
     from this host and from the ``clients`` networks, which hold the node's own pods. ``ranges`` holds all of the
-    cluster's CIDRs, for which reverse lookups are never forwarded.
+    cluster's CIDRs, for which reverse lookups are never forwarded. ``docker_client`` returns the pod with an address,
+    if it has Docker options.
     """
 
     objects: Mapping[tuple[str, str, str], Object]
     settings: DnsSettings
     clients: tuple[str, ...]
     ranges: tuple[str, ...]
+    docker_client: Callable[[str], DockerClient | None] = lambda _: None
 
 
 class NodeDns(Protocol):

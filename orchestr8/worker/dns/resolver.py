@@ -18,6 +18,7 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.worker.dns import answers
 from orchestr8.worker.dns.answers import DnsAnswer, DnsQuestion
+from orchestr8.worker.dns.base import DockerClient
 from orchestr8.worker.dns.forward import DnsForwarder
 from orchestr8.worker.dns.upstreams import Upstreams
 from orchestr8.worker.dns.zone import Zone
@@ -59,9 +60,10 @@ class Resolver:
             self.forwarder.clear()
             self._encoded.clear()
 
-    def answer_now(self, wire: bytes, *, tcp: bool) -> bytes | PendingQuery | None:
+    def answer_now(self, wire: bytes, *, tcp: bool, client: DockerClient | None = None) -> bytes | PendingQuery | None:
         """Return the response, a query to pass to ``answer_later``, or None if the message should be ignored."""
-        encoded = self._encoded.get((tcp, wire[2:]))
+        key = (tcp, wire[2:]) if client is None else None  # the answers for a Docker client depend on the client
+        encoded = None if key is None else self._encoded.get(key)
         if encoded is not None and encoded.generation == self._zone.generation and self._seconds() < encoded.until:
             return wire[:2] + encoded.tail
         # Ignore responses (QR bit set), or two servers could keep replying to each other.
@@ -76,16 +78,16 @@ class Resolver:
             return answers.to_wire(answers.refused(query, error_code), query, tcp=tcp)
         question = DnsQuestion(query.question[0].name, query.question[0].rdtype)
         try:
-            answer = answers.from_zone(self._zone, self.ranges, question, self._random.shuffle)
+            answer = answers.from_zone(self._zone, self.ranges, question, self._random.shuffle, client)
             if answer is not None and answer.external_name is None:
-                return self._finish(query, answer, wire, tcp=tcp, authoritative=True)
+                return self._finish(query, answer, key, tcp=tcp, authoritative=True)
         except dns.exception.DNSException:  # a user's object contains an invalid name or address
             return answers.to_wire(answers.refused(query, dns.rcode.SERVFAIL), query, tcp=tcp)
         if answer is not None:
             return PendingQuery(query, question, answer, tcp)
         cached = self.forwarder.cached(question, _wants_dnssec(query))
         if cached is not None:
-            return self._finish(query, cached, wire, tcp=tcp, authoritative=False)
+            return self._finish(query, cached, key, tcp=tcp, authoritative=False)
         return PendingQuery(query, question, None, tcp)
 
     async def answer_later(self, pending: PendingQuery) -> bytes:
@@ -102,14 +104,21 @@ class Resolver:
         return answers.to_wire(message, query, tcp=pending.tcp)
 
     def _finish(
-        self, query: dns.message.Message, answer: DnsAnswer, wire: bytes, *, tcp: bool, authoritative: bool
+        self,
+        query: dns.message.Message,
+        answer: DnsAnswer,
+        key: tuple[bool, bytes] | None,
+        *,
+        tcp: bool,
+        authoritative: bool,
     ) -> bytes:
         done = answers.to_wire(answers.reply(query, answer, authoritative=authoritative), query, tcp=tcp)
-        if all(len(rrset) == 1 for rrset in answer.answer):  # multiple addresses must be reshuffled each time
+        # Multiple addresses must be reshuffled each time.
+        if key is not None and all(len(rrset) == 1 for rrset in answer.answer):
             if len(self._encoded) >= limits.DNS_READY_ANSWERS:
                 self._encoded.clear()
             until = float("inf") if authoritative else self._seconds() + _ENCODED_CACHE_SECONDS
-            self._encoded[(tcp, wire[2:])] = _EncodedAnswer(done[2:], self._zone.generation, until)
+            self._encoded[key] = _EncodedAnswer(done[2:], self._zone.generation, until)
         return done
 
 

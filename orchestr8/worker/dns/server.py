@@ -20,7 +20,7 @@ from orchestr8.api.cluster.dns_settings import DnsSettings
 from orchestr8.logs import get_logger
 from orchestr8.supervise import KeptSockets
 from orchestr8.util.wakeup import next_tick
-from orchestr8.worker.dns.base import ADDRESS, PORT, DnsData
+from orchestr8.worker.dns.base import ADDRESS, PORT, DnsData, DockerClient
 from orchestr8.worker.dns.forward import receive
 from orchestr8.worker.dns.resolver import PendingQuery, Resolver
 from orchestr8.worker.dns.upstreams import Upstreams, upstreams
@@ -52,6 +52,7 @@ class DnsServer:
         self._resolv_conf = ""
         self._ranges: tuple[str, ...] = ()
         self._clients: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...] = ()
+        self._docker_client: Callable[[str], DockerClient | None] = lambda _: None
         self._in_flight = trio.CapacityLimiter(limits.DNS_IN_FLIGHT)
         self._connections = trio.CapacityLimiter(limits.DNS_TCP_CONNECTIONS)
 
@@ -59,6 +60,7 @@ class DnsServer:
         self._zone.update(data.objects)
         self._clients = tuple(map(ipaddress.ip_network, data.clients))
         self._settings, self._ranges = data.settings, data.ranges
+        self._docker_client = data.docker_client
         self._update_upstreams()
 
     async def run(self, resolv_conf: Callable[[], Awaitable[str]]) -> None:
@@ -128,7 +130,7 @@ class DnsServer:
             wire, client = await sock.recvfrom(_QUERY_BYTES)
             if not self.is_allowed(client[0]):
                 continue
-            answer = self._resolver.answer_now(wire, tcp=False)
+            answer = self._resolver.answer_now(wire, tcp=False, client=self._docker_client(client[0]))
             if isinstance(answer, bytes):
                 await _send(sock, answer, client)
             elif answer is not None and self._in_flight.available_tokens:
@@ -155,26 +157,27 @@ class DnsServer:
                 continue
             if self.is_allowed(client[0]) and self._connections.available_tokens:
                 self._connections.acquire_on_behalf_of_nowait(connection)
-                nursery.start_soon(self._serve_connection, connection)
+                nursery.start_soon(self._serve_connection, connection, client[0])
             else:
                 connection.close()
 
-    async def _serve_connection(self, connection: trio.socket.SocketType) -> None:
+    async def _serve_connection(self, connection: trio.socket.SocketType, address: str) -> None:
         """Answer queries in sequence until the client disconnects or is idle for too long."""
         stream = trio.SocketStream(connection)
         try:
             async with stream:
-                while await self._answer_one(stream):
+                while await self._answer_one(stream, address):
                     pass
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
             return
         finally:
             self._connections.release_on_behalf_of(connection)
 
-    async def _answer_one(self, stream: trio.SocketStream) -> bool:
+    async def _answer_one(self, stream: trio.SocketStream, address: str) -> bool:
         with trio.fail_after(limits.DNS_TCP_IDLE_SECONDS):
             wire = await receive(stream)
-            answer = None if wire is None else self._resolver.answer_now(wire, tcp=True)
+            client = self._docker_client(address)
+            answer = None if wire is None else self._resolver.answer_now(wire, tcp=True, client=client)
             if isinstance(answer, PendingQuery):
                 answer = await self._resolver.answer_later(answer)
             if answer is not None:

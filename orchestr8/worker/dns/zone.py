@@ -6,6 +6,9 @@ dot. A headless Service resolves to its ready endpoints; with publishNotReadyAdd
 all endpoints as ready.
 
 As an extension, an annotation can give a Service aliases, such as ``my_db``, that are not valid Service names.
+Another annotation makes a headless Service resolve to the cluster IP of a second Service, which does not change when a
+pod is replaced. Its own pods still get the pods' addresses, because servers often listen on the address of their name.
+So does an alias that starts with ``tasks.``, as in Swarm.
 """
 
 from __future__ import annotations
@@ -18,9 +21,9 @@ from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.api.meta import Object
 from orchestr8.api.network.dns_service import DNS_SERVICE, dns_service
 from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointSlice, Service
-from orchestr8.api.well_known import DNS_ALIASES
+from orchestr8.api.well_known import DNS_ALIASES, RESOLVES_TO
 from orchestr8.util.addresses import parse_address
-from orchestr8.worker.dns.base import ADDRESS
+from orchestr8.worker.dns.base import ADDRESS, DockerClient
 
 SPECIFICATION = "1.1.0"
 _KINDS = ("Service", "EndpointSlice")
@@ -69,7 +72,7 @@ class Zone:
         if gone or new:
             self.generation += 1
 
-    def records(self, name: str) -> Records | None:
+    def records(self, name: str, client: DockerClient | None = None) -> Records | None:
         if name == OWN_DOMAIN:
             return {"NS": (f"ns.dns.{OWN_DOMAIN}",)}
         if not name.endswith(f".{OWN_DOMAIN}"):
@@ -93,9 +96,15 @@ class Zone:
                 return {} if self._namespaces.get(namespace) else None
             case ["svc", namespace, service, *rest]:
                 service_object = self._objects.get(("Service", namespace, service))
-                own = self._service_records(service_object, rest) if isinstance(service_object, Service) else None
+                own = None
+                if isinstance(service_object, Service):
+                    own = (
+                        self._service_records(service_object, rest)
+                        if rest
+                        else self._name_records(service_object, client)
+                    )
                 if own is None and (rest or service_object is None):
-                    return self._alias_records(namespace, ".".join((*reversed(rest), service)))
+                    return self._alias_records(namespace, ".".join((*reversed(rest), service)), client)
                 return own
         return None
 
@@ -104,6 +113,19 @@ class Zone:
         return tuple(name for _, name in sorted(self._ptr_names.get(address, {}).items(), reverse=True))
 
     # -- one Service ----------------------------------------------------------------------------------------
+
+    def _name_records(self, service: Service, client: DockerClient | None) -> Records | None:
+        """Return the records of the Service's own name."""
+        records, metadata = self._service_records(service, []), service.metadata
+        stable = self._objects.get(("Service", metadata.namespace, metadata.annotations.get(RESOLVES_TO, "")))
+        if not isinstance(stable, Service) or _is_headless(stable) or not service.spec.is_headless:
+            return records
+        stable_records = _addresses(_cluster_ips(stable))
+        if client is None or not _selects(service, client):
+            return stable_records
+        # The pod may ask before it is published as an endpoint.
+        own = (address for address in client.addresses if _family(address) in stable_records)
+        return _addresses((*own, *(str(address) for data in (records or {}).values() for address in data)))
 
     def _service_records(self, service: Service, rest: list[str]) -> Records | None:
         if service.spec.type == "ExternalName":
@@ -125,10 +147,14 @@ class Zone:
                 return self._srv_records(service, endpoints, protocol[1:], port[1:])
         return None
 
-    def _alias_records(self, namespace: str, alias: str) -> Records | None:
+    def _alias_records(self, namespace: str, alias: str, client: DockerClient | None) -> Records | None:
         """Return the addresses of all Services with this alias."""
         services = sorted(self._aliased.get((namespace, alias), {}).items())
-        records = (self._service_records(service, []) or {} for _, service in services)
+        of_pods = alias.startswith("tasks.")
+        records = (
+            (self._service_records(service, []) if of_pods else self._name_records(service, client)) or {}
+            for _, service in services
+        )
         return _addresses(str(address) for each in records for data in each.values() for address in data) or None
 
     def _srv_records(
@@ -206,6 +232,13 @@ class Zone:
 def _aliases(service: Service) -> set[str]:
     written = service.metadata.annotations.get(DNS_ALIASES, "").split(",", _ALIASES_MAX)[:_ALIASES_MAX]
     return {alias.strip().lower() for alias in written} - {""}
+
+
+def _selects(service: Service, client: DockerClient) -> bool:
+    selector = service.spec.selector
+    return (
+        client.namespace == service.metadata.namespace and bool(selector) and selector.items() <= client.labels.items()
+    )
 
 
 def _is_headless(service: Service) -> bool:

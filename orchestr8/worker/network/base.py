@@ -17,6 +17,8 @@ from orchestr8.doctor.model import OverlaySurvey
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
 
+ANY_PROTOCOL = "any"
+
 
 class NetworkFailed(Orchestr8Error):
     """Raised when the kernel rejects a change. ``message`` holds the tool's error output."""
@@ -39,7 +41,7 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
     """One port of a Service. All of its addresses are translated to the same backends.
 
     - ``name``: ``namespace/service/port``, unique within ``family``, the IP family of all its addresses.
-    - ``protocol``: tcp, udp or sctp.
+    - ``protocol``: tcp, udp or sctp; or ANY_PROTOCOL with port 0, which translates all traffic for the cluster IP.
     - ``cluster_ip``, ``node_port``: "" and 0 mean none.
     - ``external_ips``: additional addresses of the Service.
     - ``restricted_ips``: additional addresses that accept only clients in ``source_ranges``.
@@ -214,6 +216,10 @@ class PodNetwork(Protocol):
 
         If the sandbox was restarted, its new namespace is attached.
         """
+        ...
+
+    async def add_docker_resolver(self, network_pid: int) -> None:
+        """Forward an attached pod's DNS queries for 127.0.0.11 to the node's DNS server. Idempotent."""
         ...
 
     async def detach(self, pod_uid: str) -> None:

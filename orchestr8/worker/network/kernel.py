@@ -75,6 +75,9 @@ class KernelNetwork:
         await self._links.attach(pod_uid, network_pid, ips, self._overlay.mtu)
         await self._services.route_loopback()
 
+    async def add_docker_resolver(self, network_pid: int) -> None:
+        await self._links.add_docker_resolver(network_pid)
+
     async def detach(self, pod_uid: str) -> None:
         await self._links.detach(pod_uid)
 

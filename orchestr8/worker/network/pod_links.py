@@ -16,6 +16,7 @@ from typing import Any
 from orchestr8.worker.network import families
 from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.network.commands import CommandRunner, parse_ip_json
+from orchestr8.worker.network.docker_resolver import resolver_rules
 
 GATEWAY = "169.254.1.1"
 GATEWAY_V6 = "fe80::1"
@@ -49,6 +50,10 @@ class PodLinks:
             await self.delete(name)
             await self._delete_inside(network_pid)
             await self._create(name, pod_uid, network_pid, ips, mtu)
+
+    async def add_docker_resolver(self, network_pid: int) -> None:
+        _reject_host_namespace(network_pid)
+        await self._run_inside(network_pid, "nft", "-f", "-", stdin=resolver_rules(GATEWAY))
 
     async def detach(self, pod_uid: str) -> None:
         await self.delete(link_name(pod_uid))

@@ -145,7 +145,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     - ``in_pod_group``: see ``limit_pod``.
     - ``log_file_bytes``: the size at which the log is rotated.
     - ``stop_signal``: a name such as SIGUSR1. Defaults to the image's signal, then SIGTERM.
-    - ``devices``: paths under /dev, or CDI device names (``vendor.com/class=name``).
+    - ``devices``: paths under /dev, ``source:target:permissions``, or CDI device names (``vendor.com/class=name``).
     - ``process_namespace``: the ID of a running container whose PID namespace to join, or "".
     """
 

@@ -22,9 +22,9 @@ class ImagePullFailed(Orchestr8Error):
 class Image(msgspec.Struct, frozen=True, kw_only=True):
     """An image on the node.
 
-    ``user`` is its default user, or "" for root, and ``variables`` holds the names of its environment variables; only
-    ``find`` sets these two. ``digest`` is that of the manifest that it was pulled with. ``used`` is whether any
-    container uses it; only ``list`` sets it.
+    ``user`` is its default user, or "" for root, ``variables`` holds the names of its environment variables, and
+    ``volumes`` the paths of its VOLUME instructions; only ``find`` sets these three. ``digest`` is that of the manifest
+    that it was pulled with. ``used`` is whether any container uses it; only ``list`` sets it.
     """
 
     id: str
@@ -32,6 +32,7 @@ class Image(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int
     user: str = ""
     variables: frozenset[str] = frozenset()
+    volumes: tuple[str, ...] = ()
     digest: str = ""
     used: bool = False
 

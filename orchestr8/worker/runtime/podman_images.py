@@ -238,6 +238,7 @@ def image(entry: Mapping[str, Any]) -> Image:
         size_bytes=int(entry.get("Size") or 0),
         user=str(entry.get("User") or ""),
         variables=frozenset(each.partition("=")[0] for each in (entry.get("Config") or {}).get("Env") or ()),
+        volumes=tuple(sorted((entry.get("Config") or {}).get("Volumes") or ())),
         digest=str(entry.get("Digest") or ""),
         used=bool(entry.get("Containers")),
     )

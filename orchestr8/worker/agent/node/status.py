@@ -31,7 +31,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.volume import VOLUMES_PATH
-from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABEL
+from orchestr8.api.well_known import ARCHITECTURE_LABEL, DOCKER_FEATURE, HOSTNAME_LABEL, OS_LABEL
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup, next_tick
@@ -212,7 +212,12 @@ def node_status(
             _conditions(pressures, runtime_problem, stopping, network.conditions, before, now.replace(microsecond=0))
         ),
         daemon_endpoints=NodeDaemonEndpoints(kubelet_endpoint=DaemonEndpoint(port=settings.kubelet_port)),
-        declared_features=(CLAIMS_FEATURE, *([HAPROXY_FEATURE] if has_haproxy else []), *volume_features),
+        declared_features=(
+            CLAIMS_FEATURE,
+            DOCKER_FEATURE,
+            *([HAPROXY_FEATURE] if has_haproxy else []),
+            *volume_features,
+        ),
         devices=dict(devices),
         newest_images=newest,
         overlay=network.overlay,

@@ -28,6 +28,7 @@ class Addresses:
         self._cidrs: tuple[str, ...] = ()
         self._closed = "no master has assigned one"
         self._by_pod: dict[str, tuple[str, ...]] = {}
+        self._by_address: dict[str, str] = {}
         self._on_change = on_change
 
     @property
@@ -52,10 +53,15 @@ class Addresses:
         """Return the addresses of each pod by its uid."""
         return dict(self._by_pod)
 
+    def pod_at(self, ip: str) -> tuple[str, tuple[str, ...]] | None:
+        """Return the uid and all addresses of the pod that has this address."""
+        uid = self._by_address.get(ip)
+        return None if uid is None else (uid, self._by_pod[uid])
+
     def adopt(self, pod_uid: str, ips: tuple[str, ...]) -> None:
         """Record the addresses of a pod that is already running."""
         self._by_pod[pod_uid] = ips
-        self._on_change()
+        self._changed()
 
     def take(self, pod_uid: str) -> tuple[str, ...]:
         """Return the pod's addresses, allocating them on the first call.
@@ -68,14 +74,18 @@ class Addresses:
             raise Unavailable(f"this node has no pod CIDR yet: {self._closed}")
         ip, self._pool = ipam.allocate(self._pool, self._in_use())
         self._by_pod[pod_uid] = ipam.pod_addresses(ip, self._cidrs)
-        self._on_change()
+        self._changed()
         return self._by_pod[pod_uid]
 
     def release(self, pod_uid: str) -> None:
         ips = self._by_pod.pop(pod_uid, ())
-        self._on_change()
+        self._changed()
         if ips and self._pool is not None:
             self._pool = ipam.release(self._pool, ips[0])
+
+    def _changed(self) -> None:
+        self._by_address = {ip: uid for uid, ips in self._by_pod.items() for ip in ips}
+        self._on_change()
 
     def _in_use(self) -> tuple[str, ...]:
         return tuple(ips[0] for ips in self._by_pod.values() if ips)

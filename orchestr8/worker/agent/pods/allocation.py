@@ -17,7 +17,7 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import quantity
 from orchestr8.api.pods import resources
-from orchestr8.api.pods.confinement import is_safe_sysctl
+from orchestr8.api.pods.confinement import forbidden_sysctls
 from orchestr8.api.pods.host_ports import host_ports, is_taken
 from orchestr8.api.pods.matching import term_matches
 from orchestr8.api.pods.pod import Container, ContainerStatus, Pod, PodStatus, ResourceRequirements
@@ -179,9 +179,8 @@ def refusal(pod: Pod, others: Sequence[Pod], offered: Mapping[str, str], node: N
     """
     if pod.spec.os is not None and pod.spec.os.name != "linux":
         return "PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS"
-    for sysctl in pod.spec.security_context.sysctls if pod.spec.security_context is not None else ():
-        if not is_safe_sysctl(sysctl.name):
-            return "SysctlForbidden", f'forbidden sysctl: "{sysctl.name}" not allowlisted'
+    if forbidden := forbidden_sysctls(pod.metadata, pod.spec):
+        return "SysctlForbidden", f'forbidden sysctl: "{forbidden[0]}" not allowlisted'
     if shortage := _insufficient_resource(pod, others, offered):
         return shortage
     if node is not None and HOSTNAME_LABEL in node.metadata.labels and not _matches_node(pod, node):

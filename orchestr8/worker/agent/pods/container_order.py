@@ -10,7 +10,9 @@ from __future__ import annotations
 
 from itertools import takewhile
 
+from orchestr8.api.pods.docker_options import container_options
 from orchestr8.api.pods.pod import Container, EphemeralContainer, Pod
+from orchestr8.api.well_known import INSPECT_IMAGES
 from orchestr8.worker.agent.pods.observed import ObservedPod
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer
 
@@ -25,6 +27,11 @@ def step_container(pod: Pod, name: str) -> Container:
     container = find_container(pod, name)
     assert container is not None
     return container
+
+
+def only_inspects(pod: Pod, observed: ObservedPod) -> bool:
+    """Return whether this is an inspection pod. Adding the annotation to a pod that has started has no effect."""
+    return INSPECT_IMAGES in pod.metadata.annotations and observed.sandbox is None
 
 
 def is_initialized(pod: Pod, observed: ObservedPod) -> bool:
@@ -52,9 +59,29 @@ def containers_to_run(pod: Pod, observed: ObservedPod) -> tuple[Container, ...]:
     """Return the containers that should run now: earlier sidecars plus the next init container, or all main ones."""
     init = current_init_container(pod, observed)
     if init is None:
-        return pod.spec.lasting_containers
+        return tuple(each for each in pod.spec.lasting_containers if not _waits_for_others(pod, each, observed))
     before = takewhile(lambda container: container.name != init.name, pod.spec.init_containers)
     return (*(container for container in before if container.is_sidecar), init)
+
+
+def _waits_for_others(pod: Pod, container: Container, observed: ObservedPod) -> bool:
+    """Return whether the container's Docker options delay its first start."""
+    after = container_options(pod.metadata, container.name).after
+    return observed.latest(container.name) is None and not all(_has_reached(*each, observed) for each in after.items())
+
+
+def _has_reached(name: str, condition: str, observed: ObservedPod) -> bool:
+    state = observed.latest(name)
+    if state is None or state.phase is ContainerPhase.CREATED:
+        return False
+    if condition == "healthy":
+        return state.phase is ContainerPhase.RUNNING and observed.probe_state(state).ready
+    return condition == "started" or (_has_exited(state) and state.exit_code == 0)
+
+
+def has_completed(pod: Pod, name: str, observed: ObservedPod) -> bool:
+    """Return whether a container with its own restart policy has succeeded, and so no longer affects readiness."""
+    return bool(container_options(pod.metadata, name).restart_policy) and _has_reached(name, "completed", observed)
 
 
 def will_restart(pod: Pod, container: Container, state: RuntimeContainer, observed: ObservedPod) -> bool:
@@ -63,7 +90,7 @@ def will_restart(pod: Pod, container: Container, state: RuntimeContainer, observ
         return True
     if isinstance(container, EphemeralContainer):
         return False
-    policy = pod.spec.restart_policy or "Always"
+    policy = container_options(pod.metadata, container.name).restart_policy or pod.spec.restart_policy or "Always"
     is_init = any(container.name == init.name for init in pod.spec.init_containers)
     if is_init and container.is_sidecar:
         return True
@@ -80,6 +107,8 @@ def outcome(pod: Pod, observed: ObservedPod) -> str | None:
         return None  # the pod resumes after the boot
     if observed.ending is not None:
         return "Failed"
+    if observed.reports and len(observed.reports) == len(pod.spec.containers):
+        return "Succeeded"
     for init in pod.spec.init_containers if not is_initialized(pod, observed) else ():
         state = observed.current(init.name)
         if state is not None and state.phase is ContainerPhase.EXITED and state.exit_code:

@@ -12,8 +12,11 @@ import msgspec
 from orchestr8.api.cluster.extended_resources import device_resources
 from orchestr8.api.cluster.security_settings import container_defaults
 from orchestr8.api.core.configuration import Secret
+from orchestr8.api.images import inspection
 from orchestr8.api.images.names import InvalidImageName, complete, parse
+from orchestr8.api.pods.docker_options import container_options, docker_options
 from orchestr8.api.pods.pod import Container, EphemeralContainer, Pod
+from orchestr8.api.well_known import INSPECT_IMAGES
 from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
@@ -21,7 +24,7 @@ from orchestr8.worker.agent.environment import ConfigMissing, environment, servi
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images.manager import ImageManager, ImageNeverPulled
 from orchestr8.worker.agent.outbox import RecordPodEvent
-from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision
+from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision, docker_compatibility
 from orchestr8.worker.agent.pods.claimed_devices import allocated_device_names, claimed_devices
 from orchestr8.worker.agent.pods.container_spec import container_spec, requested_devices
 from orchestr8.worker.agent.pods.node_resources import NodeResources
@@ -37,10 +40,12 @@ from orchestr8.worker.runtime.base import (
     Mount,
     RuntimeContainer,
     RuntimeFailed,
+    Sandbox,
 )
 from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, PullProgress
 
 PROGRESS_SECONDS = 2.0  # minimum interval between progress updates in the pod status
+_REPORTED_MAX = 64  # IDs and volumes in an image report, which is part of the pod status
 _FIRST_EVENT_SECONDS = 10.0  # delay before the first progress event; the interval then grows exponentially
 
 
@@ -58,9 +63,10 @@ class CreateStep:
         try:
             paths = {**observed.paths, **await self._node.volumes.image_paths(pod, container, sandbox)}
             await self._node.volumes.fill_from_image(pod, container, sandbox, paths)
+            pod, container = await self._resolve_names(pod, container, sandbox)
         except RuntimeFailed as error:
             return self._create_failed(pod, container, error)
-        except VolumeFailed as error:
+        except (ConfigMissing, VolumeFailed) as error:
             return self._record_problem(pod, container.name, "CreateContainerConfigError", error.message)
         try:
             variables = environment(
@@ -77,13 +83,14 @@ class CreateStep:
                 *_pod_files(container, observed),
                 *await container_steps.message_mount(self._context.host, pod, container, step.attempt),
             ]
+            mounts, host_devices = docker_compatibility.split_devices(pod, container, mounts)
             image = await self._node.images.find(container.image or "")
             devices, device_labels = self._take_devices(pod, container, observed)
             settings = self._context.assignments().settings().spec
             spec = container_spec(
                 pod,
                 container,
-                devices=devices,
+                devices=(*devices, *host_devices),
                 labels={LABEL_IMAGE: container.image or "", **device_labels},
                 process_namespace=_target_container_id(container, observed),
                 attempt=step.attempt,
@@ -128,6 +135,17 @@ class CreateStep:
             return now.with_problem(container.name, None).with_state(state)
 
         return change
+
+    async def _resolve_names(self, pod: Pod, container: Container, sandbox: Sandbox) -> tuple[Pod, Container]:
+        """Look up the user and groups that the Docker options name. Raises ConfigMissing and volume errors."""
+        if (pod_options := docker_options(pod.metadata)) is not None and pod_options.error:
+            raise ConfigMissing(pod_options.error)
+        options = container_options(pod.metadata, container.name)
+        if not (options.user or options.group or options.groups):
+            return pod, container
+        passwd = await self._node.volumes.read_image_file(container, sandbox, docker_compatibility.PASSWD)
+        group = await self._node.volumes.read_image_file(container, sandbox, docker_compatibility.GROUP)
+        return docker_compatibility.with_numeric_ids(pod, container, options, passwd, group)
 
     def _create_failed(self, pod: Pod, container: Container, error: RuntimeFailed) -> ObservedChange:
         """Record a create error and check the images again, because one may have been removed."""
@@ -216,6 +234,8 @@ class ImageStep:
 
     async def ensure(self, pod: Pod, step: decision.EnsureImage, observed: ObservedPod) -> ObservedChange:
         name = step.container
+        if container_order.only_inspects(pod, observed):
+            return await self._inspect(pod, step)
         before = observed.latest(name)
         had_it = before is not None and before.labels.get(LABEL_IMAGE) == step.image
         for image, policy in ((step.image, step.policy), *step.volumes):
@@ -224,6 +244,28 @@ class ImageStep:
         return lambda now: msgspec.structs.replace(
             now.with_problem(name, None), images=now.images | {name}, pulls=_without(now.pulls, name)
         )
+
+    async def _inspect(self, pod: Pod, step: decision.EnsureImage) -> ObservedChange:
+        """Ensure an inspection pod's image, and record its report (api/images/inspection.py)."""
+        name, report = step.container, inspection.ImageReport()
+        is_optional = pod.metadata.annotations[INSPECT_IMAGES] == inspection.IF_PRESENT
+        if not is_optional or await self._is_present(step.image):
+            if (problem := await self._ensure(pod, name, step.image, step.policy, had_it=False)) is not None:
+                return problem
+            if (image := await self._images.find(step.image)) is not None:
+                digests = (each.partition("@")[2] for each in image.names)
+                ids = tuple(dict.fromkeys(filter(None, (image.id, image.digest, *digests))))
+                report = inspection.ImageReport(ids=ids[:_REPORTED_MAX], volumes=image.volumes[:_REPORTED_MAX])
+        text = msgspec.json.encode(report).decode()
+        return lambda now: msgspec.structs.replace(
+            now.with_problem(name, None), images=now.images | {name}, reports={**now.reports, name: text}
+        )
+
+    async def _is_present(self, image: str) -> bool:
+        try:
+            return await self._images.find(image) is not None
+        except InvalidImageName:
+            return False
 
     async def _ensure(self, pod: Pod, name: str, image: str, policy: str, had_it: bool) -> ObservedChange | None:
         """Ensure that one image is present. Return the problem, or None on success."""

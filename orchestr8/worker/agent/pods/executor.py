@@ -31,6 +31,7 @@ from orchestr8.worker.agent.pods.sandbox_spec import (
     RESOLV_CONF,
     ClusterDns,
     first_user_id,
+    has_docker_resolver,
     hostname,
     hosts_file,
     kernel_parameters,
@@ -203,6 +204,8 @@ class PodSteps:
                     self._uid, lambda: policy_of(pod, self._context.assignments().policies())
                 )
                 await self._node.network.attach(self._uid, network_pid, ips)
+            if has_docker_resolver(pod):
+                await self._node.network.add_docker_resolver(network_pid)
         except NetworkFailed as error:
             return self.problem(pod, "FailedCreatePodSandBox", f"network: {error.message}")
         return lambda now: msgspec.structs.replace(now, attached_pid=network_pid, ips=ips, pod_problem=None)

@@ -73,6 +73,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
 
     - ``images``: the containers whose images are present.
     - ``pulls``: the progress of the image pull.
+    - ``reports``: the image report, in an inspection pod.
     - ``backoff_seconds``: the delay before the next restart.
     - ``resize_problems``: why a resize failed.
 
@@ -97,6 +98,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
     containers: Mapping[str, tuple[RuntimeContainer, ...]] = {}
     images: frozenset[str] = frozenset()
     pulls: Mapping[str, str] = {}
+    reports: Mapping[str, str] = {}
     problems: Mapping[str, PodProblem] = {}
     probes: Mapping[str, ProbeState] = {}
     start_errors: Mapping[str, str] = {}

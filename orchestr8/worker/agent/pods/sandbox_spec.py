@@ -22,7 +22,9 @@ import msgspec
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.validation import syntax
+from orchestr8.api.well_known import DOCKER_OPTIONS
 from orchestr8.worker.agent.environment import ConfigMissing
+from orchestr8.worker.network import docker_resolver
 
 HOSTS, RESOLV_CONF = "/etc/hosts", "/etc/resolv.conf"  # paths inside the container
 _HOSTS_HEAD = (
@@ -98,6 +100,11 @@ def uses_cluster_dns(pod: Pod) -> bool:
     return policy == "ClusterFirstWithHostNet" or (policy == "ClusterFirst" and not pod.spec.host_network)
 
 
+def has_docker_resolver(pod: Pod) -> bool:
+    """Return whether 127.0.0.11 answers DNS queries in the pod."""
+    return DOCKER_OPTIONS in pod.metadata.annotations and not pod.spec.host_network
+
+
 def resolv_conf(pod: Pod, node_resolv_conf: str, dns: ClusterDns) -> bytes:
     """Return the pod's /etc/resolv.conf for its dnsPolicy, with ``dnsConfig`` merged in and taking precedence."""
     servers, searches, options, rest = _parse_resolv_conf("" if pod.spec.dns_policy == "None" else node_resolv_conf)
@@ -167,4 +174,4 @@ def kernel_parameters(pod: Pod) -> dict[str, str]:
     # The kernel rejects a range that includes unmapped groups.
     last_group = USER_IDS_PER_POD - 1 if pod.spec.host_users is False else _LAST_GROUP
     defaults = {"net.ipv4.ip_unprivileged_port_start": "0", "net.ipv4.ping_group_range": f"0 {last_group}"}
-    return defaults | own
+    return defaults | (docker_resolver.SYSCTLS if has_docker_resolver(pod) else {}) | own

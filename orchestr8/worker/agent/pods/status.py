@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterable, Mapping, Sequence
 
+from orchestr8.api.images.inspection import INSPECTED
 from orchestr8.api.machinery.conditions import find_condition, transition_time
 from orchestr8.api.pods.pod import (
     Container,
@@ -28,6 +29,7 @@ from orchestr8.api.pods.resources import qos_class
 from orchestr8.worker.agent.pods import allocation
 from orchestr8.worker.agent.pods.backoff import ERROR_SHOWN_SECONDS, restart_at
 from orchestr8.worker.agent.pods.container_order import (
+    has_completed,
     incomplete_init_containers,
     is_initialized,
     terminal_phase,
@@ -63,7 +65,8 @@ def pod_status(
     if problem is not None and phase == "Pending":
         message = problem.message
     sidecars = {container.name for container in pod.spec.sidecars}
-    gating = (*(status for status in inits if status.name in sidecars), *mains)
+    gating = [status for status in inits if status.name in sidecars]
+    gating += (status for status in mains if not has_completed(pod, status.name, observed))
     return PodStatus(
         phase=phase,
         conditions=tuple(_conditions(pod, observed, gating, phase, wall)),
@@ -256,6 +259,8 @@ def _container_state(
 ) -> ContainerState:
     if latest is not None and latest.phase is ContainerPhase.RUNNING:
         return ContainerState(running=ContainerStateRunning(started_at=_whole_seconds(latest.started_at)))
+    if (report := observed.reports.get(container.name)) is not None:
+        return ContainerState(terminated=ContainerStateTerminated(exit_code=0, reason=INSPECTED, message=report))
     exited = latest is not None and latest.phase is ContainerPhase.EXITED
     problem = observed.problems.get(container.name)
     if problem is not None and (latest is None or will_restart(pod, container, latest, observed)):

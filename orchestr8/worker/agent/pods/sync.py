@@ -56,7 +56,11 @@ def decide(desired: DesiredPod, observed: ObservedPod, busy: Mapping[str, PodSte
         return _stop_containers(pod, observed, busy, observed.halting)
     if container_order.outcome(pod, observed) is not None:
         return _finish(pod, observed, busy)
-    steps = [*_pod_steps(pod, observed, now), *_container_steps(pod, observed, now), *_exited_container_steps(observed)]
+    if container_order.only_inspects(pod, observed):
+        steps = [step for container in pod.spec.containers for step in _image_step(pod, container, observed, now)]
+    else:
+        steps = [*_pod_steps(pod, observed, now), *_container_steps(pod, observed, now)]
+        steps += _exited_container_steps(observed)
     return PodDecision(steps=_not_in_progress(steps, busy), wake_at=_wake_at(pod, observed, now))
 
 

@@ -12,13 +12,14 @@ from typing import Protocol
 import msgspec
 
 from orchestr8.api.images.names import complete
+from orchestr8.api.pods.docker_options import container_options
 from orchestr8.api.pods.pod import Container, ImageVolumeSource, Pod, VolumeMount
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.well_known import FILL_FROM_IMAGE
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.environment import expand
 from orchestr8.worker.agent.host.base import Host
-from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, VolumeFailed
+from orchestr8.worker.agent.host.volumes.base import DEVICE, FsGroupOwnership, VolumeFailed
 from orchestr8.worker.agent.outbox import Outbox, VolumeReport
 from orchestr8.worker.agent.volumes import plan
 from orchestr8.worker.agent.volumes.content import checked_relative_path, fs_group, is_generated
@@ -73,6 +74,28 @@ def mounts_to_fill(pod: Pod, container: Container) -> list[VolumeMount]:
     return [
         each for each in container.volume_mounts if each.name in names and not (each.sub_path or each.sub_path_expr)
     ]
+
+
+def device_mounts(pod: Pod, container: Container) -> list[tuple[VolumeMount, str]]:
+    """Return the mounts that the pod's Docker options pass as devices, with their permissions.
+
+    Only the pod's own hostPath volumes qualify, because Pod Security and hostPathPrefixes check those.
+    """
+    permissions = container_options(pod.metadata, container.name).devices
+    on_host = {volume.name for volume in pod.spec.volumes if volume.host_path is not None}
+    return [
+        (each, permissions[each.mount_path])
+        for each in container.volume_mounts
+        if each.mount_path in permissions and each.name in on_host and not (each.sub_path or each.sub_path_expr)
+    ]
+
+
+def _as_device(pod: Pod, need: plan.VolumeNeed) -> plan.VolumeNeed:
+    """Keep a missing device from being created as a directory, which would block the device when it is plugged in."""
+    if not isinstance(need, plan.HostPath) or need.kind:
+        return need
+    devices = {mount.name for each in pod.spec.containers for mount, _ in device_mounts(pod, each)}
+    return msgspec.structs.replace(need, kind=DEVICE) if need.name in devices else need
 
 
 def resolve_mounts(
@@ -153,7 +176,7 @@ class PodVolumes:
         needs = plan.plan(pod, self._assignments(), self._allocatable(), self._prepared, tokens)
         if claims_of(pod):  # No await since planning, so only one of two pods can win an exclusive claim.
             self._prepared.add(pod.metadata.uid)
-        return {need.name: await self._set_up_volume(pod, need) for need in needs}
+        return {need.name: await self._set_up_volume(pod, _as_device(pod, need)) for need in needs}
 
     def forget(self, pod_uid: str) -> None:
         """Release the claims and tokens of a pod that is gone."""
@@ -171,9 +194,16 @@ class PodVolumes:
         """Populate the empty volumes among ``mounts_to_fill``. Raises RuntimeFailed or VolumeFailed."""
         for mount in mounts_to_fill(pod, container):
             if await self._host.volumes.may_fill(paths[mount.name]):
-                name = f"{container.name}.image"  # cannot clash, because volume names contain no dots
-                root = await self._runtime.mount_image(sandbox, name, complete(container.image or ""))
+                root = await self._mount_own_image(container, sandbox)
                 await self._host.volumes.fill(paths[mount.name], root, mount.mount_path)
+
+    async def read_image_file(self, container: Container, sandbox: Sandbox, path: str) -> str:
+        """Return the text of a file in the container's image, or "". Raises RuntimeFailed or VolumeFailed."""
+        return await self._host.volumes.read_image_file(await self._mount_own_image(container, sandbox), path)
+
+    async def _mount_own_image(self, container: Container, sandbox: Sandbox) -> str:
+        name = f"{container.name}.image"  # cannot clash, because volume names contain no dots
+        return await self._runtime.mount_image(sandbox, name, complete(container.image or ""))
 
     async def container_mounts(
         self, pod: Pod, container: Container, paths: Mapping[str, str], environment: Mapping[str, str]

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from orchestr8.worker.network.base import Backend, NetworkFailed, ProxyPort
+from orchestr8.worker.network.base import ANY_PROTOCOL, Backend, NetworkFailed, ProxyPort
 from orchestr8.worker.network.commands import CommandRunner
 
 _FIELD = re.compile(r"\b(src|dst|sport|dport)=(\S+)")
@@ -36,7 +36,7 @@ def parse_entries(text: str) -> set[ConntrackEntry]:
     return flows
 
 
-def stale_entries(flows: Iterable[ConntrackEntry], ports: Iterable[ProxyPort], node_ip: str) -> list[ConntrackEntry]:
+def stale_entries(flows: Iterable[ConntrackEntry], ports: Sequence[ProxyPort], node_ip: str) -> list[ConntrackEntry]:
     """Return the flows to a UDP Service's addresses or node port whose backend is no longer valid."""
     backends = {
         target: _valid_backends(port, Backend(*target), node_ip)
@@ -47,7 +47,20 @@ def stale_entries(flows: Iterable[ConntrackEntry], ports: Iterable[ProxyPort], n
             (node_ip, port.node_port),
         )
     }
-    return sorted(flow for flow in flows if flow.backend not in backends.get((flow.address, flow.port), {flow.backend}))
+    all_ports = {
+        port.cluster_ip: {each.ip for each in port.backends} for port in ports if port.protocol == ANY_PROTOCOL
+    }
+
+    def is_valid(flow: ConntrackEntry) -> bool:
+        if (valid := backends.get((flow.address, flow.port))) is not None:
+            return flow.backend in valid
+        return flow.address not in all_ports or flow.backend.ip in all_ports[flow.address]
+
+    return sorted(flow for flow in flows if not is_valid(flow))
+
+
+def carries_udp(port: ProxyPort) -> bool:
+    return port.protocol in ("udp", ANY_PROTOCOL)
 
 
 def _valid_backends(port: ProxyPort, target: Backend, node_ip: str) -> set[Backend]:

@@ -76,6 +76,29 @@ def backends_on_node(endpoints: Endpoints, node: LocalNode) -> tuple[Backend, ..
     return selected_backends([(backend, msgspec.structs.replace(each, hints=None)) for backend, each in on_node], node)
 
 
+def all_ports_backends(
+    slices: Iterable[api.EndpointSlice], family: str, node: LocalNode
+) -> tuple[tuple[Backend, ...], tuple[Backend, ...]]:
+    """Return the backends of a Service that forwards all ports, and those among them that are on this node.
+
+    If the Service publishes pods that are not ready, healthy pods are preferred, and terminating pods come last.
+    """
+    endpoints = [
+        (Backend(address, 0), endpoint)
+        for part in slices
+        for endpoint in part.endpoints
+        for address in endpoint.addresses[:1]
+        if endpoint.is_ready and is_unicast(address, family)
+    ]
+
+    def rank(endpoint: api.Endpoint) -> tuple[bool, bool]:
+        return bool(endpoint.conditions.terminating), endpoint.conditions.serving is False
+
+    best = min((rank(endpoint) for _, endpoint in endpoints), default=None)
+    chosen = [(backend, endpoint) for backend, endpoint in endpoints if rank(endpoint) == best]
+    return _backends(chosen), _backends(pair for pair in chosen if pair[1].node_name == node.node_name)
+
+
 def count_local_ready(slices: Iterable[api.EndpointSlice], node: LocalNode) -> int:
     """Count the Service's ready pods on this node. External load balancers use it to route new connections."""
     return len(

@@ -140,8 +140,8 @@ class ServiceLoader:
             return
         before, self._conntrack_ports = self._conntrack_ports, ()
         for local in desired.local_addresses:
-            udp = [port for port in desired.ports if port.protocol == "udp" and local.is_family_of(port)]
-            if udp and udp != [port for port in before if port.protocol == "udp" and local.is_family_of(port)]:
+            udp = [port for port in desired.ports if conntrack.carries_udp(port) and local.is_family_of(port)]
+            if udp and udp != [port for port in before if conntrack.carries_udp(port) and local.is_family_of(port)]:
                 await conntrack.remove_stale(self._commands, udp, local.node_ip)
         self._conntrack_ports = desired.ports
 

@@ -18,12 +18,14 @@ from orchestr8.api.network import service as api
 from orchestr8.api.network.dns_service import DNS_SERVICE
 from orchestr8.api.network.reservations import API_SERVICE, HostReservations
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.well_known import ALL_PORTS
 from orchestr8.util.addresses import parse_network
-from orchestr8.worker.network.base import ApiRelayConfig, Backend, HealthCheck, ProxyPort
+from orchestr8.worker.network.base import ANY_PROTOCOL, ApiRelayConfig, Backend, HealthCheck, ProxyPort
 from orchestr8.worker.network.pod_links import GATEWAY
 from orchestr8.worker.network.services.endpoints import (
     EndpointsByPort,
     LocalNode,
+    all_ports_backends,
     backends_on_node,
     count_local_ready,
     endpoints_by_port,
@@ -168,6 +170,22 @@ def _service_ports(service: api.Service, slices: Slices, node: LocalNode) -> Ite
                 if _is_valid_port(port):
                     translated = _service_port(service, port, address, family, offered, ranges, node)
                     yield _to_own_dns(translated) if is_own_dns else translated
+            if service.metadata.annotations.get(ALL_PORTS) == "true":
+                yield _all_ports(service, slices, address, node)
+
+
+def _all_ports(service: api.Service, slices: Slices, address: str, node: LocalNode) -> ProxyPort:
+    """Return the translation of everything that the Service's own ports do not match."""
+    backends, local_backends = all_ports_backends(slices, _family(address), node)
+    return ProxyPort(
+        name=f"{service.metadata.namespace}/{service.metadata.name}/.all",  # a port's name contains no dot
+        family="IPv6" if ":" in address else "IPv4",
+        cluster_ip=address,
+        protocol=ANY_PROTOCOL,
+        port=0,
+        backends=backends,
+        local_backends=local_backends,
+    )
 
 
 def _to_own_dns(port: ProxyPort) -> ProxyPort:

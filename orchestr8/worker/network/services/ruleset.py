@@ -1,9 +1,10 @@
 """Compiles Service ports into the nft table of one IP family, ``ip o8`` or ``ip6 o8``. Pure.
 
 One verdict map leads from (address, protocol, port) to a chain per Service port, and another does the same for node
-ports. The chain translates the destination to one of the backends. Per-backend chains, each with a set of clients,
-exist only for session affinity. Names start with a letter and ``_`` because nft reserves words such as ``fwd``. The
-mark bit is set with ``or`` because other programs use the other bits.
+ports. A third map has the cluster IPs that forward all ports. The chain translates the destination to one of the
+backends. Per-backend chains, each with a set of clients, exist only for session affinity. Names start with a letter and
+``_`` because nft reserves words such as ``fwd``. The mark bit is set with ``or`` because other programs use the other
+bits.
 
 The source address is preserved for traffic from pods and nodes to pods, including through a cluster IP, and for node
 ports and external addresses with externalTrafficPolicy Local. It is replaced with the node's address for hairpin
@@ -24,7 +25,7 @@ from functools import lru_cache
 import msgspec
 
 from orchestr8.util.addresses import parse_network
-from orchestr8.worker.network.base import Backend, NodeRoute, ProxyPort
+from orchestr8.worker.network.base import ANY_PROTOCOL, Backend, NodeRoute, ProxyPort
 from orchestr8.worker.network.nft_table import Family, NftChain, NftSet, NftTable
 from orchestr8.worker.network.pod_links import LINK_PREFIX
 
@@ -79,6 +80,8 @@ def service_table(parts: RulesByPort, local: LocalAddresses, routes: tuple[NodeR
         "svc": NftSet("map", f"type {target} : verdict", elements.get("svc", {})),
         "nodeports": NftSet("map", "type inet_proto . inet_service : verdict", elements.get("nodeports", {})),
         "loopback": NftSet("map", f"type {target} : verdict", elements.get("loopback", {})),
+        "all_ports": NftSet("map", f"type {kind} : verdict", elements.get("all_ports", {})),
+        "noep_all_ports": NftSet("set", f"type {kind}", elements.get("noep_all_ports", {})),
         "noep": NftSet("set", f"type {target}", elements.get("noep", {})),
         "noep_nodeports": NftSet("set", "type inet_proto . inet_service", elements.get("noep_nodeports", {})),
         "hairpin": NftSet("set", f"type {kind} . {kind}", elements.get("hairpin", {})),
@@ -106,14 +109,23 @@ def _base_chains(local: LocalAddresses) -> dict[str, NftChain]:
     ip, excluded = local.family, ("::1", "fe80::/10") if local.family == "ip6" else ("127.0.0.0/8", "169.254.0.0/16")
     to_this_node = " ".join(["fib daddr type local", *(f"{ip} daddr != {each}" for each in excluded)])
     target = f"{ip} daddr . meta l4proto . th dport"
-    no_endpoints = f"ct state new {target} @noep goto c_reject"
+    no_endpoints = (
+        f"ct state new {target} @noep goto c_reject",
+        f"ct state new {ip} daddr @noep_all_ports goto c_reject",
+    )
     to_world = [f"{ip} saddr {local.pod_cidr} {ip} daddr != @cluster masquerade"] if local.pod_cidr else []
     snat = f"snat to {local.node_ip} fully-random"
     from_pods = tuple(f'iifname "{LINK_PREFIX}*" ip {end} 127.0.0.0/8 drop' for end in ("saddr", "daddr"))
     guard = {"c_loopback": NftChain(from_pods, "type filter hook prerouting priority raw")} if ip == "ip" else {}
     return {
         **guard,
-        "c_services": NftChain((f"{target} vmap @svc", f"{to_this_node} meta l4proto . th dport vmap @nodeports")),
+        "c_services": NftChain(
+            (
+                f"{target} vmap @svc",
+                f"{ip} daddr vmap @all_ports",
+                f"{to_this_node} meta l4proto . th dport vmap @nodeports",
+            )
+        ),
         "c_reject": NftChain(("meta l4proto tcp reject with tcp reset", "reject")),
         "c_pre": NftChain(("jump c_services",), "type nat hook prerouting priority dstnat"),
         "c_out": NftChain((f"{target} vmap @loopback", "jump c_services"), "type nat hook output priority -100"),
@@ -125,8 +137,8 @@ def _base_chains(local: LocalAddresses) -> dict[str, NftChain]:
             ),
             "type nat hook postrouting priority srcnat",
         ),
-        "c_noep_forward": NftChain((no_endpoints,), "type filter hook forward priority filter"),
-        "c_noep_output": NftChain((no_endpoints,), "type filter hook output priority filter"),
+        "c_noep_forward": NftChain(no_endpoints, "type filter hook forward priority filter"),
+        "c_noep_output": NftChain(no_endpoints, "type filter hook output priority filter"),
         "c_noep_input": NftChain(
             (f"ct state new {to_this_node} meta l4proto . th dport @noep_nodeports goto c_reject",),
             "type filter hook input priority filter",
@@ -138,6 +150,8 @@ def _base_chains(local: LocalAddresses) -> dict[str, NftChain]:
 
 
 def _fragment(port: ProxyPort, local: LocalAddresses) -> PortRules:
+    if port.protocol == ANY_PROTOCOL:
+        return _all_ports_fragment(port)
     chains: dict[str, NftChain] = {}
     sets: dict[str, NftSet] = {}
     elements: dict[str, dict[str, str]] = {}
@@ -179,6 +193,18 @@ def _fragment(port: ProxyPort, local: LocalAddresses) -> PortRules:
     for backend in port.local_backends:
         put("hairpin", f"{backend.ip} . {backend.ip}")
     return PortRules(chains, sets, elements)
+
+
+def _all_ports_fragment(port: ProxyPort) -> PortRules:
+    if not port.backends:
+        return PortRules({}, {}, {"noep_all_ports": {port.cluster_ip: ""}})
+    choices = ", ".join(f"{i} : {backend.ip}" for i, backend in enumerate(port.backends))
+    target = f"numgen random mod {len(port.backends)} map {{ {choices} }}" if port.backends[1:] else port.backends[0].ip
+    elements = {
+        "all_ports": {port.cluster_ip: f"goto {_name('s', port)}"},
+        "hairpin": {f"{backend.ip} . {backend.ip}": "" for backend in port.local_backends},
+    }
+    return PortRules({_name("s", port): NftChain((f"dnat to {target}",))}, {}, elements)
 
 
 def _external_rules(port: ProxyPort, local: LocalAddresses) -> list[str]:

@@ -26,6 +26,7 @@ from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.errors import Orchestr8Error
 
 PLAIN_DIRECTORY = VolumeLayout()
+DEVICE = "Device"  # our own hostPath type: a device or a directory of devices, which is never created
 
 
 class VolumeFailed(Orchestr8Error):
@@ -217,6 +218,10 @@ class VolumeHost(Protocol):
 
     async def fill(self, path: str, image_root: str, path_in_image: str) -> None:
         """Copy an image directory into a volume that passed ``may_fill``, if it is still empty. Raises VolumeFailed."""
+        ...
+
+    async def read_image_file(self, image_root: str, path: str) -> str:
+        """Return the text of a regular file in a mounted image, or "" if there is none. Raises VolumeFailed."""
         ...
 
     async def mount_sub_path(self, pod_uid: str, place: str, root: str, path: str, *, make: bool = True) -> str:

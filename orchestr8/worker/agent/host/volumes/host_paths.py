@@ -12,10 +12,11 @@ import os
 from pathlib import Path, PurePosixPath
 
 from orchestr8.worker.agent.host.volumes import kernel
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.base import DEVICE, VolumeFailed
 
 _KINDS = {
     "": "exists",
+    DEVICE: "exists",
     "DirectoryOrCreate": "is_dir",
     "Directory": "is_dir",
     "FileOrCreate": "is_file",

@@ -1,4 +1,4 @@
-"""Populates an empty volume with the image's files at the mount path, as Docker does. Blocking.
+"""Reads an image's files, and populates an empty volume with those at the mount path, as Docker does. Blocking.
 
 Another pod may be using the volume and can add symlinks to it at any time. The files are therefore copied next to the
 volume, where no container can reach them, and then renamed into it, because a rename does not follow symlinks.
@@ -20,12 +20,30 @@ from orchestr8.worker.disk import remove_tree
 
 _COPY = "incoming-image"  # after a crash, startup removes everything named "incoming-*"
 _COPY_SECONDS = 600
+_TEXT_BYTES = 1024 * 1024
+_MISSING = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
 def is_empty(directory: str) -> bool:
     with os.scandir(directory) as entries:
         return next(entries, None) is None
+
+
+def read_text(image_root: str, path: str) -> str:
+    """Return the first MiB of an image's file, or "" if it is missing or is not a regular file."""
+    with contextlib.ExitStack() as stack:
+        stack.callback(os.close, root := os.open(image_root, _DIRECTORY))
+        try:
+            stack.callback(os.close, found := kernel.open_in_root(root, path))
+        except OSError as error:
+            if error.errno in _MISSING:
+                return ""
+            raise
+        if not stat.S_ISREG(os.fstat(found).st_mode):
+            return ""
+        with Path(f"/proc/self/fd/{found}").open("rb") as file:
+            return file.read(_TEXT_BYTES).decode(errors="replace")
 
 
 def fill(volume: str, image_root: str, path: str) -> None:
@@ -39,7 +57,7 @@ def fill(volume: str, image_root: str, path: str) -> None:
         try:
             source = close_later(kernel.open_directory_in_root(close_later(os.open(image_root, _DIRECTORY)), path))
         except OSError as error:
-            if error.errno in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
+            if error.errno in _MISSING:
                 return
             raise
         copy = Path(volume).with_name(_COPY)

@@ -56,6 +56,11 @@ def open_directory_in_root(root: int, path: str) -> int:
     return _open(root, path, _OpenHow(flags, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS))
 
 
+def open_in_root(root: int, path: str) -> int:
+    """Like ``open_directory_in_root``, for any type of file."""
+    return _open(root, path, _OpenHow(os.O_PATH | os.O_CLOEXEC, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS))
+
+
 def _open(directory: int, path: str, how: _OpenHow) -> int:
     """Call openat2, which fails with EAGAIN if it follows ``..`` while anything on the host is mounted or renamed."""
     arguments = (_OPENAT2, directory, path.encode(), ctypes.byref(how), ctypes.c_size_t(ctypes.sizeof(how)))

@@ -133,6 +133,9 @@ class LinuxVolumes:
     async def fill(self, path: str, image_root: str, path_in_image: str) -> None:
         await self._in_thread(image_files.fill, path, image_root, path_in_image)
 
+    async def read_image_file(self, image_root: str, path: str) -> str:
+        return await self._in_thread(image_files.read_text, image_root, path)
+
     async def mount_sub_path(self, pod_uid: str, place: str, root: str, path: str, *, make: bool = True) -> str:
         return await self._in_thread(self._mounts.sub_path, pod_uid, place, root, path, make)
 

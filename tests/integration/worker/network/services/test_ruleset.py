@@ -14,7 +14,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from orchestr8.worker.network import nft_table
-from orchestr8.worker.network.base import Backend, NodeRoute, ProxyPort
+from orchestr8.worker.network.base import ANY_PROTOCOL, Backend, NodeRoute, ProxyPort
 from orchestr8.worker.network.nft_table import parse_table
 from orchestr8.worker.network.services.ruleset import LocalAddresses, port_rules, service_table
 from tests.support.network.services.nft_model import apply
@@ -77,6 +77,10 @@ def many_ports(draw: st.DrawFn) -> tuple[ProxyPort, ...]:
                 internal_local_only=draw(st.booleans()),
             )
         )
+        if draw(st.booleans()):
+            anywhere = tuple(Backend(each.ip, 0) for each in endpoints)
+            common = {"cluster_ip": f"10.96.0.{number + 1}", "backends": anywhere, "local_backends": anywhere[:1]}
+            port_.append(ProxyPort(name=f"{namespace}/svc.{number}-x/.all", protocol=ANY_PROTOCOL, port=0, **common))
     return tuple(port_)
 
 
