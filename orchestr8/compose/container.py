@@ -8,20 +8,19 @@ from typing import Any
 
 from orchestr8.api.images import names as image_names
 from orchestr8.api.machinery import quantity
-from orchestr8.api.pods.confinement import is_safe_sysctl
 from orchestr8.api.validation import syntax
 from orchestr8.compose import values
 from orchestr8.compose.objects import Notes, Object, filled, object_name
-from orchestr8.compose.project import Service
+from orchestr8.compose.project import Service, shared_namespaces
 
 _HEALTH_SECONDS, _START_INTERVAL_SECONDS, _RETRIES = 30, 5, 3  # Docker's defaults
 _STOP_SECONDS = 10
 _NEVER = 2**31 - 1  # used as failureThreshold, because Compose does not restart unhealthy containers
-_PULL_POLICIES = {"": "IfNotPresent", "missing": "IfNotPresent", "if_not_present": "IfNotPresent"} | {
-    "always": "Always",
-    "never": "Never",
-    "build": "IfNotPresent",
-}
+_PULL_POLICIES = {"always": "Always", "never": "Never"}
+_PULLS_IF_MISSING = ("", "missing", "if_not_present", "build")
+_PULLS_AT_UP = re.compile(r"always|refresh|daily|weekly|every_\w+")
+_ROOT_OR_NUMBER = re.compile(r"|root|[0-9]{1,9}")
+_ACCOUNT_NAME = re.compile(r"[A-Za-z0-9_.@$-]*[A-Za-z_][A-Za-z0-9_.@$-]*")
 _GPU_RESOURCES = {"": "nvidia.com/gpu", "nvidia": "nvidia.com/gpu", "amd": "amd.com/gpu"}
 _UNCONFINED = {"seccomp": "seccompProfile", "apparmor": "appArmorProfile"}
 
@@ -46,13 +45,17 @@ def container(project: str, name: str, service: Service, notes: Notes) -> Object
 def pod_fields(service: Service, notes: Notes) -> Object:
     """Return the process settings that apply to the whole pod."""
     for key, possible in (("pid", ("host",)), ("ipc", ("host", "private", "shareable", "none"))):
-        if service.get(key) and service[key] not in possible:
-            notes.refuse(key, "each service runs in its own pod, which can share a namespace only with the host")
+        if key in shared_namespaces(service) and "network_mode" not in shared_namespaces(service):
+            notes.warn(key, "the two services run in one pod, so they also share their network and its ports")
+        elif service.get(key) and service[key] not in possible and key not in shared_namespaces(service):
+            notes.refuse(key, "a namespace can be shared only with the host or with a service of this project")
     groups = [_numeric_id("group_add", each, notes) for each in service.get("group_add", ())]
-    sysctls = [{"name": key, "value": value or ""} for key, value in service.get("sysctls", {}).items()]
-    for each in sysctls:
-        if not is_safe_sysctl(each["name"]):
-            notes.refuse(f"sysctls.{each['name']}", "a pod may set only Kubernetes' safe sysctls")
+    # The pod's interface is created after the sysctls are set, and then inherits the defaults.
+    sysctls = [
+        {"name": key.replace(".conf.eth0.", ".conf.default."), "value": value or ""}
+        for key, value in service.get("sysctls", {}).items()
+    ]
+    shares_processes = service.get("init") or "pid" in shared_namespaces(service)
     return filled(
         # Service link variables such as DB_PORT=tcp://... would override the variables that images read.
         enableServiceLinks=False,
@@ -61,10 +64,23 @@ def pod_fields(service: Service, notes: Notes) -> Object:
         hostPID=service.get("pid") == "host" or None,
         hostIPC=service.get("ipc") == "host" or None,
         # The sandbox process then becomes PID 1 and reaps zombies.
-        shareProcessNamespace=(service.get("init") and service.get("pid") != "host") or None,
-        securityContext=filled(supplementalGroups=groups, sysctls=sysctls),
+        shareProcessNamespace=True if shares_processes else None,
+        securityContext=filled(supplementalGroups=[each for each in groups if each is not None], sysctls=sysctls),
         os={"name": "linux"} if service.get("stop_signal") else None,  # required by stopSignal
     )
+
+
+def named_ids(service: Service) -> Object:
+    """Return the user and groups that the node must look up in the image, as Docker options."""
+    user, _, group = service.get("user", "").partition(":")
+    names = {key: name for key, name in (("user", user), ("group", group)) if not _ROOT_OR_NUMBER.fullmatch(name)}
+    return filled(
+        **names, groups=[each for each in service.get("group_add", ()) if not _ROOT_OR_NUMBER.fullmatch(each)]
+    )
+
+
+def is_pulled_at_up(service: Service) -> bool:
+    return bool(_PULLS_AT_UP.fullmatch(service.get("pull_policy", "")))
 
 
 def as_text(text: str) -> str:
@@ -74,8 +90,8 @@ def as_text(text: str) -> str:
 
 def _image(project: str, name: str, service: Service, notes: Notes) -> Object:
     policy = service.get("pull_policy", "")
-    if policy not in _PULL_POLICIES:
-        notes.ignore("pull_policy", "an image is pulled only if it is missing, or on every start with `always`")
+    if policy not in (*_PULL_POLICIES, *_PULLS_IF_MISSING) and not is_pulled_at_up(service):
+        notes.ignore("pull_policy", f"{policy!r} is not a known policy, so the image is pulled if it is missing")
     image = service.get("image")
     if "build" in service:
         if not image:
@@ -186,7 +202,23 @@ def _resources(service: Service, notes: Notes) -> Object:
     ):
         for each in requested or ():
             limits |= _gpus(key, each, notes)
+    if (runtime := service.get("runtime", "")) not in ("", "runc", "crun", "nvidia"):
+        notes.refuse("runtime", "containers run with crun")
+    for each in service.get("devices", ()):
+        if not each["source"].startswith("/"):  # a CDI name, such as nvidia.com/gpu=all
+            limits |= _cdi_device(each["source"], notes)
+    if runtime == "nvidia" and _GPU_RESOURCES[runtime] not in limits:
+        limits |= _gpus("runtime", {"driver": runtime}, notes)
     return filled(limits=limits, requests=requests)
+
+
+def _cdi_device(name: str, notes: Notes) -> dict[str, str]:
+    resource, is_cdi, _ = name.partition("=")
+    if not is_cdi or "/" not in resource:
+        notes.refuse("devices", f"{name!r} is neither an absolute path nor a CDI name such as nvidia.com/gpu=all")
+        return {}
+    notes.warn("devices", f"the container gets one {resource}, chosen by the node: request more in generic_resources")
+    return {resource: "1"}
 
 
 def _amounts(written: dict[str, Any]) -> dict[str, str]:
@@ -213,10 +245,10 @@ def _gpus(key: str, request: Object, notes: Notes) -> dict[str, str]:
 
 
 def _numeric_id(key: str, written: str, notes: Notes) -> int | None:
-    if written and written != "root" and not re.fullmatch(r"[0-9]{1,9}", written):
-        notes.refuse(
-            key, f"use the numeric ID of {written!r}, which `podman run IMAGE cat /etc/passwd /etc/group` shows"
-        )
+    """Return the ID of a user or group, or None if it is unset or is a name for ``named_ids``."""
+    if not _ROOT_OR_NUMBER.fullmatch(written):
+        if not _ACCOUNT_NAME.fullmatch(written):
+            notes.refuse(key, f"{written!r} is neither a name nor an ID of up to nine digits")
         return None
     return int(written.replace("root", "0")) if written else None
 
@@ -229,6 +261,8 @@ def _security_context(service: Service, notes: Notes) -> Object:
     context = filled(
         runAsUser=_numeric_id("user", user, notes),
         runAsGroup=_numeric_id("user", group, notes),
+        # A node that does not look up names then refuses to start the container, instead of running it as root.
+        runAsNonRoot=True if "user" in named_ids(service) else None,
         privileged=service.get("privileged") or None,
         readOnlyRootFilesystem=service.get("read_only") or None,
         capabilities=filled(add=added, drop=[each for each in dropped if each not in added]),

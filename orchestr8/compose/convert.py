@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from orchestr8.api.well_known import FILL_FROM_IMAGE, HOSTNAME_LABEL
+from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.client.manifests import ManifestError
 from orchestr8.compose import container, keys, shapes, workloads
+from orchestr8.compose.cluster_state import ClusterState, completed_workload, with_image_volumes
 from orchestr8.compose.networking import Networking
 from orchestr8.compose.objects import Notes, Object, digest, filled, label_value, labels
+from orchestr8.compose.pods import PodGroup, pod_groups
 from orchestr8.compose.project import Project
 from orchestr8.compose.storage import BindSources, Storage, claim_name, external_name
+from orchestr8.compose.templates import pod_template
 
 BIND_NODE = "compose.orchestr8.io/bind-node"  # on a workload with bind mounts: their node, or NO_NODE
 NO_NODE = "none"
@@ -31,38 +34,69 @@ class ExternalObject:
 
 @dataclass(frozen=True, slots=True)
 class ConvertedProject:
-    """The objects of a project, without a namespace. In ``services``, each service's workload comes last."""
+    """The objects of a project, without a namespace.
+
+    ``services`` has the objects of each pod's services under the name of its owner, with the workload last.
+    ``bare_workloads`` lack what cluster_state.py adds, like the workloads that earlier releases created.
+    """
 
     claims: list[Object]
     services: dict[str, list[Object]]
     externals: list[ExternalObject]
     warnings: list[str]
+    pods: dict[str, PodGroup]
+    bare_workloads: dict[str, Object]
 
     @property
     def objects(self) -> list[Object]:
         return [*self.claims, *(each for objects in self.services.values() for each in objects)]
 
 
-def convert(project: Project, sources: BindSources) -> ConvertedProject:
+def convert(project: Project, sources: BindSources, state: ClusterState | None = None) -> ConvertedProject:
     """Return the objects of a project. Raises ManifestError, which lists every unsupported key."""
-    notes = Notes()
+    notes, state = Notes(), state or ClusterState()
     notes.warnings.extend(
         f"the variable {name} is not set, and defaults to an empty string" for name in project.unset_variables
     )
     _report_unsupported(project, notes)
-    storages = {name: Storage(project, name, sources, notes.below(f"services.{name}")) for name in project.services}
-    groups = _volume_groups(storages)
+    pods = pod_groups(project, notes)
+    storages, bare = _convert_pods(project, pods, sources, notes)
+    storages, services = _convert_pods(with_image_volumes(project, storages, state), pods, sources, notes)
+    for owner, objects in services.items():
+        objects[-1] = completed_workload(project, pods[owner], objects[-1], bare[owner][-1], state)
+    return ConvertedProject(
+        claims=list(_claims(storages).values()),
+        services=services,
+        externals=list(_externals(project)),
+        warnings=list(dict.fromkeys(notes.warnings)),
+        pods=pods,
+        bare_workloads={owner: objects[-1] for owner, objects in bare.items()},
+    )
+
+
+def _convert_pods(
+    project: Project, pods: Mapping[str, PodGroup], sources: BindSources, notes: Notes
+) -> tuple[dict[str, Storage], dict[str, list[Object]]]:
+    """Return the mounts of each service and the objects of each pod. Raises ManifestError."""
+    storages = {
+        name: Storage(project, name, sources, notes.below(f"services.{name}"), shares_pod=name not in pods)
+        for name in project.services
+    }
+    groups = _volume_groups(storages, pods.values())
     services: dict[str, list[Object]] = {}
-    for name in project.services:
-        services[name] = _service_objects(project, name, storages, groups[name], sources.node, services, notes)
-    claims = {key: claim for storage in storages.values() for key, claim in storage.claims.items()}
-    _check_distinct({key: [claim] for key, claim in claims.items()}, notes)
+    templates: dict[str, Object] = {}
+    for owner, pod in pods.items():
+        services[owner] = _pod_objects(project, pod, storages, groups[owner], sources.node, templates, notes)
+        templates |= dict.fromkeys(pod.members, services[owner][-1]["spec"]["template"])
+    _check_distinct({key: [claim] for key, claim in _claims(storages).items()}, notes)
     _check_distinct({f"services.{name}": objects for name, objects in services.items()}, notes)
     if refusals := list(dict.fromkeys(notes.refusals)):
         raise ManifestError(project.where, refusals[0] if len(refusals) == 1 else "\n  ".join(["", *refusals]))
-    return ConvertedProject(
-        list(claims.values()), services, list(_externals(project)), list(dict.fromkeys(notes.warnings))
-    )
+    return storages, services
+
+
+def _claims(storages: Mapping[str, Storage]) -> dict[str, Object]:
+    return {key: claim for storage in storages.values() for key, claim in storage.claims.items()}
 
 
 def _report_unsupported(project: Project, notes: Notes) -> None:
@@ -86,9 +120,9 @@ def _report_unsupported(project: Project, notes: Notes) -> None:
                 notes.warn(f"services.{name}.depends_on.{other}", why)
 
 
-def _volume_groups(storages: Mapping[str, Storage]) -> dict[str, set[str]]:
+def _volume_groups(storages: Mapping[str, Storage], pods: Iterable[PodGroup]) -> dict[str, set[str]]:
     """Return for each service the services that must share its node because of shared claims, including itself."""
-    groups = {name: {name} for name in storages}
+    groups = {name: set(pod.members) for pod in pods for name in pod.members}
     for name, storage in storages.items():
         for other, others in storages.items():
             if storage.claim_names & others.claim_names:
@@ -97,46 +131,49 @@ def _volume_groups(storages: Mapping[str, Storage]) -> dict[str, set[str]]:
     return groups
 
 
-def _service_objects(
+def _pod_objects(
     project: Project,
-    name: str,
+    pod: PodGroup,
     storages: Mapping[str, Storage],
     group: set[str],
     node: str,
-    earlier: Mapping[str, list[Object]],
-    all_notes: Notes,
+    earlier: Mapping[str, Object],
+    notes: Notes,
 ) -> list[Object]:
-    service, storage, notes = project.services[name], storages[name], all_notes.below(f"services.{name}")
-    networking, own_labels = Networking(project, name, notes), labels(project.name, name)
+    """Return the objects of a pod's services. ``earlier`` has the pod templates of the services before them."""
+    networkings = {name: Networking(project, name, pod.owner, notes.below(f"services.{name}")) for name in pod.members}
+    template = pod_template(project, pod, storages, networkings, notes)
     # One claim already pins its pods to one node. Only a group with several claims could be split across nodes.
-    needs_affinity = len(group) > 1 and len({claim for each in group for claim in storages[each].claim_names}) > 1
+    claims = {claim for each in group for claim in storages[each].claim_names}
+    needs_affinity = len(group) > len(pod.members) and len(claims) > 1
     together = {_VOLUME_GROUP: label_value(f"{project.name}.{min(group)}")} if needs_affinity else {}
     is_bound = any(storages[each].host_paths and not _chooses_nodes(project.services[each]) for each in group)
-    if storage.host_paths and not node and not _chooses_nodes(service):
-        where = "is mounted from whichever node runs the pod: choose one with --bind-node"
-        notes.warn("volumes", f"{', '.join(storage.host_paths)} {where}")
-    main = container.container(project.name, name, service, notes)
-    main |= filled(envFrom=storage.env_from, ports=networking.container_ports, volumeMounts=storage.mounts)
+    for name in pod.members:
+        if storages[name].host_paths and not node and not _chooses_nodes(project.services[name]):
+            where = "is mounted from whichever node runs the pod: choose one with --bind-node"
+            notes.warn(f"services.{name}.volumes", f"{', '.join(storages[name].host_paths)} {where}")
+    owner_labels = labels(project.name, pod.owner)
     spec = {
-        "containers": [main],
-        **filled(volumes=storage.volumes, nodeSelector={HOSTNAME_LABEL: node} if node and is_bound else None),
-        **container.pod_fields(service, notes),
-        **networking.pod_fields(),
-        **workloads.placement(service, own_labels, together, notes),
+        **template["spec"],
+        **filled(nodeSelector={HOSTNAME_LABEL: node} if node and is_bound else None),
+        **workloads.placement(
+            project.services[pod.owner], owner_labels, together, notes.below(f"services.{pod.owner}")
+        ),
     }
-    restarting = [other for other, each in service["depends_on"].items() if each.get("restart") and other in earlier]
-    inputs = [*storage.files, *(earlier[other][-1]["spec"]["template"] for other in restarting)]
-    annotations = {
-        **workloads.as_annotations("labels", service["labels"], notes),
-        **workloads.as_annotations("annotations", service.get("annotations", {}), notes),
-        **filled(**{_INPUTS_DIGEST: inputs and digest(inputs), FILL_FROM_IMAGE: ",".join(storage.filled_from_image)}),
-    }
-    metadata = filled(labels=own_labels | networking.pod_labels | together, annotations=annotations)
-    workload = workloads.workload(project, name, {"metadata": metadata, "spec": spec}, notes)
-    if storage.has_binds:
+    for name in pod.members[1:]:
+        if "placement" in project.services[name].get("deploy", {}):
+            notes.ignore(f"services.{name}.deploy.placement", f"the service runs in the pod of {pod.owner}")
+    files = [each for name in pod.members for each in storages[name].files]
+    inputs = [*files, *(earlier[other] for other, dependency in pod.depends_on if dependency.get("restart"))]
+    metadata = filled(
+        labels=template["metadata"]["labels"] | together,
+        annotations=template["metadata"]["annotations"] | filled(**{_INPUTS_DIGEST: inputs and digest(inputs)}),
+    )
+    workload = workloads.workload(project, pod.members, {"metadata": metadata, "spec": spec}, notes)
+    if any(storages[name].has_binds for name in pod.members):
         workload["metadata"]["annotations"][BIND_NODE] = node or NO_NODE
     workload["metadata"] = filled(**workload["metadata"])
-    return [*storage.files, *networking.objects, workload]
+    return [*files, *(each for networking in networkings.values() for each in networking.objects), workload]
 
 
 def _chooses_nodes(service: Object) -> bool:

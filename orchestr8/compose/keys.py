@@ -43,7 +43,6 @@ _ADDRESS = _ignored("a pod has one interface, and the cluster assigns its addres
 _NETWORK = _ignored("all pods are on the cluster's network")
 _LABELS = _ignored("labels are supported only on services")
 _MODELS = _rejected("there is no model runner: run the model's server as a service")
-_DEVICES = _rejected("nodes offer devices as resources (worker.devices): request one in generic_resources")
 _TEMPLATE = _rejected("templates are not expanded: put the values in the file")
 _ROLLBACK = _ignored("a failed update stops; roll it back with `orchestr8 rollout undo`", "pause", 0)
 _RESTARTS = _ignored("containers restart with a backoff from 10 s to 5 min")
@@ -91,7 +90,7 @@ _DEPLOY: Shape = {
     "mode": one_of("replicated", "global", "replicated-job", "global-job"),
     "replicas": count,
     "labels": _PAIRS,
-    "endpoint_mode": _ignored("a service's name resolves to the IP addresses of its pods", "dnsrr"),
+    "endpoint_mode": one_of("vip", "dnsrr"),
     "resources": {
         "limits": {"cpus": number, "memory": size_bytes, "pids": _PIDS},
         "reservations": {
@@ -174,6 +173,12 @@ SERVICE: Shape = {
     "mem_limit": size_bytes,
     "mem_reservation": size_bytes,
     "gpus": Short(values.gpus, _GPUS),
+    "devices": ListOf(
+        {"source": Required(text), "target": Required(text), "permissions": Required(values.device_permissions)},
+        values.devices,
+        lambda device: device["target"],
+    ),
+    "runtime": text,
     "user": text,
     "group_add": _TEXTS,
     "privileged": flag,
@@ -221,6 +226,7 @@ SERVICE: Shape = {
     **dict.fromkeys(("cpu_count", "cpu_percent", "cpu_shares", "cpu_quota", "cpu_period"), _CPU),
     **dict.fromkeys(("cpu_rt_period", "cpu_rt_runtime", "cpuset"), _CPU),
     **dict.fromkeys(("mem_swappiness", "memswap_limit", "oom_kill_disable", "oom_score_adj"), _MEMORY),
+    "device_cgroup_rules": _ignored("a container may open only its `devices`, unless it is privileged"),
     "develop": _ignored("files are not watched"),
     "dns": _ignored(
         "pods use the cluster DNS, which resolves services and forwards other names to the node's DNS servers"
@@ -231,19 +237,16 @@ SERVICE: Shape = {
     "logging": _ignored("the node stores and rotates logs, and log collectors read them there"),
     "mac_address": _ADDRESS,
     "pids_limit": _PIDS,
-    "pull_refresh_after": _ignored("an image is pulled only if it is missing, or on every start"),
+    "pull_refresh_after": _ignored("with `pull_policy: refresh`, every `up` pulls the image"),
     "storage_opt": _ignored("a container's file system cannot be configured"),
     "ulimits": _ignored("a container may open 1,048,576 files, and inherits the node's other limits"),
     "userns_mode": _ignored("containers use the node's user IDs", "host"),
     "uts": _ignored("a pod uses the node's hostname only with network_mode: host"),
     # rejected
     "credential_spec": _rejected("only Linux nodes are supported"),
-    "device_cgroup_rules": _DEVICES,
-    "devices": _DEVICES,
     "models": _MODELS,
     "pre_start": _rejected("make it a service, and depend on it with service_completed_successfully"),
     "provider": _rejected("Docker plugins cannot run here"),
-    "runtime": _rejected("containers run with crun; request a GPU with `gpus`", "runc", "crun"),
     "use_api_socket": _rejected("nodes do not run Docker", False),
 }
 _DEFINITION: Shape = {"name": text, "external": flag, "labels": _LABELS}

@@ -1,6 +1,7 @@
 """Convert a service's DNS names, published ports and networks. Pure.
 
-A headless Service provides the name, so every port is reachable without being listed. Networks become pod labels, and a
+A headless Service provides the name. It resolves to a second Service, which forwards every port and keeps its address
+when a pod is replaced; on a node of an earlier release it resolves to the pods. Networks become pod labels, and a
 NetworkPolicy admits only pods that share a network.
 """
 
@@ -10,29 +11,33 @@ import re
 
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.api.validation import syntax
-from orchestr8.api.well_known import DNS_ALIASES
+from orchestr8.api.well_known import ALL_PORTS, DNS_ALIASES, RESOLVES_TO
 from orchestr8.compose import values
 from orchestr8.compose.objects import Notes, Object, filled, label_value, labels, new_object, object_name
-from orchestr8.compose.project import Project, Service
+from orchestr8.compose.project import Project, Service, shared_namespaces
 
 _NETWORK_LABEL = "network.compose.orchestr8.io/"
 _DNS_NAME = re.compile(r"[a-z0-9_-]{1,63}(\.[a-z0-9_-]{1,63})*")
 _MODES = ("", "host", "none", "bridge", "default")
 _MAX_PORTS = 1000
+_DISCARD_PORT = 9  # a Service with a cluster IP must list a port
 
 
 class Networking:
-    """A service's Services and NetworkPolicy (``objects``), and the pod fields that they require."""
+    """A service's Services and NetworkPolicy (``objects``), and the pod fields that they require.
 
-    def __init__(self, project: Project, name: str, notes: Notes) -> None:
+    ``owner`` is the service whose labels the pod has. A service that joins another's network has no objects.
+    """
+
+    def __init__(self, project: Project, name: str, owner: str, notes: Notes) -> None:
         self._project, self._name, self._notes = project, name, notes
         self._service = project.services[name]
         self._labels = labels(project.name, name)
+        self._selector = labels(project.name, owner)
         self._mode = self._service.get("network_mode", "")
-        if self._mode not in _MODES:
-            notes.refuse(
-                "network_mode", "each service runs in its own pod, which can share a network only with the host"
-            )
+        self._network_owner = shared_namespaces(self._service).get("network_mode", "")
+        if self._mode not in _MODES and not self._network_owner:
+            notes.refuse("network_mode", "use host, none, bridge, or service:NAME with a service of this project")
         if self._mode and self._service["networks"]:
             notes.refuse("network_mode", "it cannot be combined with `networks`")
         self._networks = {each: project.networks[each] for each in self._service["networks"]}
@@ -40,8 +45,8 @@ class Networking:
             self._networks = {"default": project.networks.get("default", {})}
         self._is_internal = all(each.get("internal") for each in self._networks.values())
         self._published = self._published_ports()
-        self.objects = [self._name_service(), *self._port_services()]
-        if self._mode != "host":
+        self.objects = [] if self._network_owner else [*self._name_services(), *self._port_services()]
+        if self._mode != "host" and not self._network_owner:
             self.objects.append(self._policy())
 
     @property
@@ -69,6 +74,9 @@ class Networking:
                 "hostname", "the pod uses the node's hostname" if on_host else f"{hostname!r} is not a valid hostname"
             )
             hostname = ""
+        if hostname and self._network_owner:
+            self._notes.ignore("hostname", f"the service has the hostname of {self._network_owner}")
+            hostname = ""
         options = [each.partition(":") for each in service.get("dns_opt", ())]
         return filled(
             hostNetwork=on_host or None,
@@ -94,12 +102,15 @@ class Networking:
 
     # -- names ----------------------------------------------------------------------------------------------
 
-    def _name_service(self) -> Object:
-        spec = {"clusterIP": "None", "selector": self._labels, "publishNotReadyAddresses": True}
-        made = new_object("Service", object_name(self._name), self._labels, spec=spec)
-        if aliases := self._aliases():
-            made["metadata"]["annotations"] = {DNS_ALIASES: ",".join(aliases)}
-        return made
+    def _name_services(self) -> list[Object]:
+        spec = {"selector": self._selector, "publishNotReadyAddresses": True}
+        named = new_object("Service", object_name(self._name), self._labels, spec={"clusterIP": "None", **spec})
+        annotations = filled(**{DNS_ALIASES: ",".join(self._aliases())})
+        if self._mode in ("host", "none") or self._service.get("deploy", {}).get("endpoint_mode") == "dnsrr":
+            return [_annotated(named, annotations)]
+        name, ports = object_name(self._name, "stable-ip"), [{"name": "discard", "port": _DISCARD_PORT}]
+        stable = new_object("Service", name, self._labels, spec={**spec, "ports": ports})
+        return [_annotated(stable, {ALL_PORTS: "true"}), _annotated(named, annotations | {RESOLVES_TO: name})]
 
     def _aliases(self) -> list[str]:
         """Return the other names by which containers would find this service in Docker."""
@@ -115,6 +126,8 @@ class Networking:
         names = [self._name, service.get("container_name", ""), service.get("hostname", ""), *aliases]
         if "deploy" in service:
             names += [f"tasks.{self._name}", f"{self._project.name}_{self._name}"]  # Swarm's names
+        elif "scale" in service:
+            names.append(f"tasks.{self._name}")
         return sorted({each.lower() for each in names if _DNS_NAME.fullmatch(each.lower())} - {object_name(self._name)})
 
     # -- ports ----------------------------------------------------------------------------------------------
@@ -122,6 +135,9 @@ class Networking:
     def _published_ports(self) -> list[Object]:
         """Return the ports that can be published. ``published`` is a number, or None for any free port."""
         written = self._service.get("ports", ())
+        if written and self._network_owner:
+            self._notes.ignore("ports", f"publish them on {self._network_owner}, whose network the service uses")
+            return []
         if written and (self._mode == "host" or self._is_internal):
             why = (
                 "the service already uses the host's ports"
@@ -161,7 +177,7 @@ class Networking:
                 "Service",
                 object_name(self._name, suffix),
                 self._labels,
-                spec={**kind, "selector": self._labels, "ports": [_service_port(port) for port in ports]},
+                spec={**kind, "selector": self._selector, "ports": [_service_port(port) for port in ports]},
             )
             for suffix, kind, ports in (
                 ("published", {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": False}, fixed),
@@ -186,12 +202,16 @@ class Networking:
         ]
         ports = [{"port": port["target"], "protocol": port["protocol"].upper()} for port in self._published]
         spec = filled(
-            podSelector={"matchLabels": self._labels},
+            podSelector={"matchLabels": self._selector},
             policyTypes=["Ingress", "Egress"] if self._is_internal else ["Ingress"],
             ingress=[{key: items} for key, items in (("from", peers), ("ports", ports)) if items],
             egress=[{"to": peers}] if self._is_internal and peers else None,
         )
         return new_object("NetworkPolicy", object_name(self._name), self._labels, spec=spec)
+
+
+def _annotated(document: Object, annotations: dict[str, str]) -> Object:
+    return document | {"metadata": document["metadata"] | filled(annotations=annotations)}
 
 
 def _is_shared(network: Object) -> bool:

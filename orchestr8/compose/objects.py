@@ -13,6 +13,7 @@ from orchestr8.api.validation import syntax
 Object = dict[str, Any]
 PROJECT_LABEL = "compose.orchestr8.io/project"
 SERVICE_LABEL = "compose.orchestr8.io/service"
+SHARED_BY = "compose.orchestr8.io/services"  # on a pod with several services: their names, in container order
 API_VERSIONS = {
     **dict.fromkeys(("Namespace", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service"), "v1"),
     "NetworkPolicy": "networking.k8s.io/v1",
@@ -53,6 +54,11 @@ def new_object(kind: str, name: str, own_labels: dict[str, str], **fields: Any) 
 def filled(**fields: Any) -> Object:
     """Return the fields that are not empty. 0 and False are kept."""
     return {name: value for name, value in fields.items() if value not in (None, "", [], {})}
+
+
+def claims_in(workload: Object) -> set[str]:
+    volumes = workload["spec"]["template"]["spec"].get("volumes") or ()
+    return {each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each}
 
 
 @dataclass(frozen=True, slots=True)

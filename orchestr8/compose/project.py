@@ -19,6 +19,7 @@ FROM_ENV_FILES = "x-from-env-files"  # on a service: env file variables that `en
 COPY_BYTES = 1000 * 1024  # a ConfigMap or Secret holds 1 MiB
 _COPY_FILES = 500
 _NAME = re.compile(r"[a-zA-Z0-9._-]+")
+_NAMESPACE_KEYS = ("network_mode", "ipc", "pid")
 _SECTIONS = ("networks", "volumes", "secrets", "configs")
 
 
@@ -58,7 +59,9 @@ def load(options: Options, chosen: Sequence[str] = ()) -> Project:
     files = ProjectFiles(options)
     model = files.model()
     profiles = options.profiles or files.scope.variables.get("COMPOSE_PROFILES", "").split(",")
-    everything = {name: _with_implied(service) for name, service in model.get("services", {}).items()}
+    written = model.get("services", {})
+    containers = {each["container_name"]: name for name, each in written.items() if "container_name" in each}
+    everything = {name: _with_implied(_with_service_names(each, containers)) for name, each in written.items()}
     try:
         order = _dependency_order(everything, {each.strip() for each in profiles}, chosen)
         services = {name: _with_files_read(everything[name], files) for name in order}
@@ -69,11 +72,25 @@ def load(options: Options, chosen: Sequence[str] = ()) -> Project:
     return Project(files.name, files.scope.directory, files.where, services, everything, **used, unset_variables=unset)
 
 
+def shared_namespaces(service: Service) -> dict[str, str]:
+    """Return the services whose namespaces a service joins, by key."""
+    modes = {key: service.get(key, "") for key in _NAMESPACE_KEYS}
+    return {key: mode.removeprefix("service:") for key, mode in modes.items() if mode.startswith("service:")}
+
+
+def _with_service_names(service: Service, containers: Mapping[str, str]) -> Service:
+    """Replace ``container:NAME`` with ``service:NAME`` where the container is one of the project's."""
+    modes = {key: service.get(key, "").partition(":") for key in _NAMESPACE_KEYS}
+    own = {
+        key: containers[name] for key, (kind, _, name) in modes.items() if kind == "container" and name in containers
+    }
+    return service | {key: f"service:{name}" for key, name in own.items()}
+
+
 def _with_implied(service: Service) -> Service:
     """Return a service with the default network, and the dependencies that other keys imply."""
-    modes = (service.get(key, "") for key in ("network_mode", "ipc", "pid"))
     restarting = [link.partition(":")[0] for link in service.get("links", ())]
-    restarting += [mode.removeprefix("service:") for mode in modes if mode.startswith("service:")]
+    restarting += shared_namespaces(service).values()
     volume_sources = [
         each.partition(":")[0] for each in service.get("volumes_from", ()) if not each.startswith("container:")
     ]
@@ -106,7 +123,8 @@ def _dependency_order(services: Mapping[str, Service], profiles: set[str], chose
             raise KeyProblem(f"services.{name}", "a name may contain only letters, digits and . _ -")
         if name not in needs:
             needs[name] = _dependencies(name, services, active)
-            waiting += needs[name]
+            # A pod is replaced as a whole, so it needs all of its services.
+            waiting += [*needs[name], *(each for each in active if name in shared_namespaces(services[each]).values())]
     try:
         return list(graphlib.TopologicalSorter(needs).static_order())
     except graphlib.CycleError as error:

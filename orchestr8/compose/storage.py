@@ -18,7 +18,9 @@ from orchestr8.compose.project import FROM_ENV_FILES, LocalFile, Project
 
 _CLAIM_SIZE = "100Mi"  # only a reservation: directory volumes have no limit, and a claim can grow but not shrink
 _READABLE = 0o444
+CLAIM_NAME = "x-claim-name"  # on an anonymous volume, if the name of its claim is already chosen
 _ON_EVERY_HOST = ("/etc/localtime", "/etc/timezone")
+_DEVICES_ON_EVERY_HOST = ("/dev/net/tun", "/dev/fuse", "/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
 _NO_NODE = "run this command on the node that has the path, or specify that node with --bind-node"
 
@@ -49,12 +51,15 @@ class Storage:
 
     ``claims`` outlive the service. ``files`` are its Secrets and ConfigMaps. ``host_paths`` are the paths that do not
     exist on every node. ``filled_from_image`` are the volumes that are initialised from the image's content at the
-    mount path.
+    mount path. ``devices`` holds the permissions of the mounts that are devices. With ``shares_pod``, the volume names
+    differ from those of the pod's other services.
     """
 
-    def __init__(self, project: Project, name: str, sources: BindSources, notes: Notes) -> None:
+    def __init__(self, project: Project, name: str, sources: BindSources, notes: Notes, *, shares_pod: bool) -> None:
         self._project, self._name, self._sources, self._notes = project, name, sources, notes
         self._service = project.services[name]
+        self._prefix = (name,) if shares_pod else ()
+        self.devices: dict[str, str] = {}
         self.volumes: list[Object] = []
         self._mounts: dict[str, Object] = {}
         self.claims: dict[str, Object] = {}  # by the Compose key that requires each claim
@@ -65,6 +70,7 @@ class Storage:
         for owner, mount in self._declared_mounts(name):
             self._mount_volume(owner, mount)
         self._mount_memory()
+        self._mount_devices()
         for section, directory in (("secrets", keys.SECRETS_DIR), ("configs", keys.CONFIGS_DIR)):
             for granted in self._service.get(section, ()):
                 self._mount_secret_or_config(section, granted, keys.target_of(granted, directory))
@@ -93,7 +99,7 @@ class Storage:
 
     def _add(self, target: str, source: Object, **options: object) -> None:
         """Mount a source. Mounts of the same source share a volume, except for emptyDir."""
-        name = object_name(target, digest(target)[:4])
+        name = object_name(*self._prefix, target, digest(target)[:4])
         same = [each for each in self.volumes if each == {**each, **source} and "emptyDir" not in source]
         if not same:
             self.volumes.append({"name": name, **source})
@@ -102,7 +108,7 @@ class Storage:
     def _mount_volume(self, owner: str, mount: Object) -> None:
         kind, target, source = mount["type"], mount["target"], mount.get("source")
         if kind == "volume":
-            volume = self._named_volume(source) if source else self._anonymous_volume(owner, target)
+            volume = self._named_volume(source) if source else self._anonymous_volume(owner, mount)
             sub_path = mount.get("volume", {}).get("subpath")
             self._add(target, volume, readOnly=mount.get("read_only") or None, subPath=sub_path)
             if not mount.get("volume", {}).get("nocopy") and not sub_path:
@@ -129,13 +135,13 @@ class Storage:
             self._claim(f"volumes.{name}", claim, labels(self._project.name))
         return {"persistentVolumeClaim": {"claimName": claim}}
 
-    def _anonymous_volume(self, owner: str, target: str) -> Object:
-        service = self._project.services[owner]
+    def _anonymous_volume(self, owner: str, mount: Object) -> Object:
+        service, target = self._project.services[owner], mount["target"]
         deploy = service.get("deploy", {})
         if deploy.get("mode") == "global" or deploy.get("replicas", service.get("scale", 1)) > 1:
             self._notes.warn("volumes", f"each pod gets its own {target}, which is deleted with the pod")
             return {"emptyDir": {}}
-        claim = object_name(owner, target)
+        claim = mount.get(CLAIM_NAME) or object_name(owner, target)
         self._claim(f"services.{owner}.volumes {target}", claim, labels(self._project.name, owner))
         return {"persistentVolumeClaim": {"claimName": claim}}
 
@@ -169,6 +175,17 @@ class Storage:
             self.has_binds = True
             self.host_paths.append(path)
         return {"hostPath": {"path": path}}
+
+    def _mount_devices(self) -> None:
+        for each in self._service.get("devices", ()):
+            source, target = posixpath.normpath(each["source"]), posixpath.normpath(each["target"])
+            if not source.startswith("/"):
+                continue  # a CDI name, which becomes a resource
+            if not target.startswith("/"):
+                self._notes.refuse("devices", f"{target!r} must be an absolute path in the container")
+            is_everywhere = source in _DEVICES_ON_EVERY_HOST
+            self._add(target, {"hostPath": {"path": source}} if is_everywhere else self._host_path(source))
+            self.devices[target] = each["permissions"]
 
     def _mount_bind(self, mount: Object) -> None:
         source, options = mount["source"], mount.get("bind", {})

@@ -243,6 +243,23 @@ def mounts(value: Any) -> list[Fields]:
     return [mount]
 
 
+def devices(value: Any) -> list[Fields]:
+    """Parse ``SOURCE[:TARGET][:PERMISSIONS]``."""
+    if isinstance(value, dict):
+        return [{"target": value.get("source"), "permissions": "rwm", **value}]
+    source, *rest = text(value).split(":")
+    permissions = rest.pop() if len(rest) == 2 or (rest and not rest[-1].startswith("/")) else "rwm"
+    if len(rest) > 1 or not source:
+        raise ValueError(f"{value!r}: expected SOURCE[:TARGET][:PERMISSIONS]; check for an empty variable")
+    return [{"source": source, "target": rest[0] if rest else source, "permissions": permissions}]
+
+
+def device_permissions(value: Any) -> str:
+    if not re.fullmatch("[rwm]{1,3}", text(value)):
+        raise ValueError(f"{value!r}: expected a combination of r, w and m")
+    return str(value)
+
+
 def granted(value: Any) -> list[Fields]:
     """Expand a service's reference to a secret or config, which may be just a name."""
     return [value if isinstance(value, dict) else {"source": value}]

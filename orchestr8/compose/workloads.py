@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABEL
@@ -14,6 +15,7 @@ _CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(.*?)\s*")
 _NODE_FIELDS = {"node.hostname": HOSTNAME_LABEL, "node.platform.os": OS_LABEL, "node.platform.arch": ARCHITECTURE_LABEL}
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _NODE_LABELS = "node.labels."
+_SWARM_KEYS = {"mode", "placement", "update_config", "rollback_config", "restart_policy", "labels"}
 _NO_LIMIT = 2**31 - 1
 
 
@@ -43,10 +45,37 @@ def kind_of(project: Project, name: str) -> str:
     return "Job" if is_awaited or mode == "replicated-job" or _restart(service)[0] == "no" else "Deployment"
 
 
-def workload(project: Project, name: str, template: Object, notes: Notes) -> Object:
+def is_for_swarm(service: Service) -> bool:
+    """Return whether a service has keys that only a stack file has reason to set."""
+    return not _SWARM_KEYS.isdisjoint(service.get("deploy", {}))
+
+
+def restart_policy(project: Project, name: str) -> str:
+    """Return when a service's container is restarted: Always, OnFailure or Never."""
+    service, kind = project.services[name], kind_of(project, name)
+    condition = _restart(service)[0]
+    if kind == "Job":
+        return "OnFailure" if condition in ("on-failure", "always") else "Never"
+    is_swarm_default = not condition and is_for_swarm(service)  # Swarm restarts a service whenever it exits
+    return "Always" if kind == "DaemonSet" or condition == "always" or is_swarm_default else "OnFailure"
+
+
+def replicas_of(service: Service) -> int:
+    return int(service.get("deploy", {}).get("replicas", service.get("scale", 1)))
+
+
+def workload(project: Project, members: Sequence[str], template: Object, all_notes: Notes) -> Object:
+    """Return the workload for a pod. Its first service decides on the replicas and the update strategy."""
+    name, *others = members
     service, kind, own_labels = project.services[name], kind_of(project, name), labels(project.name, name)
-    deploy = service.get("deploy", {})
-    replicas = deploy.get("replicas", service.get("scale", 1))
+    notes, deploy, replicas = all_notes.below(f"services.{name}"), service.get("deploy", {}), replicas_of(service)
+    for other in others:
+        if kind == "Job" and kind_of(project, other) != "Job":
+            kind = "Deployment"
+        if replicas_of(project.services[other]) != replicas:
+            all_notes.refuse(
+                f"services.{other}", f"it shares the pod of {name}, so it needs the same number of replicas"
+            )
     condition, attempts = _restart(service)
     if deploy.get("mode") == "global-job":
         notes.refuse("deploy.mode", "no workload kind runs once on every node")
@@ -60,10 +89,11 @@ def workload(project: Project, name: str, template: Object, notes: Notes) -> Obj
             | {"spec": template["spec"] | {"restartPolicy": "OnFailure" if may_repeat else "Never"}},
         }
     else:
-        if condition in ("no", "on-failure") or attempts:
-            key = "deploy.restart_policy" if "restart_policy" in deploy else "restart"
-            once = '; `restart: "no"` runs it once' if kind == "Deployment" else ""
-            notes.warn(key, f"the container is restarted whenever it exits, even after a success{once}")
+        key = "deploy.restart_policy" if "restart_policy" in deploy else "restart"
+        if kind == "DaemonSet" and condition in ("no", "on-failure"):
+            notes.warn(key, "a global service is restarted whenever it exits, even after a success")
+        elif attempts:
+            notes.warn(key, "the number of restarts is not limited")
         spec = {
             "selector": {"matchLabels": own_labels},
             "template": template,
@@ -125,6 +155,13 @@ def placement(service: Service, own_labels: dict[str, str], together: dict[str, 
         affinity={key: {"requiredDuringSchedulingIgnoredDuringExecution": rule} for key, rule in rules.items() if rule},
         topologySpreadConstraints=[spread | {"topologyKey": label} for label in spread_over if label],
     )
+
+
+def with_preferred_neighbours(affinity: Object, pod_labels: dict[str, str]) -> Object:
+    """Return the affinity with a preference for the nodes that run pods with these labels."""
+    preferred = [{"weight": 100, "podAffinityTerm": _same_node(pod_labels)}]
+    rules = affinity.get("podAffinity", {}) | {"preferredDuringSchedulingIgnoredDuringExecution": preferred}
+    return affinity | {"podAffinity": rules}
 
 
 def _same_node(pod_labels: dict[str, str]) -> Object:

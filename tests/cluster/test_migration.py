@@ -85,7 +85,9 @@ def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_p
 
 
 def test_up_suggests_restart_no_for_a_service_that_exits(cluster: Cluster, shop: Space, tmp_path: Path) -> None:
-    (tmp_path / "compose.yaml").write_text("services: {once: {image: 'registry.lab:5000/web:1', command: 'true'}}")
+    (tmp_path / "compose.yaml").write_text(
+        "services: {once: {image: 'registry.lab:5000/web:1', command: 'true', restart: always}}"
+    )
     command = ["env", f"KUBECONFIG={cluster.kubeconfig}", f"HOME={tmp_path}", ORCHESTR8, "compose", "-p", shop.name]
 
     def up() -> str:  # the service is briefly ready while it runs, so `up` may succeed

@@ -9,15 +9,19 @@ from typing import Any
 
 import click
 
-from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.api.well_known import ALL_PORTS
 from orchestr8.cli.cluster import Cluster, F, duration_seconds, reporting_errors, with_cluster
 from orchestr8.cli.display import output
-from orchestr8.cli.objects.compose_project import CLAIM, KINDS, ComposeUp, ProjectObjects, service_of
+from orchestr8.cli.objects.compose_images import ProjectImages
+from orchestr8.cli.objects.compose_project import CLAIM, KINDS, WORKLOADS, ProjectObjects
+from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
+from orchestr8.cli.objects.image_inspection import list_nodes
 from orchestr8.cli.options import option_value, with_cluster_options
 from orchestr8.cli.verbs.logs import MAX_LOG_STREAMS, print_all
 from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.compose import convert as converter
 from orchestr8.compose.files import Options, ProjectFiles
+from orchestr8.compose.live import LiveContainer, annotation, containers_of, service_of, services_in
 from orchestr8.compose.objects import Object, label_value, object_name
 from orchestr8.compose.project import load, read_local
 from orchestr8.compose.storage import BindSources
@@ -95,6 +99,7 @@ _dry_run = click.option("--dry-run", is_flag=True, help="Show what would change 
 Examples:
   orchestr8 compose up                          # Run compose.yaml and wait until it is up
   orchestr8 compose -f a.yaml -f b.yaml up web  # Run one service and its dependencies
+  orchestr8 compose up --pull always            # Update to the newest images
   orchestr8 compose ps                          # List the pods and their ports
   orchestr8 compose logs -f web
   orchestr8 compose down                        # Remove the project but keep its volumes
@@ -116,6 +121,16 @@ def compose(**_: Any) -> None:
 @click.option("--wait", is_flag=True, hidden=True, help="Accepted for compatibility with Docker; always on.")
 @click.option("--remove-orphans", is_flag=True, help="Remove services that are no longer in the files.")
 @click.option(
+    "--pull",
+    type=click.Choice(("always", "missing", "never", "policy")),
+    default="policy",
+    help="When to pull images; default: as each service's pull_policy says.",
+)
+@click.option("--force-recreate", is_flag=True, help="Replace the pods even if nothing has changed; data is kept.")
+@click.option("--allow-data-loss", is_flag=True, help="Replace pods that keep an image's VOLUME outside any claim.")
+@click.option("--build", is_flag=True, hidden=True, help="Not supported.")
+@click.option("-V", "--renew-anon-volumes", is_flag=True, hidden=True, help="Not supported.")
+@click.option(
     "--bind-node",
     metavar="NODE",
     help="Node with the bind mount sources, or `none` to copy them; default: the previous node, or this host.",
@@ -126,16 +141,36 @@ def compose(**_: Any) -> None:
 @with_cluster
 def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str | None, **options: Any) -> None:
     """Create or update the services and wait for them to start."""
-    wait_seconds = duration_seconds(timeout)
+    if options["build"]:
+        raise click.UsageError(f"--build is not supported: use {_REPLACEMENTS['build']}, and then run `up` again")
+    if options["renew_anon_volumes"]:
+        raise click.UsageError("--renew-anon-volumes is not supported: run `orchestr8 compose down -v SERVICE` first")
+    flags = {name: options[name] for name in ("pull", "force_recreate", "allow_data_loss", "remove_orphans", "dry_run")}
+    up_options = UpOptions(chosen=services, wait_seconds=duration_seconds(timeout), **flags)
+    project = load(_options(), services)
+    objects = _project_objects(cluster, project.name)
+    ComposeUp(objects, project, BindSources(objects.bind_node(bind_node), read_local), up_options).run()
+    if not options["dry_run"]:
+        _show_pods(objects, services)
+
+
+@compose.command(epilog="Example: orchestr8 compose pull && orchestr8 compose up")
+@_services
+@click.option("--bind-node", metavar="NODE", help="Node with the bind mount sources, as for `up`.")
+@_timeout
+@_with_project_options("-f")
+@with_cluster
+def pull(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str | None, **_: Any) -> None:
+    """Pull the newest images of the services onto the nodes.
+
+    The next `up` replaces the pods whose image has changed.
+    """
+    deadline = time.monotonic() + duration_seconds(timeout)
     project = load(_options(), services)
     objects = _project_objects(cluster, project.name)
     conversion = converter.convert(project, BindSources(objects.bind_node(bind_node), read_local))
-    output.print_warnings(conversion.warnings)
-    ComposeUp(objects, project, conversion, wait_seconds).run(
-        remove_orphans=options["remove_orphans"], dry_run=options["dry_run"]
-    )
-    if not options["dry_run"]:
-        _show_pods(objects, services)
+    objects.ensure_namespace(dry_run=False)
+    ProjectImages(objects, conversion, list_nodes(cluster), deadline).pull(services or project.services)
 
 
 @compose.command(epilog="Example: orchestr8 compose ps web")
@@ -158,20 +193,22 @@ def ps(cluster: Cluster, services: tuple[str, ...], **_: Any) -> None:
 @with_cluster
 def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **options: Any) -> None:
     """Print the logs of the services, prefixed with the pod name."""
-    pods = _pods(_project_objects(cluster), services)
-    if not pods:
+    containers = _containers(_project_objects(cluster), services)
+    if not containers:
         raise NotFound(
             f"the project has no pods in namespace {cluster.namespace}: start it with `orchestr8 compose up`"
         )
-    if options["follow"] and len(pods) > MAX_LOG_STREAMS:
-        raise BadRequest(f"cannot follow {len(pods)} pods (the limit is {MAX_LOG_STREAMS}): specify some services")
+    if options["follow"] and len(containers) > MAX_LOG_STREAMS:
+        raise BadRequest(
+            f"cannot follow {len(containers)} pods (the limit is {MAX_LOG_STREAMS}): specify some services"
+        )
     query = {
         "follow": options["follow"],
         "tailLines": options["tail"],
         "sinceSeconds": int(duration_seconds(since)) if since else None,
         "timestamps": options["timestamps"],
     }
-    sources = [(pod["metadata"]["name"], pod["spec"]["containers"][0]["name"]) for pod in pods]
+    sources = [(each.pod["metadata"]["name"], each.spec["name"]) for each in containers]
     for start in range(0, len(sources), MAX_LOG_STREAMS):
         print_all(cluster, sources[start : start + MAX_LOG_STREAMS], query)
 
@@ -191,7 +228,8 @@ def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: st
     """
     deadline = time.monotonic() + duration_seconds(timeout)
     objects = _project_objects(cluster)
-    found = _filter_by_service(objects.of_kinds(*KINDS), services)
+    found = objects.of_kinds(*KINDS)
+    found = _filter_by_service(found, services) if services else [*found, *objects.inspection_pods()]
     kept = [] if volumes else [each for each in found if each["kind"] == CLAIM]
     claims = [each["metadata"]["name"] for each in found if each["kind"] == CLAIM and volumes]
     announce_deletion(cluster, [objects.ref(CLAIM, name) for name in claims])
@@ -222,6 +260,7 @@ def convert(services: tuple[str, ...], bind_node: str | None, output_format: str
     output.print_warnings(conversion.warnings)
     if waiting := [f"services.{name}.depends_on" for name, each in project.services.items() if each["depends_on"]]:
         output.print_warnings([f"{', '.join(waiting)}: `apply` ignores the start order; only `compose up` honours it"])
+    output.print_warnings(["an image's VOLUME gets a claim only with `compose up`, or if `volumes` lists its path"])
     for each in conversion.externals:
         key = f" with the key {each.item}" if each.item else ""
         output.print_warnings([f"{each.key}.external: the {each.kind} {each.name} must exist{key}"])
@@ -237,64 +276,77 @@ def convert(services: tuple[str, ...], bind_node: str | None, output_format: str
         output.show_yaml(document)
 
 
-def _filter_by_service(documents: list[Object], services: Sequence[str]) -> list[Object]:
-    """Return the objects of the given services, or all objects if none is given. Raises NotFound."""
-    present = sorted({service_of(each) for each in documents} - {""})
-    for name in services:
+def _require_services(wanted: Sequence[str], present: set[str]) -> set[str]:
+    """Return the label values of the wanted services. Raises NotFound."""
+    for name in wanted:
         if label_value(name) not in present:
-            raise NotFound(
-                f"the project has no service {name!r}"
-                + (f"; available services: {', '.join(present)}" if present else "")
+            available = f"; available services: {', '.join(sorted(present))}" if present else ""
+            raise NotFound(f"the project has no service {name!r}{available}")
+    return set(map(label_value, wanted))
+
+
+def _filter_by_service(documents: list[Object], services: Sequence[str]) -> list[Object]:
+    """Return the objects of the given services, and of the services in their pods. Raises NotFound or BadRequest."""
+    pods = [services_in(each["spec"]["template"]) for each in documents if each["kind"] in WORKLOADS]
+    wanted = _require_services(services, {service_of(each) for each in documents}.union(*pods) - {""})
+    for owner, *others in pods:
+        if owner in wanted:
+            wanted.update(others)
+        elif shared := wanted.intersection(others):
+            raise BadRequest(
+                f"{min(shared)} runs in the pod of {owner}: remove both, or delete it from the file and run `up`"
             )
-    return [each for each in documents if not services or service_of(each) in map(label_value, services)]
+    return [each for each in documents if service_of(each) in wanted]
 
 
-def _pods(objects: ProjectObjects, services: Sequence[str]) -> list[Object]:
-    return sorted(_filter_by_service(objects.of_kinds("Pod"), services), key=service_of)
+def _containers(objects: ProjectObjects, services: Sequence[str]) -> list[LiveContainer]:
+    found = sorted(containers_of(objects.of_kinds("Pod")), key=lambda each: each.service)
+    if not services:
+        return found
+    # A finished service may have no pod left.
+    pods = (services_in(each["spec"]["template"]) for each in objects.of_kinds(*WORKLOADS))
+    wanted = _require_services(services, {each.service for each in found}.union(*pods))
+    return [each for each in found if each.service in wanted]
 
 
 def _show_pods(objects: ProjectObjects, services: Sequence[str]) -> None:
-    pods, published = _pods(objects, services), objects.of_kinds("Service")
-    if not pods:
+    containers = _containers(objects, services)
+    published = [each for each in objects.of_kinds("Service") if not annotation(each, ALL_PORTS)]
+    if not containers:
         click.echo(f"The project has no pods in namespace {objects.cluster.namespace}.", err=True)
         return
     output.TextTable(("service", "pod", "status", "restarts", "node", "ports")).show(
         (
-            service_of(pod),
-            pod["metadata"]["name"],
-            _status(pod),
-            _container_status(pod).get("restartCount", 0),
-            pod["spec"].get("nodeName"),
-            ", ".join(_ports(pod, published)),
+            each.service,
+            each.pod["metadata"]["name"],
+            _status(each),
+            each.status.get("restartCount", 0),
+            each.pod["spec"].get("nodeName"),
+            ", ".join(_ports(each, published)),
         )
-        for pod in pods
+        for each in containers
     )
 
 
-def _container_status(pod: Object) -> Object:
-    return next(iter(pod.get("status", {}).get("containerStatuses") or ()), {})
-
-
-def _status(pod: Object) -> str:
-    if pod["metadata"].get("deletionTimestamp"):
+def _status(container: LiveContainer) -> str:
+    if container.is_terminating:
         return "Terminating"
-    status = _container_status(pod)
-    state = status.get("state") or {}
+    status, state = container.status, container.state
     if "terminated" in state:
         return f"Exited ({state['terminated'].get('exitCode', 0)})"
     if "running" not in state:
-        return str(state.get("waiting", {}).get("reason") or pod.get("status", {}).get("phase", "Pending"))
-    if "readinessProbe" not in pod["spec"]["containers"][0]:
+        return str(state.get("waiting", {}).get("reason") or container.pod.get("status", {}).get("phase", "Pending"))
+    if "readinessProbe" not in container.spec:
         return "Running"
-    return f"Running ({'healthy' if document_is_ready(pod) else 'unhealthy' if status.get('started') else 'starting'})"
+    return f"Running ({'healthy' if status.get('ready') else 'unhealthy' if status.get('started') else 'starting'})"
 
 
-def _ports(pod: Object, services: list[Object]) -> Iterator[str]:
-    """Yield the published ports of a pod as ``ADDRESS:PORT->TARGET/tcp``."""
-    host = pod.get("status", {}).get("hostIP") or "<pending>"
-    for port in pod["spec"]["containers"][0].get("ports") or ():
+def _ports(container: LiveContainer, services: list[Object]) -> Iterator[str]:
+    """Yield the published ports of a container as ``ADDRESS:PORT->TARGET/tcp``."""
+    host = container.pod.get("status", {}).get("hostIP") or "<pending>"
+    for port in container.spec.get("ports") or ():
         yield _format_port(port.get("hostIP") or host, port.get("hostPort"), port["containerPort"], port["protocol"])
-    for service in (each for each in services if service_of(each) == service_of(pod)):
+    for service in (each for each in services if service_of(each) == container.service):
         addresses = [each["ip"] for each in service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()]
         address = host if host in addresses else next(iter(addresses), "<pending>")
         for port in service["spec"].get("ports") or ():

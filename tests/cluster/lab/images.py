@@ -77,6 +77,7 @@ def build(
     links: Mapping[str, str] | None = None,
     cmd: Sequence[str] = (),
     env: Sequence[str] = ("PATH=/bin",),
+    volumes: Sequence[str] = (),
 ) -> Image:
     """Build an image from ``files`` (path -> (content, mode)) and ``links`` (path -> target).
 
@@ -84,11 +85,12 @@ def build(
     """
     layer_tar = _tar(files, _applet_links() if links is None else links)
     layer = gzip.compress(layer_tar, compresslevel=1, mtime=0)
+    declared = {"Volumes": {path: {} for path in volumes}} if volumes else {}
     config = _json(
         {
             "architecture": {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine()),
             "os": "linux",
-            "config": {"Env": list(env), "Cmd": list(cmd), "WorkingDir": "/"},
+            "config": {"Env": list(env), "Cmd": list(cmd), "WorkingDir": "/", **declared},
             "rootfs": {"type": "layers", "diff_ids": [_digest(layer_tar)]},
         }
     )

@@ -23,7 +23,12 @@ def with_libraries(*programs: Path) -> dict[str, tuple[bytes, int]]:
 
 def push_on_busybox(lab: Lab, name: str, files: Mapping[str, tuple[bytes, int]]) -> str:
     """Push busybox with these files as an additional layer, and return the image's name."""
+    return push(lab, images.stack(name, "1", images.busybox(), [files]))
+
+
+def push(lab: Lab, image: images.Image) -> str:
+    """Push an image, and return its name."""
     registry = REGISTRY.replace("registry.lab", lab[REGISTRY_HOST].ip)
     with entered(lab.segment), mock.patch.dict(os.environ, no_proxy="*"):
-        images.push(images.stack(name, "1", images.busybox(), [files]), registry)
-    return f"{REGISTRY}/{name}:1"
+        images.push(image, registry)
+    return f"{REGISTRY}/{image.name}:{image.tag}"

@@ -11,12 +11,14 @@ from orchestr8.compose.project import load, read_local
 from orchestr8.compose.storage import BindSources
 from tests import ROOT
 
-EVERYTHING = Path(__file__).resolve().parent / "projects" / "everything"
+PROJECTS = Path(__file__).resolve().parent / "projects"
+EVERYTHING = PROJECTS / "everything"
 EXAMPLES = ROOT / "docs" / "examples" / "migrate"
 ENVIRON = {"FROM_SHELL": "shell", "FROM_SHELL_TOO": "too", "HOME": str(Path.home())}
 SAMPLES = {
     "everything": Options(directory=str(EVERYTHING), profiles=["debug"], environ=ENVIRON),
     "compose": Options([str(EXAMPLES / "compose" / "compose.yaml")], environ=ENVIRON),
+    "shared-pod": Options(directory=str(PROJECTS / "compose-refused"), environ=ENVIRON),
     "swarm": Options([str(EXAMPLES / "swarm" / "stack.yaml")], name="shop", environ=ENVIRON),
 }
 

@@ -57,8 +57,11 @@ def test_service_gets_all_its_dns_aliases(everything) -> None:
     service = find(everything, "Service", "web-1")
     assert service["spec"]["clusterIP"] == "None" and service["spec"]["publishNotReadyAddresses"]
     aliases = "every_thing_web_1,front,tasks.web_1,web.example.org,web_1,www.example.org"
-    assert service["metadata"]["annotations"] == {"orchestr8.io/dns-aliases": aliases}
-    assert find(everything, "Service", "db")["metadata"]["annotations"] == {"orchestr8.io/dns-aliases": "database"}
+    assert service["metadata"]["annotations"] == {
+        "orchestr8.io/dns-aliases": aliases,
+        "orchestr8.io/resolves-to": "web-1-stable-ip",
+    }
+    assert find(everything, "Service", "db")["metadata"]["annotations"]["orchestr8.io/dns-aliases"] == "database"
 
 
 def test_ports_are_published_according_to_their_mode(everything) -> None:
@@ -83,7 +86,7 @@ def test_ports_are_published_according_to_their_mode(everything) -> None:
 
 def test_loopback_port_is_not_published(directory) -> None:
     conversion = of("ports: ['127.0.0.1:5432:5432']")
-    assert [each["kind"] for each in conversion.objects] == ["Service", "NetworkPolicy", "Deployment"]
+    assert [each["kind"] for each in conversion.objects] == ["Service", "Service", "NetworkPolicy", "Deployment"]
     assert [list(rule) for rule in find(conversion, "NetworkPolicy", "web")["spec"]["ingress"]] == [["from"]]
     assert "`orchestr8 port-forward deploy/web 5432:5432`" in conversion.warnings[0]
 
@@ -130,11 +133,12 @@ def test_every_mount_type_is_converted(everything) -> None:
 def test_volume_is_filled_from_the_image_unless_nocopy_is_set(directory) -> None:
     template = find(of("volumes: ['data:/a:nocopy', /b]", "volumes: {data: }"), "Deployment", "web")["spec"]["template"]
     names = {each["mountPath"]: each["name"] for each in template["spec"]["containers"][0]["volumeMounts"]}
-    assert template["metadata"]["annotations"] == {"orchestr8.io/fill-from-image": names["/b"]}
+    assert template["metadata"]["annotations"]["orchestr8.io/fill-from-image"] == names["/b"]
 
 
 def test_services_that_share_volumes_are_kept_on_one_node(everything) -> None:
     rules = [pod(everything, name).get("affinity", {}).get("podAffinity") for name in ("db", "web_1", "migrate")]
+    rules = [(each or {}).get("requiredDuringSchedulingIgnoredDuringExecution") for each in rules]
     assert rules[0] and rules[0] == rules[1] and rules[2] is None
 
 
@@ -213,7 +217,12 @@ def test_unsupported_key_is_reported(directory, key: str) -> None:
         ("build: .", "services.web.build: images are not built"),
         ("command: a && b", "services.web.command: the command is cut off before '&& b'"),
         ("hostname: '${UNSET}'", "the variable UNSET is not set"),
-        ("restart: on-failure", "services.web.restart: the container is restarted whenever it exits"),
+        ("restart: 'on-failure:3'", "services.web.restart: the number of restarts is not limited"),
+        ("restart: on-failure, deploy: {mode: global}", "services.web.restart: a global service is restarted"),
+        ("sysctls: [vm.max_map_count=1]", "services.web.sysctls.vm.max_map_count: has no effect"),
+        ("sysctls: [net.core.somaxconn=9], network_mode: host", "services.web.sysctls.net.core.somaxconn: has no"),
+        ("runtime: nvidia", "services.web.runtime: the container gets 1 of a node's GPUs"),
+        ("devices: [nvidia.com/gpu=all]", "services.web.devices: the container gets one nvidia.com/gpu"),
         ("healthcheck: {interval: 5s}", "services.web.healthcheck: has no effect"),
         ("labels: {traefik.enable: true}", "services.web.labels: no proxy"),
         ("volumes: [/srv:/srv]", "services.web.volumes: /srv is mounted from whichever node"),
@@ -232,15 +241,13 @@ def test_unsupported_value_causes_a_warning(directory, keys: str, warning: str) 
 
 
 def test_all_blocking_errors_are_reported_together(directory) -> None:
-    keys = (
-        "user: nginx, ports: ['22:22'], sysctls: [net.core.somaxconn=9], network_mode: 'container:vpn', secrets: [key]"
-    )
+    keys = "user: 'a b', ports: ['22:22'], runtime: kata, network_mode: 'container:vpn', secrets: [key]"
     rest = "  Web: {image: 'app:', volumes: [/var/run/docker.sock:/s, 'data:/d']}\n"
     with pytest.raises(ManifestError) as raised:
         of(keys, rest + "volumes: {data: {driver: rexray}}\nsecrets: {key: {file: missing}}")
     assert sorted(line.split(": ")[0].strip() for line in raised.value.message.splitlines()[1:]) == [
         *("secrets.key", "services.Web", "services.Web.image", "services.Web.volumes", "services.web.network_mode"),
-        *("services.web.sysctls.net.core.somaxconn", "services.web.user", "volumes.data.driver"),
+        *("services.web.runtime", "services.web.user", "volumes.data.driver"),
     ]
     with pytest.raises(ManifestError, match=r"services\.web\.ports: not supported: port 22/TCP"):
         of("ports: ['22:22']")

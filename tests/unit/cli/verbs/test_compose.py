@@ -17,6 +17,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.cli.main import main
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.apiserver.local_api import Api
+from tests.support.compose import edits
 from tests.support.compose.samples import one_service, write
 
 MERGE = "application/merge-patch+json"
@@ -51,6 +52,10 @@ class Shop:
         view = self.api.store.view()
         objects = ((kind, each.obj.metadata) for kind in view.kinds() for each in view.stored_list(kind))
         return {f"{kind}/{metadata.name}" for kind, metadata in objects if metadata.namespace == "shop"}
+
+    def state(self, namespace: str) -> dict[str, dict]:
+        stored = (each.obj for kind in edits.KINDS for each in self.api.store.view().stored_list(kind))
+        return edits.comparable(codec.to_builtins(each) for each in stored if each.metadata.namespace == namespace)
 
     async def play_controllers(self) -> None:
         async with self.api.store.watch(self.api.store.revision) as changes:
@@ -118,9 +123,20 @@ async def test_only_project_objects_are_removed_and_volumes_only_on_request() ->
         await shop("-p other -f other.yaml up -n shop")
         assert "setup: no longer in the files" in (await shop("up")).stderr and "Job/setup" in shop.names()
         await shop("up --remove-orphans")
-        strangers = {"ConfigMap/mine", "Deployment/other", "Service/other", "NetworkPolicy/other"}
+        strangers = {
+            "ConfigMap/mine",
+            "Deployment/other",
+            "Service/other",
+            "Service/other-stable-ip",
+            "NetworkPolicy/other",
+        }
         data = {"PersistentVolumeClaim/data"}
-        assert shop.names() == strangers | data | {"Deployment/web", "Service/web", "NetworkPolicy/web"}
+        assert shop.names() == strangers | data | {
+            "Deployment/web",
+            "Service/web",
+            "Service/web-stable-ip",
+            "NetworkPolicy/web",
+        }
         assert "no service 'wbe'; available services: web" in (await shop("down wbe", code=3)).stderr
         assert "volumes kept: data" in (await shop("down")).stdout and shop.names() == strangers | data
         Path("compose.yaml").unlink()
@@ -135,7 +151,7 @@ async def test_only_project_objects_are_removed_and_volumes_only_on_request() ->
         (PROJECT.replace("{data: }", "{data: {external: true}}"), 3, "the PersistentVolumeClaim data does not exist"),
         (one_service("secrets: [a_b]", "secrets: {a_b: {external: true}}"), 3, "generic a-b -n shop --from-file=a_b="),
         (PROJECT.replace("ports:", "dns_search: 'a b', ports:"), 9, "compose.yaml: Deployment web: "),
-        (PROJECT.replace("ports:", "devices: [/dev/fuse], ports:"), 9, "services.web.devices: not supported"),
+        (PROJECT.replace("ports:", "runtime: kata, ports:"), 9, "services.web.runtime: not supported"),
     ],
     ids=["foreign", "external-claim", "external-secret", "refused-by-the-api", "refused-key"],
 )
@@ -181,6 +197,52 @@ async def test_bind_mounts_pin_pods_to_the_local_or_chosen_node() -> None:
             await shop.api.request("POST", "/api/v1/nodes", node)
         assert [await node_after(line) for line in ("up", "up --bind-node w1", "up")] == ["w2", "w1", "w1"]
         await shop("up --bind-node w3", code=3)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+async def test_random_edits_end_as_a_fresh_start_would(seed: int) -> None:
+    async with running() as shop:
+        for text in edits.versions(seed, 8, "app"):
+            write({"compose.yaml": text})
+            await shop("up --remove-orphans")
+        await shop("up -n fresh")
+        assert shop.state("shop") == shop.state("fresh") and "PersistentVolumeClaim/files" in shop.names()
+        assert await shop.changes("up") == []
+
+
+async def test_force_recreate_replaces_chosen_services_and_those_that_restart_with_them() -> None:
+    rest = "  db: {image: a}\n  app: {image: a, depends_on: {web: {condition: service_started, restart: true}}}\n"
+    write({"compose.yaml": one_service("depends_on: [db]", rest + "  job: {image: a, restart: 'no'}")})
+    async with running() as shop:
+        await shop("up")
+        assert await shop.changes("up --force-recreate web") == ["deployment.apps/web configured"]
+        assert await shop.changes("up") == ["deployment.apps/app configured"]
+        assert await shop.changes("up --force-recreate job") == ["job.batch/job deleted", "job.batch/job created"]
+        assert await shop.changes("up") == []
+        assert "podman build" in (await shop("up --build", code=2)).stderr
+        assert "needs an upgraded node" in (await shop("pull", code=1)).stderr
+
+
+async def test_docker_options_are_not_sent_to_a_node_of_an_earlier_release() -> None:
+    async with running() as shop:
+        node = {"metadata": {"name": "old"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+        await shop.api.request("POST", "/api/v1/nodes", node)
+        for keys in ("user: nobody", "devices: [/dev/fuse]", "sysctls: [net.core.somaxconn=9]"):
+            write({"compose.yaml": one_service(keys)})
+            assert "the release on old does not support" in (await shop("up", code=1)).stderr and not shop.names()
+        write({"compose.yaml": one_service("")})
+        assert "web: data in an image's VOLUME is kept only if" in (await shop("up")).stderr
+
+
+async def test_a_service_never_runs_in_two_pods_at_once() -> None:
+    async with running() as shop:
+        write({"compose.yaml": one_service("", "  db: {image: a, network_mode: 'service:web'}")})
+        await shop("up web")
+        write({"compose.yaml": one_service("", "  db: {image: a}")})
+        assert "db still runs in the pod of web" in (await shop("up db", code=4)).stderr
+        assert (await shop.changes("up"))[0] == "deployment.apps/web deleted"
+        assert {"Deployment/web", "Deployment/db"} <= shop.names()
 
 
 def test_convert_needs_no_cluster_and_warns_about_start_order() -> None:
