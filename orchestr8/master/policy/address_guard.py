@@ -94,21 +94,14 @@ def _describe_if_local(family: int, sockaddr: Any) -> str:
 
 
 def _service_addresses(view: View, reserved: HostReservations) -> Iterator[str]:
-    """Yield the IP addresses of all Services, which may lie outside the configured Service CIDR."""
+    """Yield the IP addresses of all Services, which may lie outside the configured Service CIDR.
+
+    Any user can name any external IP, such as that of the chat or git server, so that alone must not block it.
+    """
     for service in view.list(Service):
         yield from service.spec.held_cluster_ips
-        yield from (each for each in service.spec.external_ips if _leads_to_service(each, reserved))
+        yield from (each for each in service.spec.external_ips if reserved.is_assigned_to_services(each))
         yield from (each.ip for each in service.status.load_balancer.ingress if each.ip)
-
-
-def _leads_to_service(external_ip: str, reserved: HostReservations) -> bool:
-    """Return whether a master's connection to an external IP would reach the Service.
-
-    Any user can name any address, such as that of the chat or git server, so naming it must not be enough to block it.
-    """
-    if reserved.master_nodes and not reserved.external_ip_problem(external_ip):
-        return True  # the worker on the master's host diverts the connection
-    return reserved.is_assigned_to_services(external_ip)
 
 
 def _unwrap_ipv4(address: Address) -> Address:

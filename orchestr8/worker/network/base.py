@@ -45,6 +45,7 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
     - ``cluster_ip``, ``node_port``: "" and 0 mean none.
     - ``external_ips``: additional addresses of the Service.
     - ``restricted_ips``: additional addresses that accept only clients in ``source_ranges``.
+    - ``bypassed_ips``: the external addresses that the host's own traffic reaches untranslated, unless they are local.
     - ``backends``: the endpoints that this node uses. ``local_backends``: the endpoints on this node.
     - ``affinity_seconds``: 0 without session affinity.
     - ``external_local_only``: outside traffic to the node port and external addresses goes only to local backends and
@@ -61,6 +62,7 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
     node_port: int = 0
     external_ips: tuple[str, ...] = ()
     restricted_ips: tuple[str, ...] = ()
+    bypassed_ips: tuple[str, ...] = ()
     source_ranges: tuple[str, ...] = ()
     backends: tuple[Backend, ...] = ()
     local_backends: tuple[Backend, ...] = ()

@@ -255,6 +255,16 @@ def test_external_ips_reach_the_service_and_source_ranges_are_enforced(nodes: No
     assert nodes.w2.ask(guarded, 80) != ["a 10.77.0.12"]
 
 
+def test_a_host_reaches_the_real_server_at_a_bypassed_external_ip(nodes: Nodes) -> None:
+    server = nodes.c.ip
+    for backends in ((nodes.a,), ()):
+        nodes.w1.sync_services([_local(service(*backends, port=8080, external_ips=(server,), bypassed_ips=(server,)))])
+        assert names(nodes.w1.ask(server, 8080)) == {"c"}
+        assert names(nodes.b.ask(server, 8080)) != {"c"}, "the Service still applies to pods"
+    nodes.w1.sync_services([_local(service(nodes.a, port=8080, external_ips=(server,)))])
+    assert names(nodes.w1.ask(server, 8080)) == {"a"}
+
+
 def test_host_port_reaches_the_pod_and_preserves_the_source_ip(nodes: Nodes) -> None:
     def on_host(**where: Any) -> ProxyPort:
         return service(nodes.a, name="default/a/uid/tcp", cluster_ip="", external_local_only=True, **where)

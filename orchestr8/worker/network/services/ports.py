@@ -223,12 +223,24 @@ def _service_port(
         node_port=0 if reserved.port_problem(protocol, node_port) else node_port,
         external_ips=tuple(dict.fromkeys(external if guarded else [*external, *balanced])),
         restricted_ips=tuple(dict.fromkeys(balanced)) if guarded else (),
+        bypassed_ips=tuple(ip for ip in external if _is_bypassed(ip, node)),
         source_ranges=ranges,
         backends=selected_backends(endpoints, node),
         local_backends=backends_on_node(endpoints, node),
         affinity_seconds=_affinity_seconds(spec),
         external_local_only=spec.external_traffic_policy == "Local",
         internal_local_only=spec.internal_traffic_policy == "Local",
+    )
+
+
+def _is_bypassed(external_ip: str, node: LocalNode) -> bool:
+    """Return whether the address may belong to a server that a master on this host connects to, such as a git server.
+
+    Any user can name any external IP, and must not be able to capture or block the master's connections.
+    """
+    reserved = node.reserved
+    return node.node_name in reserved.master_nodes and not (
+        reserved.is_assigned_to_services(external_ip) or reserved.is_host(external_ip)
     )
 
 

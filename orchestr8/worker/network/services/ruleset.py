@@ -84,6 +84,7 @@ def service_table(parts: RulesByPort, local: LocalAddresses, routes: tuple[NodeR
         "noep_all_ports": NftSet("set", f"type {kind}", elements.get("noep_all_ports", {})),
         "noep": NftSet("set", f"type {target}", elements.get("noep", {})),
         "noep_nodeports": NftSet("set", "type inet_proto . inet_service", elements.get("noep_nodeports", {})),
+        "bypassed": NftSet("set", f"type {target}", elements.get("bypassed", {})),
         "hairpin": NftSet("set", f"type {kind} . {kind}", elements.get("hairpin", {})),
         "cluster": NftSet("set", f"type {kind}; flags interval", elements["cluster"]),
     }
@@ -113,6 +114,7 @@ def _base_chains(local: LocalAddresses) -> dict[str, NftChain]:
         f"ct state new {target} @noep goto c_reject",
         f"ct state new {ip} daddr @noep_all_ports goto c_reject",
     )
+    bypass = f"{target} @bypassed fib daddr type != local return"
     to_world = [f"{ip} saddr {local.pod_cidr} {ip} daddr != @cluster masquerade"] if local.pod_cidr else []
     snat = f"snat to {local.node_ip} fully-random"
     from_pods = tuple(f'iifname "{LINK_PREFIX}*" ip {end} 127.0.0.0/8 drop' for end in ("saddr", "daddr"))
@@ -128,7 +130,9 @@ def _base_chains(local: LocalAddresses) -> dict[str, NftChain]:
         ),
         "c_reject": NftChain(("meta l4proto tcp reject with tcp reset", "reject")),
         "c_pre": NftChain(("jump c_services",), "type nat hook prerouting priority dstnat"),
-        "c_out": NftChain((f"{target} vmap @loopback", "jump c_services"), "type nat hook output priority -100"),
+        "c_out": NftChain(
+            (bypass, f"{target} vmap @loopback", "jump c_services"), "type nat hook output priority -100"
+        ),
         "c_post": NftChain(
             (
                 f"ct status dnat {ip} saddr . {ip} daddr @hairpin {snat}",
@@ -138,7 +142,7 @@ def _base_chains(local: LocalAddresses) -> dict[str, NftChain]:
             "type nat hook postrouting priority srcnat",
         ),
         "c_noep_forward": NftChain(no_endpoints, "type filter hook forward priority filter"),
-        "c_noep_output": NftChain(no_endpoints, "type filter hook output priority filter"),
+        "c_noep_output": NftChain((bypass, *no_endpoints), "type filter hook output priority filter"),
         "c_noep_input": NftChain(
             (f"ct state new {to_this_node} meta l4proto . th dport @noep_nodeports goto c_reject",),
             "type filter hook input priority filter",
@@ -187,6 +191,8 @@ def _fragment(port: ProxyPort, local: LocalAddresses) -> PortRules:
         chains[_name("l", port)] = NftChain((f"meta mark set meta mark or {_MARK} goto {_name('s', port)}",))
         put("loopback", _key(port, port.loopback_ip), f"goto {_name('l', port)}")
     for address in externals:
+        if address in port.bypassed_ips:
+            put("bypassed", _key(port, address))
         letter = "f" if address in port.restricted_ips else "x"
         put(*(("svc", _key(port, address), f"goto {_name(letter, port)}") if port.backends
               else ("noep", _key(port, address))))  # fmt: skip

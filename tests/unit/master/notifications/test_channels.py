@@ -106,7 +106,7 @@ def test_guard_blocks_cluster_and_special_purpose_addresses(what, addresses):
         ({"network": {"externalIPRanges": ["198.51.100.0/24"]}}, "192.0.2.11", False),
         ({"security": {"defaults": "hardened"}}, "192.0.2.11", False),
         ({"network": {"externalIPRanges": ["203.0.113.0/24"]}}, "192.0.2.1", True),
-        ({}, "192.0.2.11", True),
+        ({}, "192.0.2.11", False),
     ],
 )
 def test_a_service_cannot_block_a_server_by_naming_it_as_an_external_ip(spec, master, is_blocked):

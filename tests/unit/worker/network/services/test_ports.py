@@ -205,6 +205,19 @@ def test_topology_hints_apply_only_if_all_endpoints_have_them() -> None:
     assert ips(only([service()], [part(near, far, plain)]).backends) == ["10.70.2.5", "10.70.3.5", "10.70.4.5"]
 
 
+def test_a_masters_host_bypasses_external_ips_that_no_operator_assigned() -> None:
+    def bypassed(node_name: str, allowed: str) -> tuple[str, ...]:
+        reserved = HostReservations(
+            nodes=frozenset({"10.0.0.2"}), master_nodes=frozenset({"both"}), external_ranges=(allowed,)
+        )
+        state = ports.ProxyState(LocalNode(node_name=node_name, reserved=reserved))
+        (result,) = ports.translate([service(external_ips=("10.0.0.2", "10.0.0.3"))], [], state).ports
+        return result.bypassed_ips
+
+    assert bypassed("both", "0.0.0.0/0") == ("10.0.0.3",)
+    assert bypassed("both", "10.0.0.0/24") == bypassed("w1", "0.0.0.0/0") == ()
+
+
 def test_reserved_host_and_master_addresses_are_never_translated() -> None:
     reserved = HostReservations(
         nodes=frozenset({"10.0.0.2"}), masters=frozenset({"10.0.0.1"}), external_ranges=("10.0.0.0/24",)
