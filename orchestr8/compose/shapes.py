@@ -8,11 +8,13 @@ from __future__ import annotations
 import difflib
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any
 
 from orchestr8.compose import values
 
 Shape = Any
+_MAX_ITEMS = 65_535  # a few bytes of port ranges can expand to millions of items
 
 
 class KeyProblem(ValueError):
@@ -99,7 +101,9 @@ def _map(value: Any) -> dict[str, Any]:
 
 
 def _list(items: list[Any], shape: ListOf, path: str) -> list[Any]:
-    expanded = [(index, each) for index, item in enumerate(items) for each in shape.expand(item)]
+    long_items = ((index, each) for index, item in enumerate(items) for each in shape.expand(item))
+    if len(expanded := list(islice(long_items, _MAX_ITEMS + 1))) > _MAX_ITEMS:
+        raise ValueError(f"the list has more than {_MAX_ITEMS} items, counting each port of a range: shorten it")
     return _distinct([long_form(each, shape.item, f"{path}[{index}]") for index, each in expanded], shape)
 
 

@@ -71,6 +71,8 @@ def _pairs(node: yaml.Node) -> dict[str, yaml.Node]:
         line = key.start_mark.line + 1
         if key.value == "<<" and key.tag != _TEXT:
             for each in item.value if isinstance(item, yaml.SequenceNode) else [item]:
+                if not isinstance(each, yaml.MappingNode):
+                    raise YamlError(line, "<< requires a map or a list of maps")
                 inherited = _pairs(each) | inherited
         elif key.value in own:
             raise YamlError(line, f"duplicate key {key.value!r}")
