@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.client.manifests import ManifestError
 from orchestr8.compose import container, keys, shapes, workloads
-from orchestr8.compose.cluster_state import ClusterState, completed_workload, with_image_volumes
+from orchestr8.compose.cluster_inputs import ClusterInputs, completed_workload, with_image_volumes
 from orchestr8.compose.networking import Networking
 from orchestr8.compose.objects import Notes, Object, digest, filled, label_value, labels
 from orchestr8.compose.pods import PodGroup, pod_groups
@@ -37,7 +37,7 @@ class ConvertedProject:
     """The objects of a project, without a namespace.
 
     ``services`` has the objects of each pod's services under the name of its owner, with the workload last.
-    ``bare_workloads`` lack what cluster_state.py adds, like the workloads that earlier releases created.
+    ``bare_workloads`` lack what cluster_inputs.py adds, like the workloads that earlier releases created.
     """
 
     claims: list[Object]
@@ -52,9 +52,9 @@ class ConvertedProject:
         return [*self.claims, *(each for objects in self.services.values() for each in objects)]
 
 
-def convert(project: Project, sources: BindSources, state: ClusterState | None = None) -> ConvertedProject:
+def convert(project: Project, sources: BindSources, state: ClusterInputs | None = None) -> ConvertedProject:
     """Return the objects of a project. Raises ManifestError, which lists every unsupported key."""
-    notes, state = Notes(), state or ClusterState()
+    notes, state = Notes(), state or ClusterInputs()
     notes.warnings.extend(
         f"the variable {name} is not set, and defaults to an empty string" for name in project.unset_variables
     )

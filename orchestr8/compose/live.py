@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import msgspec
 
 from orchestr8.api.well_known import DOCKER_OPTIONS, HOSTNAME_LABEL
-from orchestr8.compose.cluster_state import IMAGE_VOLUMES, RECREATED, ClusterState
+from orchestr8.compose.cluster_inputs import IMAGE_VOLUMES, RECREATED, ClusterInputs
 from orchestr8.compose.objects import SERVICE_LABEL, SHARED_BY, Object, claims_in, label_value
 from orchestr8.compose.project import Project
 
@@ -77,10 +77,10 @@ def containers_of(pods: Sequence[Object]) -> Iterator[LiveContainer]:
             yield LiveContainer(service, pod, spec)
 
 
-def recorded_state(project: Project, workloads: Sequence[Object], claims: Sequence[Object]) -> ClusterState:
+def recorded_state(project: Project, workloads: Sequence[Object], claims: Sequence[Object]) -> ClusterInputs:
     """Return the state that earlier runs of `up` recorded on the project's objects."""
     names = {label_value(name): name for name in project.services}
-    return ClusterState(
+    return ClusterInputs(
         image_volumes={name: paths for each in workloads for name, paths in _recorded_volumes(each).items()},
         claims={each["metadata"]["name"]: service_of(each) for each in claims},
         recreated={

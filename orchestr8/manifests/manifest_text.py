@@ -70,7 +70,7 @@ class Manifest:
 
 
 def parse(
-    text: bytes, source: str, max_bytes: int = FILE_BYTES, usage: yaml_values.Usage | None = None
+    text: bytes, source: str, max_bytes: int = FILE_BYTES, usage: yaml_values.ParseBudget | None = None
 ) -> list[Manifest]:
     """Return the objects in one file, expanding each ``List`` into its items. Files can share one ``usage``."""
     if len(text) > max_bytes:
@@ -80,7 +80,7 @@ def parse(
     except ValueError as error:
         raise ManifestError(source, str(error)) from error
     manifests: list[Manifest] = []
-    usage = usage or yaml_values.Usage()
+    usage = usage or yaml_values.ParseBudget()
     try:
         for line, document in _documents(decoded, source, usage):
             for manifest in _objects(f"{source}:{line}", document) if document is not None else ():
@@ -100,7 +100,7 @@ def parse(
 def value(text: bytes, source: str) -> Any:
     """Parse text that holds a single value other than a manifest, such as a patch. Raises ManifestError."""
     try:
-        values = [each for _, each in _documents(text_files.decode(text), source, yaml_values.Usage())]
+        values = [each for _, each in _documents(text_files.decode(text), source, yaml_values.ParseBudget())]
     except ValueError as error:
         raise ManifestError(source, str(error)) from error
     if len(values) != 1:
@@ -131,7 +131,7 @@ def _objects(where: str, document: Any) -> Iterator[Manifest]:
 # -- text -> values -----------------------------------------------------------------------------------------
 
 
-def _documents(text: str, source: str, usage: yaml_values.Usage) -> Iterator[tuple[int, Any]]:
+def _documents(text: str, source: str, usage: yaml_values.ParseBudget) -> Iterator[tuple[int, Any]]:
     """Yield each document's line and value. JSON objects may follow each other without a separator."""
     start, line = 0, 1
     for end in chain((match.start() for match in _SEPARATOR.finditer(text)), [len(text)]):
@@ -142,7 +142,7 @@ def _documents(text: str, source: str, usage: yaml_values.Usage) -> Iterator[tup
         start, line = end, line + part.count("\n")
 
 
-def _count_document(usage: yaml_values.Usage, source: str, line: int) -> None:
+def _count_document(usage: yaml_values.ParseBudget, source: str, line: int) -> None:
     """Count the fixed cost of a document or object, so that the limit also covers empty ones and JSON."""
     try:
         usage.add_values(_DOCUMENT_VALUES, line)
@@ -150,7 +150,7 @@ def _count_document(usage: yaml_values.Usage, source: str, line: int) -> None:
         raise ManifestTooLarge(f"{source}:{line}", str(error)) from error
 
 
-def _values(part: str, source: str, line: int, usage: yaml_values.Usage) -> Iterator[tuple[int, Any]]:
+def _values(part: str, source: str, line: int, usage: yaml_values.ParseBudget) -> Iterator[tuple[int, Any]]:
     """Yield the values in one part of a file, parsing JSON for as long as possible and the rest as YAML.
 
     The YAML parser alone is not enough, because only JSON combines two escapes into a surrogate pair.
@@ -173,7 +173,7 @@ def _values(part: str, source: str, line: int, usage: yaml_values.Usage) -> Iter
         begin = end
 
 
-def _yaml(text: str, source: str, first_line: int, usage: yaml_values.Usage) -> Iterator[tuple[int, Any]]:
+def _yaml(text: str, source: str, first_line: int, usage: yaml_values.ParseBudget) -> Iterator[tuple[int, Any]]:
     try:
         read = yaml_values.documents(text, depth=_MAX_DEPTH, values=_MAX_VALUES, object_of=_object_of, usage=usage)
         for line, value in read:

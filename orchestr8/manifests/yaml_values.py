@@ -96,7 +96,7 @@ class YamlTooLarge(YamlError):
 
 
 @dataclass(slots=True)
-class Usage:
+class ParseBudget:
     """The limits on all documents of one or more files, and how much of them has been used.
 
     Values and keys count again each time that an alias or a merge repeats them. The methods raise YamlTooLarge.
@@ -133,7 +133,7 @@ def documents(
     values: int,
     aliases: bool = True,
     object_of: Callable[[Pairs], dict[str, Any]],
-    usage: Usage | None = None,
+    usage: ParseBudget | None = None,
 ) -> Iterator[tuple[int, Any]]:
     """Yield the line number and value of each document. Raises YamlError.
 
@@ -146,7 +146,7 @@ def documents(
         raise YamlTooLarge(line, f"the text exceeds the limit of {_TAG_DIRECTIVES} %TAG directives: remove them")
     try:
         events = yaml.parse(text, Loader=yaml.CSafeLoader)
-        yield from _Reader(events, depth, values, aliases, object_of, usage or Usage()).documents()
+        yield from _Reader(events, depth, values, aliases, object_of, usage or ParseBudget()).documents()
     except yaml.MarkedYAMLError as error:
         raise YamlError(*explain_error(text, error, depth)) from error
     except yaml.reader.ReaderError as error:
@@ -222,7 +222,7 @@ class _Reader:
         values: int,
         aliases: bool,
         object_of: Callable[[Pairs], dict[str, Any]],
-        usage: Usage,
+        usage: ParseBudget,
     ) -> None:
         self._events = events
         self._depth, self._values, self._aliases = depth, values, aliases

@@ -12,7 +12,7 @@ import trio
 import yaml
 
 from orchestr8.api import kinds
-from orchestr8.api.openapi.swagger import Part
+from orchestr8.api.openapi.swagger import DocumentPart
 from orchestr8.master.apiserver.formats import openapi_protobuf
 from tests.cluster.api import until
 from tests.kubernetes.comparison import Kubernetes, ServerPair
@@ -99,7 +99,9 @@ async def test_definitions_are_encoded_as_kubernetes_encodes_them(kubernetes: Ku
         document = until_published(kubernetes, name)
         theirs = entries(kubernetes.download("/openapi/v2", PROTOBUF), DEFINITIONS)
     names = (name, "io.k8s.api.core.v1.Pod", "io.k8s.api.core.v1.PodSpec")
-    encoded = openapi_protobuf.encode(Part("definitions", each, document["definitions"][each]) for each in names)
+    encoded = openapi_protobuf.encode(
+        DocumentPart("definitions", each, document["definitions"][each]) for each in names
+    )
     ours = entries(b"".join(encoded), DEFINITIONS)
     assert [each for each in names if not is_same(ours[each], theirs[each])] == []
     assert not is_same(ours[names[1]], theirs[names[2]])

@@ -30,7 +30,7 @@ _COMMON_PROPERTIES = {
 }
 
 
-class Part(NamedTuple):
+class DocumentPart(NamedTuple):
     """One entry of the document. The entries are generated one by one, because all of them would need much memory."""
 
     section: Literal["paths", "definitions"]
@@ -46,7 +46,7 @@ def text(custom: Sequence[CustomKind]) -> bytes:
     return msgspec.json.encode({"swagger": "2.0", "info": INFO, **sections})
 
 
-def built_in_parts() -> Iterator[Part]:
+def built_in_parts() -> Iterator[DocumentPart]:
     defined: set[str] = set()
     for group, version in openapi.group_versions():
         document = openapi.document(group, version)
@@ -55,17 +55,19 @@ def built_in_parts() -> Iterator[Part]:
             if name not in defined:
                 defined.add(name)
                 # Quantity and IntOrString can be strings or numbers, which v2 declares as string.
-                yield Part("definitions", name, {"type": "string"} | _schema(schema))
+                yield DocumentPart("definitions", name, {"type": "string"} | _schema(schema))
 
 
-def custom_parts(custom: Sequence[CustomKind]) -> Iterator[Part]:
+def custom_parts(custom: Sequence[CustomKind]) -> Iterator[DocumentPart]:
     for kind in custom:
         document = openapi.custom_document([kind])
         yield from _paths(document)
         name, schemas = name_of_kind(kind), document["components"]["schemas"]
         free_form = {"type": "object", _KINDS: schemas[name][_KINDS]}
-        yield Part("definitions", name, free_form if schemas[name].get(_PRESERVE_UNKNOWN) else _schema(schemas[name]))
-        yield Part("definitions", f"{name}List", _schema(schemas[f"{name}List"]))
+        yield DocumentPart(
+            "definitions", name, free_form if schemas[name].get(_PRESERVE_UNKNOWN) else _schema(schemas[name])
+        )
+        yield DocumentPart("definitions", f"{name}List", _schema(schemas[f"{name}List"]))
 
 
 def _schema(schema: Mapping[str, Any]) -> dict[str, Any]:
@@ -99,10 +101,10 @@ def _may_be_null(schema: Mapping[str, Any], field: str) -> bool:
     return isinstance(field_schema, dict) and bool(field_schema.get("nullable"))
 
 
-def _paths(document: Mapping[str, Any]) -> Iterator[Part]:
+def _paths(document: Mapping[str, Any]) -> Iterator[DocumentPart]:
     for path, item in document["paths"].items():
         value = {key: _parameters(each) if key == "parameters" else _operation(each) for key, each in item.items()}
-        yield Part("paths", path, value)
+        yield DocumentPart("paths", path, value)
 
 
 def _parameters(parameters: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:

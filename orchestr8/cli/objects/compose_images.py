@@ -11,8 +11,8 @@ from orchestr8.api.images.inspection import IF_PRESENT, ImageReport
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.compose_project import ProjectObjects
-from orchestr8.cli.objects.image_inspection import ImageInspector, Nodes, Place, Request
-from orchestr8.compose.cluster_state import volume_paths
+from orchestr8.cli.objects.image_inspection import ImageInspector, InspectionRequest, Nodes, Place
+from orchestr8.compose.cluster_inputs import volume_paths
 from orchestr8.compose.convert import ConvertedProject
 from orchestr8.compose.live import LiveContainer, containers_of
 from orchestr8.compose.objects import label_value
@@ -42,7 +42,7 @@ class ProjectImages:
         self._nodes = nodes
         self._inspector = ImageInspector(objects.cluster, nodes, objects.inspection_labels, deadline)
         self._live = [each for each in containers_of(objects.of_kinds("Pod")) if each.node and not each.is_terminating]
-        self._wanted: dict[str, Request] = {}
+        self._wanted: dict[str, InspectionRequest] = {}
         self._global: set[str] = set()
         for owner, group in conversion.pods.items():
             workload = conversion.services[owner][-1]["spec"]
@@ -52,7 +52,7 @@ class ProjectImages:
             for name, container in zip(group.members, spec["containers"], strict=True):
                 if workload.get("replicas", workload.get("completions")) != 0:
                     policy = "Never" if container["imagePullPolicy"] == "Never" else "IfNotPresent"
-                    self._wanted[name] = Request(container["image"], policy, Place.like(spec))
+                    self._wanted[name] = InspectionRequest(container["image"], policy, Place.like(spec))
 
     def pull(self, services: Iterable[str]) -> None:
         """Pull the services' images on every node that has them, or else on one node. Raises Failure."""
@@ -61,17 +61,19 @@ class ProjectImages:
             return
         nodes = self._nodes or Nodes(capable=tuple({each.node for each in self._live}))
         results = self._inspector.inspect(
-            Request(image, "Always", Place(node, mode=IF_PRESENT)) for image in wanted for node in nodes.capable
+            InspectionRequest(image, "Always", Place(node, mode=IF_PRESENT))
+            for image in wanted
+            for node in nodes.capable
         )
         skipped = {
             node
             for node in nodes.capable
-            if any(Request(image, "Always", Place(node, mode=IF_PRESENT)) not in results for image in wanted)
+            if any(InspectionRequest(image, "Always", Place(node, mode=IF_PRESENT)) not in results for image in wanted)
         }
         results = {request: result for request, result in results.items() if result != ImageReport()}
         present = {each.image for each in results}
         results |= self._inspector.inspect(
-            Request(image, "Always", each.place) for image, each in wanted.items() if image not in present
+            InspectionRequest(image, "Always", each.place) for image, each in wanted.items() if image not in present
         )
         errors = {each.image: result for each, result in results.items() if isinstance(result, str)}
         pulled = {each.image for each in results} - errors.keys()
@@ -94,7 +96,7 @@ class ProjectImages:
         requests = {name: self._requests(name, may_pull) for name in self._wanted}
         # A pod that was created without an inspection may have data in volumes that are deleted with it.
         unchecked = {
-            name: (each, Request(each.spec["image"], self._wanted[name].policy, self._place(each)))
+            name: (each, InspectionRequest(each.spec["image"], self._wanted[name].policy, self._place(each)))
             for name in self._wanted
             for each in self._containers(name)
             if name not in recorded and "running" in each.state
@@ -121,7 +123,7 @@ class ProjectImages:
         return findings
 
     def _add_findings(
-        self, findings: ImageFindings, name: str, results: dict[Request, ImageReport | str], is_recorded: bool
+        self, findings: ImageFindings, name: str, results: dict[InspectionRequest, ImageReport | str], is_recorded: bool
     ) -> None:
         image = self._wanted[name].image
         running = [each for each in self._containers(name) if each.spec["image"] == image]
@@ -135,7 +137,7 @@ class ProjectImages:
             else:
                 raise Failure(f"{name}: cannot get the image {image}: {result}", _PULL_HINT)
 
-    def _requests(self, name: str, may_pull: bool) -> list[Request]:
+    def _requests(self, name: str, may_pull: bool) -> list[InspectionRequest]:
         """Prefer the nodes on which the service runs, because each node has its own copy of a tag."""
         wanted = self._wanted[name]
         # A DaemonSet adds its own node affinity, and keeps its nodes anyway.
@@ -145,7 +147,7 @@ class ProjectImages:
             if name in self._global or Place.like(each.pod["spec"]) == wanted.place
         ]
         places = [place for place in map(self._place, staying) if place.node] or [wanted.place]
-        return [Request(wanted.image, wanted.policy if may_pull else "Never", each) for each in places]
+        return [InspectionRequest(wanted.image, wanted.policy if may_pull else "Never", each) for each in places]
 
     def _place(self, container: LiveContainer) -> Place:
         return Place(container.node) if self._nodes is None or container.node in self._nodes.capable else Place()
@@ -154,5 +156,5 @@ class ProjectImages:
         return [each for each in self._live if each.service == label_value(name)]
 
 
-def _has_registry(request: Request) -> bool:
+def _has_registry(request: InspectionRequest) -> bool:
     return request.policy != "Never" and not request.image.startswith("localhost/")

@@ -24,7 +24,7 @@ from orchestr8.cli.objects.compose_waiting import ServiceWaiter
 from orchestr8.cli.objects.image_inspection import list_nodes
 from orchestr8.cli.verbs.apply import ApplyResult, apply_manifest
 from orchestr8.client.manifests import Manifest
-from orchestr8.compose.cluster_state import IMAGE_VOLUMES, RECREATED, recreation_times
+from orchestr8.compose.cluster_inputs import IMAGE_VOLUMES, RECREATED, recreation_times
 from orchestr8.compose.container import is_pulled_at_up
 from orchestr8.compose.convert import ConvertedProject, ExternalObject, convert
 from orchestr8.compose.live import annotation, claims_apart, recorded_state, service_of, services_in

@@ -51,7 +51,7 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class InspectionRequest:
     image: str
     policy: str
     place: Place
@@ -88,22 +88,22 @@ class ImageInspector:
         self._cluster, self._nodes, self._labels, self._deadline = cluster, nodes, labels, deadline
         self._pods = cluster.find("pods")
 
-    def inspect(self, requests: Iterable[Request]) -> dict[Request, ImageReport | str]:
+    def inspect(self, requests: Iterable[InspectionRequest]) -> dict[InspectionRequest, ImageReport | str]:
         """Return the report or the error of each request. A request is omitted if the cluster cannot serve it."""
         if self._nodes is not None and not self._nodes.capable:
             return {}
-        by_place: dict[Place, list[Request]] = {}
+        by_place: dict[Place, list[InspectionRequest]] = {}
         for each in dict.fromkeys(requests):
             by_place.setdefault(each.place, []).append(each)
         with contextlib.ExitStack() as cleanup:
-            pods: dict[str, list[Request]] = {}
+            pods: dict[str, list[InspectionRequest]] = {}
             for place, group in by_place.items():
                 if name := self._create(place, group):
                     cleanup.callback(self._delete, name)
                     pods[name] = group
             return self._collect(pods)
 
-    def _create(self, place: Place, requests: list[Request]) -> str:
+    def _create(self, place: Place, requests: list[InspectionRequest]) -> str:
         """Return the name of the new pod, or "" if the user may not create it. A quota may require resources."""
         for resources in ({}, _FOR_QUOTAS):
             with contextlib.suppress(Forbidden):
@@ -112,7 +112,7 @@ class ImageInspector:
                 return str(created.json()["metadata"]["name"])
         return ""
 
-    def _pod(self, place: Place, requests: list[Request], resources: Object) -> Object:
+    def _pod(self, place: Place, requests: list[InspectionRequest], resources: Object) -> Object:
         common = {"command": ["/never-started"], "securityContext": _SECURITY, **resources}
         spec = {
             "containers": [
@@ -150,8 +150,8 @@ class ImageInspector:
         with contextlib.suppress(NotFound, Forbidden):
             self._cluster.api.request("DELETE", self._pods.path(self._cluster.namespace, name))
 
-    def _collect(self, pods: dict[str, list[Request]]) -> dict[Request, ImageReport | str]:
-        results: dict[Request, ImageReport | str] = {}
+    def _collect(self, pods: dict[str, list[InspectionRequest]]) -> dict[InspectionRequest, ImageReport | str]:
+        results: dict[InspectionRequest, ImageReport | str] = {}
         selector = ",".join(f"{key}={value}" for key, value in self._labels.items())
         start_by = time.monotonic() + _START_SECONDS
         with output.ProgressLine() as progress:
@@ -172,7 +172,9 @@ class ImageInspector:
         return results
 
 
-def _results(pod: Object, requests: list[Request], *, is_late: bool) -> Iterator[tuple[Request, ImageReport | str]]:
+def _results(
+    pod: Object, requests: list[InspectionRequest], *, is_late: bool
+) -> Iterator[tuple[InspectionRequest, ImageReport | str]]:
     status = pod.get("status", {})
     states = {each["name"]: each.get("state", {}) for each in status.get("containerStatuses") or ()}
     for index, request in enumerate(requests):

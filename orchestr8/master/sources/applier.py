@@ -22,7 +22,7 @@ from orchestr8.master.apiserver.object_client import Document, RequestRejected, 
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.sources import ownership
 from orchestr8.master.sources.claims import Claims
-from orchestr8.master.sources.reader import Reader
+from orchestr8.master.sources.reader import SourceReader
 from orchestr8.master.sources.record import AppliedObject
 from orchestr8.master.sources.render.messages import FieldPath, RenderedObject
 from orchestr8.store.stored import StoredObject
@@ -52,7 +52,7 @@ class Resolved:
 class Applier:
     """Applies objects as the source's owner. Methods raise BadRequest and RequestRejected."""
 
-    def __init__(self, deps: ApiDeps, reader: Reader) -> None:
+    def __init__(self, deps: ApiDeps, reader: SourceReader) -> None:
         self._deps = deps
         self._client = reader.client
         self._full_name = reader.source.full_name

@@ -14,7 +14,7 @@ from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.sources import record
-from orchestr8.master.sources.reader import Reader
+from orchestr8.master.sources.reader import SourceReader
 from orchestr8.master.sources.record import Source, SourceFailure
 from orchestr8.master.sources.rendering import RENDER_SECONDS
 from orchestr8.store.command import Key
@@ -23,7 +23,7 @@ from orchestr8.store.command import Key
 class Claims:
     """The claims of the other sources during one sync. ``readers`` has every source, by ID."""
 
-    def __init__(self, deps: ApiDeps, source: Source, readers: Mapping[str, Reader]) -> None:
+    def __init__(self, deps: ApiDeps, source: Source, readers: Mapping[str, SourceReader]) -> None:
         self._deps = deps
         self._source = source
         self._readers = readers

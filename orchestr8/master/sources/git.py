@@ -22,7 +22,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources import processes
-from orchestr8.master.sources.processes import Budget, DiskLimitExceeded
+from orchestr8.master.sources.processes import ChildLimits, DiskLimitExceeded
 from orchestr8.master.sources.proxy_relay import checked_addresses, relay_to
 from orchestr8.master.sources.record import ADD_AGAIN, SourceFailure, SourceSpec
 from orchestr8.master.sources.render.messages import RenderContext, Rendered
@@ -210,7 +210,7 @@ class _Git:
 
     async def __call__(self, *arguments: str) -> bytes:
         """Run git and return its output. Raises SourceFailure."""
-        budget = Budget(MEMORY_BYTES, limits.SOURCE_FETCH_BYTES, _REFERENCE_BYTES)
+        budget = ChildLimits(MEMORY_BYTES, limits.SOURCE_FETCH_BYTES, _REFERENCE_BYTES)
         try:
             finished = await processes.run_limited(("git", *arguments), self._directory, self._environment, budget)
         except DiskLimitExceeded as error:

@@ -16,7 +16,7 @@ from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.sources import record
 from orchestr8.master.sources.git import ReadCommit
-from orchestr8.master.sources.reader import AccessLost, Reader
+from orchestr8.master.sources.reader import AccessLost, SourceReader
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sync import Synchronizer
 from orchestr8.master.state.protocols import TransactionProposer
@@ -41,7 +41,7 @@ async def run_sources(
     ``ranges`` are the pod and Service CIDRs.
     """
     tasks: dict[str, _Task] = {}  # by source ID
-    readers: dict[str, Reader] = {}
+    readers: dict[str, SourceReader] = {}
     running = trio.CapacityLimiter(limits.SOURCES_AT_ONCE)
     namespace_locks = WeakValueDictionary[str, trio.Lock]()  # Slow servers in one namespace occupy only one slot.
 
@@ -66,7 +66,7 @@ async def run_sources(
                 del readers[removed]
             for source in sources.values():
                 if source.id not in tasks:
-                    reader = readers[source.id] = Reader(deps, source, read_commit, ranges)
+                    reader = readers[source.id] = SourceReader(deps, source, read_commit, ranges)
                     runner = _Runner(leadership, deps, reader, readers)
                     nursery.start_soon(follow, source, tasks.setdefault(source.id, _Task()), runner)
                 elif _is_sync_requested(source):
@@ -101,7 +101,7 @@ class _Runner:
     """Syncs one source and writes its status."""
 
     def __init__(
-        self, leadership: TransactionProposer, deps: ApiDeps, reader: Reader, readers: Mapping[str, Reader]
+        self, leadership: TransactionProposer, deps: ApiDeps, reader: SourceReader, readers: Mapping[str, SourceReader]
     ) -> None:
         self._leadership = leadership
         self._deps = deps

@@ -26,7 +26,7 @@ class DiskLimitExceeded(Exception):
     """The process wrote too much to its directory or its output."""
 
 
-class Budget(NamedTuple):
+class ChildLimits(NamedTuple):
     """``memory_bytes`` applies to each process, and ``disk_bytes`` to the whole directory."""
 
     memory_bytes: int
@@ -41,7 +41,7 @@ class Finished(NamedTuple):
 
 
 async def run_limited(
-    command: Sequence[str], directory: Path, environment: Mapping[str, str], budget: Budget, stdin: bytes = b""
+    command: Sequence[str], directory: Path, environment: Mapping[str, str], budget: ChildLimits, stdin: bytes = b""
 ) -> Finished:
     """Run a command in a private directory. Its descendants end with it. Raises DiskLimitExceeded and OSError."""
     input_file, output_file, error_file = (directory / name for name in ("input", "output", "errors"))

@@ -33,7 +33,7 @@ class AccessLost(SourceFailure):
     """The source's owner was revoked or deleted, which stops the source for good."""
 
 
-class Reader:
+class SourceReader:
     """Reads one source. The last commit is cached, and ``client`` acts as the source's owner."""
 
     def __init__(self, deps: ApiDeps, source: Source, read_commit: ReadCommit, ranges: Sequence[str]) -> None:

@@ -17,10 +17,10 @@ from orchestr8 import limits
 from orchestr8.logs import get_logger
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources import processes
-from orchestr8.master.sources.processes import Budget, DiskLimitExceeded, Finished
+from orchestr8.master.sources.processes import ChildLimits, DiskLimitExceeded, Finished
 from orchestr8.master.sources.proxy_relay import connect_checked, relay
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
-from orchestr8.master.sources.render.messages import Network, RenderContext, Rendered, RenderRequest, RenderResult
+from orchestr8.master.sources.render.messages import DownloadProxy, RenderContext, Rendered, RenderRequest, RenderResult
 from orchestr8.release import tree
 
 RENDER_SECONDS = 90  # includes downloads
@@ -45,7 +45,7 @@ async def render(
             path=spec.path,
             values=spec.values,
             context=context,
-            network=Network(proxy_url=proxy_url, is_guarded=guard is not None, extra_authorities=authorities),
+            network=DownloadProxy(proxy_url=proxy_url, is_guarded=guard is not None, extra_authorities=authorities),
             programs={name: path for name in ("git", "kubectl", "helm") if (path := _find_program(name))},
             max_objects=limits.SOURCE_OBJECTS,
             max_bytes=limits.SOURCE_TEXT_BYTES,
@@ -65,7 +65,7 @@ async def _run(directory: Path, request: RenderRequest) -> Finished:
         **{name: os.environ[name] for name in ("SSL_CERT_FILE",) if name in os.environ},
     }
     command = (sys.executable, "-P", "-B", "-m", "orchestr8.master.sources.render")
-    budget = Budget(MEMORY_BYTES, _DISK_BYTES, 2 * limits.SOURCE_TEXT_BYTES + 2 * limits.MIB)
+    budget = ChildLimits(MEMORY_BYTES, _DISK_BYTES, 2 * limits.SOURCE_TEXT_BYTES + 2 * limits.MIB)
     with trio.move_on_after(RENDER_SECONDS):
         try:
             return await processes.run_limited(command, directory, environment, budget, msgspec.msgpack.encode(request))

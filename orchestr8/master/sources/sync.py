@@ -24,7 +24,7 @@ from orchestr8.master.sources import ownership
 from orchestr8.master.sources.applier import Applier, Resolved, digest_of, wait_until
 from orchestr8.master.sources.claims import Claims
 from orchestr8.master.sources.git import Commit
-from orchestr8.master.sources.reader import Reader
+from orchestr8.master.sources.reader import SourceReader
 from orchestr8.master.sources.record import AppliedObject, Drift, JobRun, SourceFailure, SourceStatus
 from orchestr8.master.sources.render.messages import PUSH_A_FIX, RenderedObject
 from orchestr8.store.command import Key
@@ -41,7 +41,7 @@ SaveStatus = Callable[[SourceStatus], Awaitable[None]]
 class Synchronizer:
     """Syncs one source repeatedly. State kept between syncs is only a cache. ``readers`` has every source, by ID."""
 
-    def __init__(self, deps: ApiDeps, reader: Reader, readers: Mapping[str, Reader]) -> None:
+    def __init__(self, deps: ApiDeps, reader: SourceReader, readers: Mapping[str, SourceReader]) -> None:
         self._deps = deps
         self._reader = reader
         self._readers = readers
@@ -73,7 +73,7 @@ class _Sync:
     def __init__(
         self,
         deps: ApiDeps,
-        reader: Reader,
+        reader: SourceReader,
         claims: Claims,
         commit: Commit,
         digests: dict[Key, str],

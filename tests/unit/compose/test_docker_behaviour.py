@@ -7,7 +7,7 @@ import json
 import pytest
 
 from orchestr8.client.manifests import ManifestError
-from orchestr8.compose.cluster_state import ClusterState, volume_paths
+from orchestr8.compose.cluster_inputs import ClusterInputs, volume_paths
 from orchestr8.compose.convert import ConvertedProject, convert
 from orchestr8.compose.files import Options
 from orchestr8.compose.live import claims_apart
@@ -19,7 +19,7 @@ from tests.support.compose.samples import PROJECTS, converted, find, one_service
 
 def of(keys: str, rest: str = "", node: str = "w1", **state: object) -> ConvertedProject:
     write({"compose.yaml": one_service(keys, rest)})
-    return convert(load(Options()), BindSources(node, read_local), ClusterState(**state))
+    return convert(load(Options()), BindSources(node, read_local), ClusterInputs(**state))
 
 
 def annotations(conversion: ConvertedProject, service: str = "web") -> dict[str, str]:

@@ -14,7 +14,7 @@ from orchestr8.master.apiserver.messages import too_large
 
 async def read_manifests(text: bytes, source: str) -> list[manifest_text.Manifest]:
     """Return the objects in YAML or JSON text. Raises ManifestError, or HttpError 413 with the name of a limit."""
-    usage = yaml_values.Usage(max_values=limits.MANIFEST_VALUES, max_repeated_chars=limits.HTTP_BODY_BYTES)
+    usage = yaml_values.ParseBudget(max_values=limits.MANIFEST_VALUES, max_repeated_chars=limits.HTTP_BODY_BYTES)
     check_json_size(text)
     try:
         manifests = await run_in_thread_if_large(len(text), partial(manifest_text.parse, text, source, usage=usage))

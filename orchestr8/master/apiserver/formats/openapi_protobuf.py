@@ -26,7 +26,7 @@ def header() -> bytes:
     return _text(1, "2.0") + _message({"title": (1, _text), "version": (2, _text)})(2, swagger.INFO)
 
 
-def encode(parts: Iterable[swagger.Part]) -> Iterator[bytes]:
+def encode(parts: Iterable[swagger.DocumentPart]) -> Iterator[bytes]:
     """Yield a document for each path or definition. In protobuf, concatenating messages merges them."""
     for section, name, value in parts:
         if section == "paths":

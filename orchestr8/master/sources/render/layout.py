@@ -8,14 +8,14 @@ from pathlib import PurePosixPath
 
 from orchestr8.manifests.manifest_text import SUFFIXES
 from orchestr8.master.sources.render.messages import RenderError
-from orchestr8.master.sources.render.tree import Entry
+from orchestr8.master.sources.render.tree import TreeEntry
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 CHART_FILE = "Chart.yaml"
 
 
 @dataclass(slots=True)
-class Layout:
+class SourceLayout:
     """The plain ``files``, and the files that define the ``kustomizations`` and ``charts``."""
 
     files: list[str] = field(default_factory=list)
@@ -23,7 +23,7 @@ class Layout:
     charts: list[str] = field(default_factory=list)
 
 
-def find_layout(entries: Mapping[str, Entry], path: str) -> Layout:
+def find_layout(entries: Mapping[str, TreeEntry], path: str) -> SourceLayout:
     """Search ``path`` recursively, except for hidden files. A kustomization or chart stands for its whole directory."""
     if PurePosixPath(path).name in (*KUSTOMIZATION_FILES, CHART_FILE):
         path = directory_of(path)
@@ -38,7 +38,7 @@ def find_layout(entries: Mapping[str, Entry], path: str) -> Layout:
         for name in below:
             if name.rpartition("/")[2] == marker:
                 roots.setdefault(directory_of(name), name)
-    layout = Layout()
+    layout = SourceLayout()
     for name in below:
         root = _outermost_root(name, roots)
         suffix = PurePosixPath(name).suffix.lower()

@@ -27,7 +27,7 @@ class RenderContext(msgspec.Struct, frozen=True, kw_only=True):
     age_keys: str = ""
 
 
-class Network(msgspec.Struct, frozen=True, kw_only=True):
+class DownloadProxy(msgspec.Struct, frozen=True, kw_only=True):
     """The proxy for downloads. If ``is_guarded`` is set, the programs must be unable to bypass it."""
 
     proxy_url: str
@@ -43,7 +43,7 @@ class RenderRequest(msgspec.Struct, frozen=True, kw_only=True):
     path: str
     values: tuple[str, ...]
     context: RenderContext
-    network: Network
+    network: DownloadProxy
     programs: dict[str, str]
     max_objects: int
     max_bytes: int

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from orchestr8.manifests import manifest_text
 from orchestr8.master.sources.render.messages import RenderError, RenderRequest
-from orchestr8.master.sources.render.sandbox import Sandbox
+from orchestr8.master.sources.render.sandbox import ProgramSandbox
 from orchestr8.release import tree
 
 _ERROR_BYTES, _ERROR_CHARS = 64 * 1024, 900
@@ -32,7 +32,7 @@ class Programs:
         self._request = request
         self._redact = redact
         network, release = request.network, tree.running_tree()
-        self._sandbox = Sandbox(
+        self._sandbox = ProgramSandbox(
             work,
             [*map(Path, request.programs.values()), *([release] if release else [])],
             urlsplit(network.proxy_url).port if network.is_guarded else None,

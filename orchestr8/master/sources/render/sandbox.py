@@ -44,7 +44,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 _libc.syscall.restype = ctypes.c_long
 
 
-class Sandbox:
+class ProgramSandbox:
     """Runs programs that may write only in ``directory``, and read only there, in ``programs`` and in the system.
 
     With a ``proxy_port``, that is the only port that they can connect to.

@@ -14,7 +14,7 @@ from orchestr8.master.sources.render.messages import RenderError
 _CHECKOUT_FILES, _CHECKOUT_BYTES = 20_000, 128 * limits.MIB
 
 
-class Entry(NamedTuple):
+class TreeEntry(NamedTuple):
     """A file, a symlink or a submodule."""
 
     mode: str
@@ -32,11 +32,11 @@ class Tree:
     def __init__(self, git: str, repository: str, commit: str) -> None:
         self._command = (git, f"--git-dir={repository}")
         self._commit = commit
-        self.entries: dict[str, Entry] = {}
+        self.entries: dict[str, TreeEntry] = {}
         for line in filter(None, self._git("ls-tree", "-r", "-z", "--long", commit).split(b"\0")):
             facts, _, path = line.decode(errors="replace").partition("\t")
             mode, _, blob, size = facts.split()
-            self.entries[path] = Entry(mode, blob, int(size) if size.isdigit() else 0)
+            self.entries[path] = TreeEntry(mode, blob, int(size) if size.isdigit() else 0)
 
     def read(self, paths: Sequence[str]) -> dict[str, bytes]:
         wanted = "".join(f"{self.entries[path].blob}\n" for path in paths)

@@ -15,7 +15,7 @@ from orchestr8.master.sources import rendering
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.master.sources.render import sandbox
-from orchestr8.master.sources.render.messages import Network, RenderContext, RenderError, RenderRequest
+from orchestr8.master.sources.render.messages import DownloadProxy, RenderContext, RenderError, RenderRequest
 from orchestr8.master.sources.render.programs import Programs
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
@@ -157,7 +157,7 @@ def programs_with_landlock(abi, work, monkeypatch):
         path="",
         values=(),
         context=RenderContext(),
-        network=Network(proxy_url="socks5h://127.0.0.1:1", is_guarded=True),
+        network=DownloadProxy(proxy_url="socks5h://127.0.0.1:1", is_guarded=True),
         programs={"kubectl": str(bundled_programs() / "kubectl"), "git": "/usr/bin/git"},
         max_objects=10,
         max_bytes=10_000,
@@ -194,6 +194,6 @@ def test_sandbox_allows_no_socket_but_tcp(tmp_path):
             except PermissionError:
                 print("denied")
     """
-    with sandbox.Sandbox(tmp_path, [], 1).prepared() as confine:
+    with sandbox.ProgramSandbox(tmp_path, [], 1).prepared() as confine:
         output = subprocess.check_output(["/usr/bin/python3", "-IS", "-c", script], preexec_fn=confine, text=True)
     assert output.split() == ["None", *["denied"] * 4]

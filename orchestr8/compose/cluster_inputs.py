@@ -24,7 +24,7 @@ _CLAIMS_LABEL = "compose.orchestr8.io/claims-of"  # on a pod with claims: its pr
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterState:
+class ClusterInputs:
     """The inputs of a conversion that come from the cluster or the command line.
 
     - ``image_volumes``: the VOLUME paths of each service whose image is known.
@@ -57,7 +57,7 @@ def volume_paths(written: Sequence[str]) -> list[str]:
     return sorted({posixpath.normpath(f"/{each.lstrip('/')}") for each in written} - {"/"})
 
 
-def with_image_volumes(project: Project, storages: Mapping[str, Storage], state: ClusterState) -> Project:
+def with_image_volumes(project: Project, storages: Mapping[str, Storage], state: ClusterInputs) -> Project:
     """Return the project with an anonymous volume for each VOLUME path at which a service mounts nothing."""
     services: dict[str, Object] = {}
     targets: dict[str, set[str]] = {}
@@ -76,7 +76,7 @@ def with_image_volumes(project: Project, storages: Mapping[str, Storage], state:
     return dataclasses.replace(project, services=services)
 
 
-def _with_claim(name: str, mount: Object, state: ClusterState, *, of_image: bool) -> Object:
+def _with_claim(name: str, mount: Object, state: ClusterInputs, *, of_image: bool) -> Object:
     """Name an anonymous volume's claim. The data stays in place when the path is added to or removed from the file.
 
     An image's volume gets a suffix, because ``db`` with ``/data`` must not take the claim of a volume ``db-data``.
@@ -92,7 +92,7 @@ def _with_claim(name: str, mount: Object, state: ClusterState, *, of_image: bool
 
 
 def completed_workload(
-    project: Project, group: PodGroup, workload: Object, bare: Object, state: ClusterState
+    project: Project, group: PodGroup, workload: Object, bare: Object, state: ClusterInputs
 ) -> Object:
     """Return the workload with Docker's behaviour. ``bare`` is the same workload without its images' volumes."""
     known = {name: list(state.image_volumes[name]) for name in group.members if name in state.image_volumes}
