@@ -71,16 +71,22 @@ class StoredObject(msgspec.Struct, eq=False, gc=False):
 
 
 class DecodedCache:
-    """FIFO cache that limits how many objects are decoded at once."""
+    """FIFO cache that limits the number and the size of the decoded objects.
 
-    def __init__(self, bound: int = limits.DECODED_OBJECTS) -> None:
-        self._bound = bound
+    It also keeps versions that were replaced since, so a large object that changes often would otherwise use gigabytes.
+    """
+
+    def __init__(self) -> None:
         self._ring: deque[StoredObject] = deque()
+        self._json_bytes = 0
 
     def add(self, stored: StoredObject) -> None:
         self._ring.append(stored)
-        if len(self._ring) > self._bound:
-            self._ring.popleft().drop_decoded()
+        self._json_bytes += len(stored.json)
+        while len(self._ring) > limits.DECODED_OBJECTS or self._json_bytes > limits.DECODED_BYTES:
+            oldest = self._ring.popleft()
+            self._json_bytes -= len(oldest.json)
+            oldest.drop_decoded()
 
 
 def from_put(key: Key, data: bytes, revision: int, decoded: DecodedCache, level: int) -> StoredObject:

@@ -8,7 +8,6 @@ distribution project's reference package.
 from __future__ import annotations
 
 import re
-from functools import lru_cache
 
 import msgspec
 
@@ -73,7 +72,6 @@ def complete(text: str) -> str:
     return parse(text).exact
 
 
-@lru_cache(maxsize=4096)
 def normalize(name: str) -> str:
     """Return the canonical spelling of a stored name, with or without a tag, for comparisons. Never raises.
 

@@ -9,7 +9,6 @@ Source: Kubernetes, "Versions in CustomResourceDefinitions", section on webhook 
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any
@@ -35,6 +34,7 @@ from orchestr8.master.apiserver.versions import local_conversion
 from orchestr8.master.apiserver.webhook_client import WebhookCallFailed, post_review
 from orchestr8.master.state.batches import batches
 from orchestr8.store.stored import StoredObject
+from orchestr8.util.sized_cache import SizedCache
 
 _TIMEOUT_SECONDS = 30  # as in Kubernetes; not configurable
 _CALL_BYTES = 1 * limits.MIB  # size of the objects per call, leaving headroom for a larger response
@@ -116,7 +116,6 @@ def _conversion_error(obj: CustomObject, reason: str) -> HttpError:
     return HttpError(500, "InternalError", f"conversion webhook for {version} failed: {reason}")
 
 
-_CACHED_OBJECTS = 2_048
 _Key = tuple[CustomKind, StoredObject]  # both compare by identity; a changed definition creates new kinds
 
 
@@ -128,7 +127,7 @@ class SharedConversions:
 
     def __init__(self, deps: ApiDeps) -> None:
         self._deps = deps
-        self._cached: OrderedDict[_Key, StoredObject] = OrderedDict()
+        self._cached = SizedCache[_Key, StoredObject](limits.CONVERTED_OBJECTS, limits.CONVERTED_BYTES)
         self._pending: dict[_Key, trio.Event] = {}
 
     async def to_requested_version(
@@ -138,7 +137,7 @@ class SharedConversions:
         for each in stored:
             if (pending := self._pending.get((kind, each))) is not None:
                 await pending.wait()
-        known = {each: self._cached[kind, each] for each in stored if (kind, each) in self._cached}
+        known = {each: cached for each in stored if (cached := self._cached.get((kind, each))) is not None}
         missing = [each for each in dict.fromkeys(stored) if each not in known]
         if not missing:
             return known
@@ -150,9 +149,8 @@ class SharedConversions:
         finally:  # if this call fails or is cancelled, the other watches make their own
             done.set()
             self._pending = {key: event for key, event in self._pending.items() if event is not done}
-        self._cached.update(zip(started, converted, strict=True))
-        while len(self._cached) > _CACHED_OBJECTS:
-            self._cached.popitem(last=False)
+        for original, result in zip(missing, converted, strict=True):
+            self._cached.put((kind, original), result, len(original.json) + len(result.json))
         return {**known, **dict(zip(missing, converted, strict=True))}
 
 

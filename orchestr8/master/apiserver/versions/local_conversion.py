@@ -12,11 +12,12 @@ Source: Kubernetes, "Versions in CustomResourceDefinitions" and the section on d
 
 from __future__ import annotations
 
-from functools import lru_cache
+from collections.abc import Hashable
 from typing import Any, TypeGuard
 
 import msgspec
 
+from orchestr8 import limits
 from orchestr8.api import kinds
 from orchestr8.api import patch as patches
 from orchestr8.api.custom.kind import ANY_OBJECT, CustomKind
@@ -29,8 +30,9 @@ from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.messages import AnyResponse, Response
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.store.stored import StoredObject
+from orchestr8.util.sized_cache import SizedCache
 
-_CACHED_OBJECTS = 2_048
+_cache = SizedCache[Hashable, StoredObject](limits.CONVERTED_OBJECTS, limits.CONVERTED_BYTES)
 
 
 def needs_conversion(kind: Kind) -> bool:
@@ -45,14 +47,23 @@ def has_conversion_webhook(kind: Kind) -> TypeGuard[CustomKind]:
 
 def to_requested_version(kind: Kind, stored: StoredObject) -> StoredObject:
     """Return ``stored`` in the version of ``kind``."""
+    if not needs_conversion(kind):
+        return stored
+    key = (kind, stored) if isinstance(kind, CustomKind) else (kind.cls, kind.conversion, stored)
+    if (converted := _cache.get(key)) is None:
+        converted = _convert(kind, stored)
+        _cache.put(key, converted, len(stored.json) + len(converted.json))
+    return converted
+
+
+def _convert(kind: Kind, stored: StoredObject) -> StoredObject:
     if isinstance(kind, CustomKind):
         return _converted(kind, stored)
     if kind.conversion is not None:
         return _translated(kind.cls, kind.conversion, stored)
-    return _renamed(kind.cls, stored) if kind.stored_as is not None else stored
+    return with_object(stored, _as_class(kind.cls, stored.obj))
 
 
-@lru_cache(_CACHED_OBJECTS)
 def _translated(cls: type[Object], conversion: Conversion, stored: StoredObject) -> StoredObject:
     """Convert only the JSON. The decoded object stays in its stored form."""
     json = msgspec.json.encode(translate_from_stored(cls, conversion, codec.to_builtins(stored.obj)))
@@ -66,17 +77,11 @@ def translate_from_stored(cls: type[Object], conversion: Conversion, value: dict
     return visible if conversion.same_version else codec.to_builtins(codec.read(model.kind, visible, cls)[0])
 
 
-@lru_cache(_CACHED_OBJECTS)
-def _renamed(cls: type[Object], stored: StoredObject) -> StoredObject:
-    return with_object(stored, _as_class(cls, stored.obj))
-
-
 def _as_class(cls: type[Object], obj: Object) -> Object:
     """Copy ``obj`` to another model with the same attributes."""
     return cls(**{name: getattr(obj, name) for name in obj.__struct_fields__ if name not in ("api_version", "kind")})
 
 
-@lru_cache(_CACHED_OBJECTS)
 def _converted(kind: CustomKind, stored: StoredObject) -> StoredObject:
     obj = stored.obj
     assert isinstance(obj, CustomObject)
