@@ -9,9 +9,10 @@ from __future__ import annotations
 import gc
 import os
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
+import trio
 from hypothesis import HealthCheck, settings
 from trio._core import _run as trio_run
 
@@ -49,6 +50,17 @@ def seeded_task_order(monkeypatch: pytest.MonkeyPatch) -> None:
     """
     monkeypatch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
     trio_run._r.seed(int(os.environ.get("O8_TRIO_SEED", "0")))
+
+
+@pytest.fixture
+def inline_threads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run the work of threads in the event loop. A virtual clock would jump to a timeout while a real thread works."""
+
+    async def run_inline(work: Callable[..., object], *arguments: object, **_options: object) -> object:
+        await trio.lowlevel.checkpoint()
+        return work(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_inline)
 
 
 @pytest.fixture(scope="session")

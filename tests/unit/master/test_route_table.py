@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
 import msgspec
+import pytest
 import trio
 
 from orchestr8 import limits
@@ -23,6 +24,8 @@ from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.apiserver.own_routes import OWN_API
 from tests.simulation.cluster.world import world_of
 from tests.support.dashboard.masters import ROOT, certificate
+
+pytestmark = pytest.mark.usefixtures("inline_threads")
 
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
 SUBPATHS = (

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
 from pathlib import Path
 from random import Random
 
@@ -17,6 +16,8 @@ from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.store.command import Key, Put, Txn
 from tests.simulation.raft.cluster import Cluster, put, running
 
+pytestmark = pytest.mark.usefixtures("inline_threads")
+
 SECRET = "hunter2"
 
 
@@ -28,17 +29,6 @@ def settings(generation: int) -> Txn:
 
 def in_the_clear(cluster: Cluster) -> list[str]:
     return [name for name, content in cluster.disks["m1"].files.items() if SECRET.encode() in content]
-
-
-@pytest.fixture(autouse=True)
-def keys_written_without_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Virtual time would run ahead while a real thread waits for the disk."""
-
-    async def run_inline(work: Callable[..., object], *arguments: object) -> object:
-        await trio.lowlevel.checkpoint()
-        return work(*arguments)
-
-    monkeypatch.setattr(trio.to_thread, "run_sync", run_inline)
 
 
 async def reaches(encryption: StateEncryption, generation: int) -> None:
