@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import suppress
 
 import msgspec
@@ -12,6 +13,7 @@ from orchestr8.errors import BadRequest
 from tests.fuzz.target import Target
 from tests.support.api.cel.against_kubernetes import EXPRESSIONS
 
+_EVALUATION_SECONDS = 0.1  # admission also sets a deadline, and the evaluator must stop soon after it
 _VARIABLES = {"self": {"a": 1, "b": "text", "c": [1, 2.5, None], "d": {"e": True}}}
 _MORE_SEEDS = (
     "self.c.exists(x, x == self.a) && self.?d.?e.orValue(false)",
@@ -28,8 +30,14 @@ def run(data: bytes) -> None:
     except BadRequest as error:
         error.message.encode()
         return
+    deadline = time.thread_time() + _EVALUATION_SECONDS
+
+    def check_cpu_time() -> None:
+        if time.thread_time() > deadline:
+            raise EvaluationFailed("the evaluation ran out of CPU time")
+
     with suppress(EvaluationFailed):
-        msgspec.json.encode(expression.evaluate_to_json(_VARIABLES))
+        msgspec.json.encode(expression.evaluate_to_json(_VARIABLES, check_cpu_time))
 
 
 TARGET = Target(
