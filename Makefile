@@ -7,6 +7,7 @@
 #   make test-system  Run all other tests (ONLY=PART,...: see docs/development/testing.md)
 #   make test-vm      Run the tests that need their own kernel, in virtual machines (ONLY=PART,...)
 #   make simulate     Run the fault simulations with more seeds (SEEDS=N, FROM=N, LEVEL=NAME)
+#   make fuzz         Fuzz our own parsers, outside CI (ONLY=TARGET,..., CPU_SECONDS=N)
 #   make dist         Build the binary, the .deb and the wheel in dist/ (ARCH=aarch64, SIGNING_KEY=FILE)
 #
 #   make bench, bench-api, bench-node, bench-store, bench-release, bench-ui
@@ -32,7 +33,7 @@ VM_PACKAGES := qemu-system-x86 qemu-system-arm qemu-utils qemu-user-static mmdeb
                openssh-client iproute2 busybox-static curl zstd
 BENCH_PACKAGES := wrk etcd-server
 
-.PHONY: dist demo demo-down test test-unit test-system test-vm check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate conformance lock packages test-packages bench-packages store-bench-packages venv clean
+.PHONY: dist demo demo-down test test-unit test-system test-vm check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate fuzz conformance lock packages test-packages bench-packages store-bench-packages venv clean
 
 demo: venv packages
 	$(BIN)/python -m tests.demo up $(if $(KEEP),--keep)
@@ -100,6 +101,14 @@ FROM ?= 0
 LEVEL ?= all
 simulate: venv
 	$(BIN)/python -m tests.simulation $(LEVEL) --seeds $(SEEDS) --from $(FROM)
+
+# Atheris is kept out of the virtual environment, because only this target needs it.
+CPU_SECONDS ?= 600
+fuzz: venv .tmp/atheris
+	PYTHONPATH=.tmp/atheris $(BIN)/python -m tests.fuzz --seconds $(CPU_SECONDS) $(ONLY)
+
+.tmp/atheris: | venv
+	@$(BIN)/pip install -q --disable-pip-version-check --no-deps --target $@.new --upgrade atheris==3.0.0 && mv $@.new $@
 
 conformance: venv packages test-packages
 	$(BIN)/python -m tests.conformance $(ONLY)
