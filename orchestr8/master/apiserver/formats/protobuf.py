@@ -12,11 +12,9 @@ from __future__ import annotations
 
 import base64
 import datetime as dt
-import itertools
 import math
 import struct
-from collections.abc import Iterator
-from contextvars import ContextVar
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from orchestr8.api.encoding import codec
@@ -31,9 +29,16 @@ CONTENT_TYPE = "application/vnd.kubernetes.protobuf"
 
 MAGIC = b"k8s\x00"
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
-# A field can be two bytes long, so the size of a body does not bound the work. This many take about a second.
+# A field can be two bytes long, so the size of a body does not bound the work. This many take a second to decode.
 MAX_FIELDS = 300_000
-_field_counter: ContextVar[Iterator[int]] = ContextVar("fields read from the current body")
+_MIN_FIELD_BYTES = 2
+_FLAT_TYPES = frozenset({"text", "integer", "number", "flag", "bytes", "json"})
+_Table = Mapping[int, ProtobufField]
+_TEXT = ProtobufField("", "text", "", repeated=False, map=False, inline=False, instead=False, optional=False)
+_ENVELOPE: _Table = {
+    1: _TEXT._replace(type="TypeMeta", api_version=protobuf_schema.META),
+    **dict.fromkeys((2, 3, 4), _TEXT),
+}
 
 # The value of a field on the wire: a varint, a fixed-width number, or bytes.
 _Raw = int | float | bytes
@@ -55,18 +60,19 @@ def decode(body: bytes) -> dict[str, Any]:
     """
     if not body.startswith(MAGIC):
         raise BadRequest("a protobuf body must start with k8s and a zero byte")
-    token = _field_counter.set(itertools.count(1))
+    envelope, is_large = body[len(MAGIC) :], len(body) > MAX_FIELDS * _MIN_FIELD_BYTES
     try:
-        parts = dict(_fields(body[len(MAGIC) :]))
+        fields_left = _count_fields(envelope, _ENVELOPE, MAX_FIELDS) if is_large else MAX_FIELDS
+        parts = dict(_fields(envelope))
         type_meta = _message(protobuf_schema.META, "TypeMeta", _bytes(parts.get(1, b"")), 1)
         kind, api_version = type_meta.get("kind", ""), type_meta.get("apiVersion", "")
         schema_version = protobuf_schema.api_version_of(api_version, kind)
+        if schema_version and is_large:
+            _count_fields(_bytes(parts.get(2, b"")), protobuf_schema.message_fields(schema_version, kind), fields_left)
         value = _message(schema_version, kind, _bytes(parts.get(2, b"")), 1) if schema_version else None
     except _Malformed as error:
         location = f" at {'.'.join(reversed(error.path))}" if error.path else ""
         raise BadRequest(f"invalid protobuf body{location}: {error}") from error
-    finally:
-        _field_counter.reset(token)
     if not isinstance(value, dict):  # an unknown message, or one that only occurs inside objects
         raise HttpError(
             415,
@@ -199,11 +205,64 @@ def _is_unset(raw: _Raw, levels: int = 8) -> bool:
 # -- wire format ---------------------------------------------------------------------------------------------
 
 
+def _count_fields(data: bytes, table: _Table, fields_left: int) -> int:
+    """Subtract a message's fields, including nested ones, from ``fields_left``. Raises HttpError 413 below zero.
+
+    This is several times faster than decoding. It skips the rest of a malformed message, where decoding stops too.
+    """
+    pending = [(0, len(data), table, dict[int, Any]())]
+    # A message's table and the memo of its fields' tables, by the field that contains the message.
+    nested: dict[ProtobufField | None, tuple[_Table, dict[int, Any]]] = {}
+    while pending:
+        position, end, table, memo = pending.pop()
+        try:
+            while position < end:
+                fields_left -= 1
+                if fields_left < 0:
+                    raise too_large(f"the body exceeds the limit of {MAX_FIELDS} protobuf fields: send JSON")
+                tag = data[position]
+                position += 1
+                if tag > 0x7F:
+                    tag, position = _varint(data, position - 1)
+                wire_type = tag & 7
+                if wire_type == 1 or wire_type == 5:
+                    position += 8 if wire_type == 1 else 4
+                    continue
+                value = data[position]
+                position += 1
+                if value > 0x7F:
+                    value, position = _varint(data, position - 1)
+                if wire_type == 0:
+                    continue
+                if wire_type != 2 or position + value > end:
+                    break
+                if value:
+                    if tag not in memo:
+                        field = table.get(tag >> 3)
+                        inner = _nested_table(field)
+                        memo[tag] = None if inner is None else nested.setdefault(field, (inner, {}))
+                    if (entry := memo[tag]) is not None:
+                        pending.append((position, position + value, entry[0], entry[1]))
+                    position += value
+        except (IndexError, _Malformed):
+            continue
+    return fields_left
+
+
+def _nested_table(field: ProtobufField | None) -> _Table | None:
+    """Return the fields of the message in a field, or None if the decoder does not look inside it."""
+    if field is None:
+        return {}  # _is_unset reads it as a message
+    if field.map:
+        return {1: _TEXT, 2: field._replace(map=False)}
+    if field.api_version:
+        return protobuf_schema.message_fields(field.api_version, field.type)
+    return None if field.type in _FLAT_TYPES else dict.fromkeys((1, 2, 3), _TEXT)
+
+
 def _fields(data: bytes) -> Iterator[tuple[int, _Raw]]:
-    position, counter = 0, _field_counter.get(None) or itertools.count(1)
+    position = 0
     while position < len(data):
-        if next(counter) > MAX_FIELDS:
-            raise too_large(f"the body exceeds the limit of {MAX_FIELDS} protobuf fields: send JSON")
         tag, position = _varint(data, position)
         match tag & 7:
             case 0:

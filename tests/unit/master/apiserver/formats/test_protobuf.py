@@ -158,6 +158,27 @@ def test_number_of_fields_is_limited_across_messages(monkeypatch: pytest.MonkeyP
     assert refused.value.status == 413
 
 
+@pytest.mark.parametrize(
+    "flood",
+    [field(2, field(2, b"") * 200), field(1, field(11, field(1, b"k")) * 60), field(1, field(8, field(1, 1) * 200))],
+    ids=["messages", "map entries", "timestamp"],
+)
+def test_too_many_fields_are_rejected_before_the_object_is_decoded(
+    monkeypatch: pytest.MonkeyPatch, flood: bytes
+) -> None:
+    decoded, message = [], protobuf._message
+    monkeypatch.setattr(protobuf, "MAX_FIELDS", 100)
+    monkeypatch.setattr(protobuf, "_message", lambda *args: decoded.append(args[1]) or message(*args))
+    with pytest.raises(HttpError, match="limit of 100 protobuf fields"):
+        protobuf.decode(enveloped("v1", "Pod", flood))
+    assert decoded == ["TypeMeta"]
+
+
+def test_large_object_is_accepted_even_if_its_text_looks_like_fields() -> None:
+    entries = [field(2, field(1, b"key-%d" % index) + field(2, field(1, 1) * 15)) for index in range(30_000)]
+    assert len(protobuf.decode(enveloped("v1", "ConfigMap", b"".join(entries)))["data"]) == 30_000
+
+
 def test_embedded_json_has_the_size_limit_of_a_body() -> None:
     entry = field(17, field(7, field(1, b"[" + b"[]," * JSON_CONTAINERS + b"1]")))
     with pytest.raises(HttpError, match="JSON lists and maps"):
