@@ -22,6 +22,7 @@ from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.aggregation.requests import identity_headers
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.executor import run_fairly
 from orchestr8.master.apiserver.messages import Headers, HttpError, Relay, Request
 from orchestr8.master.apiserver.pod_connections import connect_to_service, start_tls
 from orchestr8.master.apiserver.verbs.proxy.exchange import exchange
@@ -58,7 +59,8 @@ class ExtensionClient:
         """
         target = quote_path(request.path) + (f"?{request.query.raw}" if request.query.raw else "")
         headers = (*pod_request_headers(request, _host(api_service)), *identity_headers(request.identity))
-        await self._exchange(api_service, _head(request.method, target, headers), request.body, relay, watch=watch)
+        head = _head(request.method, target, headers)
+        await run_fairly(self._exchange(api_service, head, request.body, relay, watch=watch))
 
     async def get(self, name: str, target: str, identity: Identity) -> bytes:
         """Return the JSON response from the server of the APIService ``name``. Raises Orchestr8Error on any failure."""

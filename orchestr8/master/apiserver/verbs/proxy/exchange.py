@@ -84,10 +84,13 @@ async def _relay_response(
         rewriter = HtmlLinkRewriter(addresses.to_client_address)
     await relay.begin(status, proxy_headers.client_response_headers(headers, addresses, rewritten=rewriter is not None))
     while chunk := await http.read_chunk():
+        # Neither a buffered chunk nor a send has to wait, and one read can contain ten thousand chunks.
+        await trio.lowlevel.checkpoint()
         if rewriter is None:
             await relay.send(chunk)
             continue
         for start in range(0, len(chunk), _HTML_CHUNK_BYTES):
+            await trio.lowlevel.checkpoint()
             if data := rewriter.feed(chunk[start : start + _HTML_CHUNK_BYTES]):
                 await relay.send(data)
     if rewriter is not None and (data := rewriter.finish()):

@@ -23,6 +23,7 @@ from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.executor import run_fairly
 from orchestr8.master.apiserver.messages import TEXT, Relay, RelayedResponse, Request, Response
 from orchestr8.master.apiserver.pod_connections import PodStream, start_tls
 from orchestr8.master.apiserver.routes import ResourceTarget, split_proxy_path
@@ -81,7 +82,7 @@ class ProxyHandler:
                 with trio.CancelScope(deadline=trio.current_time() + limits.PROXY_CONNECT_SECONDS) as scope:
                     async with self._connect(backend, tls=proxied_name.tls) as stream:
                         scope.deadline = math.inf
-                        await exchange(stream, head, request.body, relay, addresses)
+                        await run_fairly(exchange(stream, head, request.body, relay, addresses))
             except (Orchestr8Error, trio.BrokenResourceError, h11.RemoteProtocolError) as error:
                 reason = error.message if isinstance(error, Orchestr8Error) else str(error.__cause__ or error)
                 raise unavailable(f"{backend} is not responding: {reason or type(error).__name__}") from error
