@@ -37,6 +37,7 @@ _CLOCK_SKEW = dt.timedelta(minutes=1)
 _VALUES_FILES = 10
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 _CAUSE_CHARS = 1_500
+_OBJECT_ERRORS = re.compile(r"commit [0-9a-f]{7}: ")  # how a sync introduces the errors of individual objects
 _HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9A-Fa-f:]+\])"
 _USER = r"[A-Za-z0-9_][A-Za-z0-9._-]*@"
 _PATH = r"[A-Za-z0-9_~/.][A-Za-z0-9._~/+%@-]*"
@@ -164,6 +165,24 @@ class Source(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     @property
     def full_name(self) -> str:
         return f"{self.namespace}/{self.name}"
+
+
+def without_error_details(source: Source) -> SourceStatus:
+    """Return the status for a reader who may not list all of the source's objects. Their errors may describe them."""
+    failed = _OBJECT_ERRORS.match(source.status.error)
+    if failed is None:
+        return source.status
+    return msgspec.structs.replace(
+        source.status,
+        error=f"{failed[0]}the sync failed; the details are hidden because they may concern other namespaces",
+        remedy=f"orchestr8 source list -n {source.namespace}  # as {source.owner.user} or an administrator",
+    )
+
+
+def outside_objects(source: Source) -> Iterator[AppliedObject]:
+    """Yield the source's objects in other namespaces, and its cluster-scoped ones except for its own Namespace."""
+    own = AppliedObject("v1", "Namespace", "", source.namespace)
+    return (each for each in source.status.objects if each.namespace != source.namespace and each != own)
 
 
 def checked(name: str, spec: SourceSpec) -> SourceSpec:

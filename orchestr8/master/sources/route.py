@@ -155,7 +155,7 @@ def _existing(source: Source | None, namespace: str, name: str) -> Source:
 def _to_json(deps: ApiDeps, call: Call, source: Source) -> dict[str, Any]:
     """Return a source without the objects outside its namespace that the caller may not list.
 
-    The owner may have more permissions than the caller.
+    The owner may have more permissions than the caller. Errors that could describe such objects are hidden too.
     """
 
     @functools.cache
@@ -167,6 +167,10 @@ def _to_json(deps: ApiDeps, call: Call, source: Source) -> dict[str, Any]:
         return all(map(call.may, needed or [Attributes("list", ALL, ALL, namespace=namespace)]))
 
     status = source.status
+    if call.identity.user != source.owner.user and not all(
+        is_visible(each.kind, each.namespace) for each in record.outside_objects(source)
+    ):
+        status = record.without_error_details(source)
     visible = msgspec.structs.replace(
         status,
         objects=tuple(each for each in status.objects if is_visible(each.kind, each.namespace)),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterator
 
-from orchestr8.master.sources.record import all_sources
+from orchestr8.master.sources.record import all_sources, outside_objects, without_error_details
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
@@ -13,10 +13,12 @@ from orchestr8.store.view import View
 def failing_sources(view: View, now: dt.datetime) -> Iterator[Problem]:
     for source in all_sources(view):
         if source.status.error:
+            # Every reader of the namespace sees its problems.
+            status = without_error_details(source) if any(outside_objects(source)) else source.status
             yield Problem(
                 reason="SourceFailed",
-                cause=source.status.error,
+                cause=status.error,
                 hurts=affected_object("source", source.namespace, source.name),
-                remedy=source.status.remedy,
+                remedy=status.remedy,
                 since=source.status.failing_since,
             )

@@ -7,6 +7,7 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.manifests import manifest_text
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.sources import record
+from orchestr8.master.status.problems.sources import failing_sources
 from orchestr8.store.command import Delete, Key, Txn
 from tests.support.apiserver.object_paths import collection_of, role_binding
 from tests.support.apiserver.samples import config_map
@@ -91,6 +92,19 @@ async def test_readers_see_only_the_objects_of_other_namespaces_that_they_may_li
     (shown,) = (await leader.api.request("GET", SOURCES, who=ANN))["items"]
     assert [each["name"] for each in shown["status"]["objects"]] == ["a", "b"] and not shown["status"]["drift"]
     assert len((await leader.api.request("GET", SOURCES))["items"][0]["status"]["objects"]) == 3
+
+
+async def test_errors_about_other_namespaces_are_hidden_from_readers_who_may_not_list_there(leader):
+    await make_ann_an_editor(leader.api)
+    await leader.add()
+    invalid = {"data": {"hidden key": ""}}
+    for document, is_shown in ((config_map("c") | invalid, True), (elsewhere("c") | invalid, False)):
+        await leader.sync({"c.yaml": document})
+        (for_ann,) = (await leader.api.request("GET", SOURCES, who=ANN))["items"]
+        (for_admin,) = (await leader.api.request("GET", SOURCES))["items"]
+        (problem,) = failing_sources(leader.api.store.view(), leader.api.deps.clock.now())
+        assert for_ann["status"]["error"] and "hidden key" in for_admin["status"]["error"]
+        assert ("hidden key" in str(for_ann), "hidden key" in problem.cause) == (is_shown, is_shown)
 
 
 async def test_nothing_is_fetched_for_an_owner_without_permissions(leader):
