@@ -120,14 +120,31 @@ def compile_object(text: str, variables: tuple[str, ...]) -> Expression:
     return compile_expression(text, variables, makes_objects=True)
 
 
-def matches(pattern: str, text: str) -> bool:
-    """Return whether an RE2 pattern matches anywhere in ``text``. An invalid pattern never matches."""
-    from orchestr8.api.cel.library.patterns import compile_pattern
+class PatternMatcher:
+    """Matches the strings of one object against RE2 patterns.
 
-    try:
-        return compile_pattern(pattern).search(text.encode()) is not None
-    except ValueError:
-        return False
+    ``check_cpu_time`` may raise. It is only called once the searches together could have reached the limit of one.
+    """
+
+    def __init__(self, check_cpu_time: Callable[[], None] = _no_time_limit) -> None:
+        self._check_cpu_time = check_cpu_time
+        self._work = 0
+
+    def __call__(self, pattern: str, text: str) -> bool:
+        """Return whether the pattern matches anywhere in ``text``. An invalid pattern never matches.
+
+        Raises ValueError if the text is too long for the pattern.
+        """
+        from orchestr8.api.cel.library.patterns import MAX_SEARCH_WORK, compile_pattern
+
+        try:
+            compiled, data = compile_pattern(pattern), text.encode()
+        except ValueError:
+            return False
+        self._work += compiled.checked_work(data)
+        if self._work > MAX_SEARCH_WORK:
+            self._check_cpu_time()
+        return compiled.program.search(data) is not None
 
 
 def pattern_problem(pattern: str) -> str:

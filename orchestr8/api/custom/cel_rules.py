@@ -194,15 +194,15 @@ _CACHE_SIZE = 256
 def validate_custom(kind: CustomKind, old: CustomObject | None, new: CustomObject, pause: Pause) -> tuple[Cause, ...]:
     """Return all validation errors of a custom object.
 
-    ``old`` is the object that ``new`` replaces, if any. Both must already be pruned and defaulted. ``pause`` is passed
-    to ``check_rules``. CEL rules are evaluated only if the object has no other errors.
+    ``old`` is the object that ``new`` replaces, if any. Both must already be pruned and defaulted. ``pause`` may raise
+    to abort slow patterns and rules. CEL rules are evaluated only if the object has no other errors.
     """
     errors = FieldErrors()
     if old is not None:
         check_metadata_update(errors, old, new)
     errors.include(new_errors(partial(_metadata_errors, kind), new, () if old is None else (old,)))
     value, before = to_json_value(new), to_json_value(old) if old is not None else NEW
-    SchemaChecker(errors, engine.matches).check(kind.schema, value, "", before, root=True)
+    SchemaChecker(errors, engine.PatternMatcher(pause)).check(kind.schema, value, "", before, root=True)
     rules = _rules_of_kind(kind)
     if errors.causes or rules is None:
         return errors.causes

@@ -100,15 +100,17 @@ _STRING_FORMATS: dict[str, Callable[[str], bool]] = {
     "uuid": _full_match(_UUID),
 }
 _INTEGER_BOUNDS = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
-Matches = Callable[[str, str], bool]  # (pattern, text)
+Matches = Callable[[str, str], bool]  # (pattern, text); raises ValueError if the search would take too long
 NEW: Any = msgspec.UNSET  # value of ``old`` when there was no previous value
 
 
 class SchemaChecker:
     """Validates values against their schemas and collects the errors."""
 
-    def __init__(self, errors: FieldErrors, matches: Matches) -> None:
+    def __init__(self, errors: FieldErrors, matches: Matches, limit_errors: FieldErrors | None = None) -> None:
         self._errors = errors
+        # A search that was not made must fail the whole object, even inside ``not`` or ``oneOf``.
+        self._limit_errors = errors if limit_errors is None else limit_errors
         self._matches = matches
 
     def check(self, schema: JSONSchemaProps, value: Any, path: str, old: Any = NEW, *, root: bool = False) -> None:
@@ -138,7 +140,7 @@ class SchemaChecker:
 
     def _is_valid(self, schema: JSONSchemaProps, value: Any) -> bool:
         errors = FieldErrors()
-        SchemaChecker(errors, self._matches).check(schema, value, "")
+        SchemaChecker(errors, self._matches, self._limit_errors).check(schema, value, "")
         return not errors.causes
 
     def _has_type(self, schema: JSONSchemaProps, value: Any, path: str) -> bool:
@@ -158,12 +160,19 @@ class SchemaChecker:
     def _check_string(self, schema: JSONSchemaProps, value: str, path: str) -> None:
         if schema.max_length is not None and len(value) > schema.max_length:
             self._errors.too_long(path, schema.max_length)
-        elif schema.pattern and not self._matches(schema.pattern, value):
-            self._errors.invalid(path, value, f"should match '{schema.pattern}'")
+        elif schema.pattern:
+            self._check_pattern(schema.pattern, value, path)
         if schema.min_length is not None and len(value) < schema.min_length:
             self._errors.invalid(path, value, f"should be at least {schema.min_length} chars long")
         if schema.format and not fits_format(schema.format, value):
             self._errors.invalid(path, value, f"must be of type {schema.format}")
+
+    def _check_pattern(self, pattern: str, value: str, path: str) -> None:
+        try:
+            if not self._matches(pattern, value):
+                self._errors.invalid(path, value, f"should match '{pattern}'")
+        except ValueError as error:
+            self._limit_errors.forbidden(path, str(error))
 
     def _check_number(self, schema: JSONSchemaProps, value: float, path: str) -> None:
         least, most = schema.minimum, schema.maximum

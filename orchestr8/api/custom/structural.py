@@ -175,4 +175,4 @@ def _check_default(errors: FieldErrors, schema: JSONSchemaProps, path: str) -> N
     value: Any = fill_defaults(schema, prune(schema, schema.default, unknown))
     if unknown:
         errors.invalid(f"{path}.default", schema.default, f"must not have unknown fields: {', '.join(unknown[:5])}")
-    SchemaChecker(errors, engine.matches).check(schema, value, f"{path}.default")
+    SchemaChecker(errors, engine.PatternMatcher()).check(schema, value, f"{path}.default")

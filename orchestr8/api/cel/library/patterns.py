@@ -1,40 +1,68 @@
-"""Regular expressions with RE2, which has Go's syntax and runs in linear time, unlike Python's ``re``."""
+"""Regular expressions with RE2, which has Go's syntax and runs in linear time, unlike Python's ``re``.
+
+A search cannot be interrupted, so its worst-case work is limited before it starts.
+"""
 
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 import re2
 
+from orchestr8 import limits
 from orchestr8.api.cel import cost
+from orchestr8.api.cel.library.pattern_width import pattern_width
 from orchestr8.api.cel.library.table import Functions
 
 _OPTIONS = re2.Options()
 _OPTIONS.log_errors = False
 _OPTIONS.never_capture = True
 _PATTERN_CHARS_PER_UNIT = 4
+# The pattern's width times the bytes of text. This takes about a second at worst, and usually milliseconds.
+MAX_SEARCH_WORK = 64 * limits.OBJECT_BYTES
+
+
+class CompiledPattern(NamedTuple):
+    """An RE2 program for searching UTF-8 bytes, and its worst-case work per byte."""
+
+    program: Any
+    width: int
+
+    def checked_work(self, data: bytes) -> int:
+        """Return the worst-case work of one search. Raises ValueError if it is above the limit."""
+        work = self.width * len(data)
+        if work > MAX_SEARCH_WORK:
+            raise ValueError(
+                f"the string exceeds the search limit of {MAX_SEARCH_WORK // self.width} bytes for this regular "
+                "expression: shorten the string, or use a shorter expression with smaller {n} repetitions"
+            )
+        return work
 
 
 @lru_cache(256)
-def compile_pattern(pattern: str) -> Any:
-    """Compile a pattern for searching UTF-8 bytes. Raises ValueError."""
+def compile_pattern(pattern: str) -> CompiledPattern:
+    """Raises ValueError."""
     try:
-        return re2.compile(pattern.encode(), _OPTIONS)
+        program = re2.compile(pattern.encode(), _OPTIONS)
     except re2.error as error:
         reason = error.args[0]
         text = reason.decode(errors="replace") if isinstance(reason, bytes) else reason
         raise ValueError(f"error parsing regexp: {text}") from None
+    return CompiledPattern(program, min(program.programsize, pattern_width(pattern)))
 
 
 def _find_all(text: str, pattern: str, count: int = -1) -> list[str]:
     cost.charge_text((len(text) + 1) * (len(pattern) // _PATTERN_CHARS_PER_UNIT))
     cost.check_cpu_time()  # a short pattern such as \pL{1000} compiles slowly
-    search, data = compile_pattern(pattern).search, text.encode()
+    compiled, data = compile_pattern(pattern), text.encode()
+    compiled.checked_work(data)
+    search = compiled.program.search
     found: list[str] = []
     position, last_end = 0, -1
     while len(found) != count and position <= len(data) and (match := search(data, position)) is not None:
         cost.charge(1)
+        cost.check_cpu_time()  # every search may read to the end of the text
         start, end = match.span()
         is_within_character = start < len(data) and data[start] & 0xC0 == 0x80
         if end != last_end and not is_within_character:  # skip an empty match directly after another match

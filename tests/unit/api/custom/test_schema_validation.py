@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestr8.api.cel.engine import matches
+from orchestr8.api.cel.engine import PatternMatcher
 from orchestr8.api.custom.schema_validation import NEW, SchemaChecker
 from orchestr8.api.validation.field_errors import FieldErrors
 from tests.support.api.custom.schemas import schema
@@ -14,7 +14,7 @@ A, B = {"type": "integer"}, {"type": "string"}
 
 def complaints(fields: dict[str, Any], value: Any, old: Any = NEW) -> list[str]:
     errors = FieldErrors()
-    SchemaChecker(errors, matches).check(schema(**fields), value, "x", old)
+    SchemaChecker(errors, PatternMatcher()).check(schema(**fields), value, "x", old)
     return [f"{cause.field}: {cause.message}" for cause in errors.causes]
 
 
@@ -71,4 +71,4 @@ def test_unchanged_fields_are_not_revalidated() -> None:
 
 
 def test_pattern_matching_does_not_backtrack_exponentially() -> None:
-    assert not matches("^(a+)+$", "a" * 100_000 + "!")
+    assert not PatternMatcher()("^(a+)+$", "a" * 100_000 + "!")
