@@ -8,9 +8,9 @@ objects under names that contain a dot (custom/object.py), and the API server de
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from functools import lru_cache
 from typing import Any
 
+from orchestr8 import limits
 from orchestr8.api.access import certificates, pod_certificates, rbac, reviews, trust_bundles
 from orchestr8.api.admission import policy_validation, webhooks
 from orchestr8.api.cluster import (
@@ -50,6 +50,7 @@ from orchestr8.api.workloads import (
     stateful,
 )
 from orchestr8.errors import BadRequest, NotFound
+from orchestr8.util.sized_cache import cached_by_size
 
 KINDS: tuple[Kind, ...] = (
     *namespace.KINDS,
@@ -139,7 +140,8 @@ def level_of(name: str) -> int:
     return _BY_NAME[name].level if name in _BY_NAME else LEVEL
 
 
-@lru_cache(_CUSTOM_CACHE_SIZE)
+# An owner reference can name any kind, of any length.
+@cached_by_size(_CUSTOM_CACHE_SIZE, 4 * limits.MIB, lambda _, name: 4 * len(name))
 def _custom_kind(name: str) -> Kind:
     kind, _, group = name.partition(".")
     return Kind(kind=kind, group=group, version="", plural=kind.lower(), singular=kind.lower(), cls=CustomObject)

@@ -20,7 +20,6 @@ import ipaddress
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -28,9 +27,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID, PublicKeyAlgorithmOID
 
+from orchestr8 import limits
 from orchestr8.errors import BadRequest
 from orchestr8.pki.ca import BACKDATED, Authority, PrivateKey, PublicKey, certificate_from_pem, common_name
 from orchestr8.rpc.service import MASTERS, NODES, PeerCertificate, issue_time_in_serial
+from orchestr8.util.sized_cache import cached_by_size
 
 LEAF_LIFE = dt.timedelta(days=90)
 PERSON_LIFE = dt.timedelta(days=365)
@@ -245,7 +246,7 @@ _CURVES = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1)  # of TLS 1.3 (RFC 8446, 4.
 _PAIRS_CACHED = 1_024
 
 
-@lru_cache(maxsize=_PAIRS_CACHED)
+@cached_by_size(_PAIRS_CACHED, 16 * limits.MIB, lambda _, chain, key: len(chain) + len(key))
 def key_pair_problem(chain_pem: bytes, key_pem: bytes) -> str:
     """Return a description of the problem with a user-supplied certificate and key, or "" if they are valid.
 

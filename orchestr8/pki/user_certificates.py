@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
-
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from orchestr8.limits import KIB
+from orchestr8.limits import KIB, MIB
 from orchestr8.pki.certificates import key_pair_problem
+from orchestr8.util.sized_cache import cached_by_size
 
 _CACHE_SIZE = 2048  # more than fit into a proxy's configuration, which is regenerated on every change
+_CACHE_BYTES = 48 * MIB
 _RSA_BITS_MIN, _CURVE_BITS_MIN = 2048, 256
 # All sites share the size limit of a proxy's configuration, so a single Secret must not use it up.
 _PAIR_BYTES_MAX, AUTHORITIES_BYTES_MAX = 64 * KIB, 256 * KIB
@@ -26,7 +26,7 @@ _UNREADABLE = (
 )
 
 
-@lru_cache(maxsize=_CACHE_SIZE)
+@cached_by_size(_CACHE_SIZE, _CACHE_BYTES, lambda _, chain, key: 2 * (len(chain) + len(key)))
 def key_pair(chain_pem: bytes, key_pem: bytes) -> tuple[str, str] | str:
     """Return the chain and key in PEM, or a description of the problem.
 
@@ -48,7 +48,7 @@ def key_pair(chain_pem: bytes, key_pem: bytes) -> tuple[str, str] | str:
     return chain.decode(), plain.decode()
 
 
-@lru_cache(maxsize=_CACHE_SIZE)
+@cached_by_size(_CACHE_SIZE, _CACHE_BYTES, lambda result, pem: len(result) + len(pem))
 def authorities(pem: str) -> str:
     """Return the certificates in ``pem`` without duplicates, or "" if there are none or any is unreadable."""
     try:
@@ -60,7 +60,7 @@ def authorities(pem: str) -> str:
     return "".join(dict.fromkeys(each.public_bytes(_PEM).decode() for each in found))
 
 
-@lru_cache(maxsize=_CACHE_SIZE)
+@cached_by_size(_CACHE_SIZE, _CACHE_BYTES, lambda names, pem: 100 * len(names) + len(pem))
 def host_names(chain_pem: str) -> tuple[str, ...]:
     """Return the lower-case DNS names of a chain that ``key_pair`` has accepted."""
     for extension in x509.load_pem_x509_certificate(chain_pem.encode()).extensions:

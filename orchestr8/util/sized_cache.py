@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import functools
+import threading
 from collections import OrderedDict
-from collections.abc import Hashable
-from typing import Generic, TypeVar
+from collections.abc import Callable, Hashable
+from typing import Any, Generic, ParamSpec, TypeVar
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
+P = ParamSpec("P")
 
 
 class SizedCache(Generic[K, V]):
@@ -32,3 +35,29 @@ class SizedCache(Generic[K, V]):
         while len(self._entries) > self._max_entries or self._bytes > self._max_bytes:
             _, (_, evicted_bytes) = self._entries.popitem(last=False)
             self._bytes -= evicted_bytes
+
+
+def cached_by_size(
+    max_entries: int, max_bytes: int, size_of: Callable[..., int]
+) -> Callable[[Callable[P, V]], Callable[P, V]]:
+    """Return a thread-safe decorator like ``lru_cache``, for a function that never returns None.
+
+    ``size_of`` receives the result and the positional arguments, and estimates the bytes that they keep in memory.
+    """
+
+    def decorate(function: Callable[P, V]) -> Callable[P, V]:
+        cache, lock = SizedCache[Any, V](max_entries, max_bytes), threading.Lock()
+
+        @functools.wraps(function)
+        def wrapper(*args: P.args, **kwargs: P.kwargs) -> V:
+            key = (args, *kwargs.items())
+            if (result := cache.get(key)) is None:
+                result = function(*args, **kwargs)
+                if (size_bytes := size_of(result, *args)) <= max_bytes:
+                    with lock:
+                        cache.put(key, result, size_bytes)
+            return result
+
+        return wrapper
+
+    return decorate

@@ -9,15 +9,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any
 
+from orchestr8 import limits
 from orchestr8.api.cel import cost
 from orchestr8.api.cel.static_types import ANYTHING, Declared
 from orchestr8.api.cel.values import to_json
 from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.util.sized_cache import cached_by_size
 
-_CACHE_SIZE = 2_048
+_CACHE_SIZE, _CACHE_BYTES = 2_048, 96 * limits.MIB
+_COMPILED_BYTES_PER_CHAR = 250
 _EXPRESSION_CHARS = 32_768  # longer than any realistic expression
 _MESSAGE_CHARS = 1_000  # a message may quote the object
 
@@ -66,7 +68,7 @@ class Expression:
         return _within_budget(lambda: to_json(self._run(dict(variables))), check_cpu_time, cost.LIMIT)
 
 
-@lru_cache(_CACHE_SIZE)
+@cached_by_size(_CACHE_SIZE, _CACHE_BYTES, lambda _, text, variables: _COMPILED_BYTES_PER_CHAR * len(text))
 def compile_expression(text: str, variables: tuple[str, ...], *, makes_objects: bool = False) -> Expression:
     """Compile an expression that may use the given variables. Raises BadRequest if it is invalid."""
     return _compile(text, dict.fromkeys(variables, ANYTHING), makes_objects)

@@ -8,13 +8,14 @@ runAsNonRoot after the lookup. Pod Security therefore applies as it does to any 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import Annotated, Literal
 
 import msgspec
 
+from orchestr8 import limits
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.well_known import DOCKER_OPTIONS
+from orchestr8.util.sized_cache import cached_by_size
 
 
 class ContainerOptions(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -56,7 +57,7 @@ def container_options(metadata: ObjectMeta, container: str) -> ContainerOptions:
     return _NO_OPTIONS if options is None else options.containers.get(container, _NO_OPTIONS)
 
 
-@lru_cache(256)
+@cached_by_size(256, 16 * limits.MIB, lambda _, text: 16 * len(text))  # the decoded form is larger
 def _parse(text: str) -> DockerOptions:
     try:
         return DockerOptions(containers=msgspec.json.decode(text, type=dict[str, ContainerOptions]))

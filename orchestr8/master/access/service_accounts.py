@@ -9,11 +9,11 @@ Source: Kubernetes, "Managing Service Accounts", "Configure Service Accounts for
 from __future__ import annotations
 
 import datetime as dt
-from functools import lru_cache
 from typing import Any
 
 import msgspec
 
+from orchestr8 import limits
 from orchestr8.api.access.reviews import BoundObjectReference, TokenRequestSpec, TokenRequestStatus
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
@@ -30,6 +30,7 @@ from orchestr8.pki.bearer_tokens import ServiceAccountToken, TokenObject
 from orchestr8.pki.ca import Authority
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
+from orchestr8.util.sized_cache import cached_by_size
 
 LIFETIME_SECONDS, LIFETIME_SECONDS_MIN, LIFETIME_SECONDS_MAX = 3_600, 600, 2**32
 # A token bound to a terminating object stays valid for this long after the object's grace period.
@@ -100,7 +101,9 @@ def identity_of(claims: bearer_tokens.BearerToken, view: View, now: dt.datetime)
     return identity
 
 
-@lru_cache(bearer_tokens.TOKEN_CACHE_SIZE)
+@cached_by_size(
+    bearer_tokens.TOKEN_CACHE_SIZE, 8 * limits.MIB, lambda _, claims: sum(64 + len(each) for each in claims.audiences)
+)
 def _parse_claims(claims: bearer_tokens.BearerToken) -> tuple[Identity, list[tuple[str, str, TokenObject]]]:
     """Return the token's identity, and the kind, namespace and id of each object that must still exist."""
     account = claims.account

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Hashable, Iterator
 
 import msgspec
 
+from orchestr8 import limits
 from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.kind import Kind
@@ -22,8 +22,9 @@ from orchestr8.master.apiserver.versions.conversion import SharedConversions
 from orchestr8.store.command import Key
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change
+from orchestr8.util.sized_cache import SizedCache
 
-_CACHED_DELETIONS = 512
+_CACHED_DELETIONS, _CACHED_DELETION_BYTES = 512, 16 * limits.MIB
 
 
 class KindRedefined(Orchestr8Error):
@@ -35,7 +36,7 @@ class SharedEncodings:
 
     def __init__(self, deps: ApiDeps) -> None:
         self._conversions = SharedConversions(deps)
-        self._deletions: OrderedDict[tuple[int, str], bytes] = OrderedDict()
+        self._deletions = SizedCache[tuple[int, str], bytes](_CACHED_DELETIONS, _CACHED_DELETION_BYTES)
 
     async def converted(self, selected: ObjectSelection, batch: list[Change]) -> list[Change]:
         """Return the changes with their objects in the watch's API version.
@@ -60,9 +61,7 @@ class SharedEncodings:
         encoded = self._deletions.get(key)
         if encoded is None:
             encoded = codec.encode(with_metadata(before.obj, resource_version=str(revision)))
-            self._deletions[key] = encoded
-            if len(self._deletions) > _CACHED_DELETIONS:
-                self._deletions.popitem(last=False)
+            self._deletions.put(key, encoded, len(encoded))
         return encoded
 
 
