@@ -236,4 +236,5 @@ def _controller(
         kinds=frozenset(kinds) or None,
         pause_seconds=pause_seconds,
         subjects=_SUBJECTS.get(implementation, ()),
+        warm_caches=getattr(implementation, "warm_caches", None),
     )

@@ -13,6 +13,7 @@ from datetime import datetime
 
 import msgspec
 
+from orchestr8.master.controllers.warm_up import WarmUp
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from orchestr8.store.view import Change, View
@@ -34,7 +35,7 @@ class Controller(msgspec.Struct, frozen=True):
     ``kinds`` holds the watched kinds, or None for all. ``pause_seconds`` is the minimum interval between reconciles of
     one key, which batches a burst of changes into few writes; the first reconcile is never delayed. ``subjects`` holds
     the kinds of its keys, if it ignores keys without an object. It is skipped while the cluster has no objects of these
-    kinds.
+    kinds. ``warm_caches`` runs in steps before each round, for a ``decide`` that is too slow with cold caches.
     """
 
     name: str
@@ -44,3 +45,4 @@ class Controller(msgspec.Struct, frozen=True):
     kinds: frozenset[str] | None = None
     pause_seconds: float = 0.0
     subjects: tuple[str, ...] = ()
+    warm_caches: WarmUp | None = None

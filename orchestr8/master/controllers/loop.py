@@ -35,6 +35,7 @@ from orchestr8.errors import (
 from orchestr8.master.controllers import Controller, Moment
 from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.transactions import lazy_transactions, within_namespace_limits
+from orchestr8.master.controllers.warm_up import warm_up
 from orchestr8.master.state import events
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.store.command import Key, Txn
@@ -194,6 +195,8 @@ class _Worker:
     async def run(self) -> None:
         while True:
             await self._wait_until_due()
+            if self._controller.warm_caches is not None:
+                await warm_up(self._controller.warm_caches, self._context.store.view(), self._context.clock)
             await self._run_round()
 
     async def _wait_until_due(self) -> None:

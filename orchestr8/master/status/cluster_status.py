@@ -21,6 +21,8 @@ from orchestr8.backup.manager import BackupManager, backup_problems, backup_summ
 from orchestr8.doctor.model import DROPPED
 from orchestr8.doctor.pairs import ahead_seconds, clock_skew, closed_port
 from orchestr8.doctor.ports import api_port, knock
+from orchestr8.master.controllers.warm_up import warm_up
+from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.state.encryption import StateEncryption
@@ -213,6 +215,7 @@ class ClusterStatus:
                 if self._encryption is not None:
                     measured.encryption = await self._encryption.status(store.node_id, store.view(), ask_masters)
         measured.problems += await self._proxies.problems(store.view())
+        await warm_up(ingress.warm_caches, store.view(), self._clock)  # the status reports unserved Ingresses
         return measured
 
     async def _probe_api_ports(self, measured: _Measured) -> None:

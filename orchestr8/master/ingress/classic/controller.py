@@ -57,6 +57,7 @@ WATCHED_KINDS = (
     "Secret",
     "Service",
 )
+_ROUTE_KINDS = routing.KINDS | frozenset(objects.KINDS)
 _ALL = Key("Ingress", "", "")
 _ALWAYS_RELEVANT_KINDS = ("ClusterSettings", "Ingress", "IngressClass", "Node")
 _GENERATED_NAMES = (names.LEGACY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
@@ -90,6 +91,20 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     elif known is not None or view.get(Secret, names.NAMESPACE, names.LEGACY_CONFIG) is not None:
         writes += _status_writes(served, IngressStatus())
     return Plan(tuple(writes), tuple(events))
+
+
+def warm_caches(view: View) -> Iterator[None]:
+    """Return the remaining steps that compute the proxies' configuration. All callers share the steps."""
+    return view.derived(_ROUTE_KINDS, _warm_up_steps)
+
+
+def _warm_up_steps(view: View) -> Iterator[None]:
+    yield from summaries.warm_caches(view)
+    if cluster_settings.cluster_settings(view).spec.ingress.enabled:
+        yield from routing.warm_caches(view)
+    if (routes := node_routes(view)) is not None:
+        yield
+        yield from secret.warm_caches(routes)
 
 
 def chosen_nodes(view: View) -> list[Node]:

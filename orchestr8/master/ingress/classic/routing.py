@@ -6,7 +6,7 @@ and only again after one of them, or an object that the merge read, has changed.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 
 import msgspec
@@ -19,6 +19,7 @@ from orchestr8.master.ingress.classic.recording_view import Reads, RecordingView
 from orchestr8.master.ingress.classic.sites import HostRules, MergedGroup, merge_group, wildcard_of
 from orchestr8.master.ingress.classic.summaries import IngressSummary
 from orchestr8.master.ingress.proxy.pods import node_proxies
+from orchestr8.master.ingress.routes.certificates import read_certificate
 from orchestr8.master.ingress.routes.model import (
     CACHED,
     Certificate,
@@ -37,6 +38,7 @@ from orchestr8.store.view import View
 KINDS = frozenset({"ClusterSettings", "EndpointSlice", "Ingress", "IngressClass", "Node", "Secret", "Service"})
 _NOT_FOUND = Rule(backends=(RuleBackend(status=404),))
 _NO_RULES = HostRules()
+_WARM_CERTIFICATES_MAX = 2_000  # more would evict each other from the cache in pki/user_certificates.py
 # The groups of the latest pass, by their Ingresses, the owners of their hosts and the HTTPS port.
 _latest: dict[tuple[object, ...], tuple[Reads, MergedGroup]] = {}
 
@@ -62,6 +64,23 @@ def served_ingresses(view: View) -> list[Ingress]:
 def ingress_routes(view: View) -> IngressRoutes:
     """Return the routes of all served Ingresses."""
     return view.derived(KINDS, _merge_ingresses)
+
+
+def warm_caches(view: View) -> Iterator[None]:
+    """Do most of the work of ``ingress_routes``, with one group or certificate in each step."""
+    served = summaries.served(view)
+    yield
+    owned = summaries.host_owners(served)
+    _, (_, https) = node_proxies(cluster_settings.cluster_settings(view).spec.ingress).ports
+    for group in _groups(served):
+        key, known = _cached_group(view, group, owned, https)
+        _latest[key] = known
+        yield
+    ingresses = (each.ingress for each in served if not each.is_canary)
+    secrets = {(each.metadata.namespace, tls.secret_name) for each in ingresses for tls in each.spec.tls}
+    for namespace, name in secrets if len(secrets) <= _WARM_CERTIFICATES_MAX else ():
+        read_certificate(view, namespace, name or "")
+        yield
 
 
 def _merge_ingresses(view: View) -> IngressRoutes:
@@ -93,17 +112,22 @@ def _merge_ingresses(view: View) -> IngressRoutes:
 def _merged_groups(
     view: View, served: Sequence[IngressSummary], owned: Mapping[str, str], https: int
 ) -> list[MergedGroup]:
-    current: dict[tuple[object, ...], tuple[Reads, MergedGroup]] = {}
-    for group in _groups(served):
-        key = (https, *group, *[owned.get(host) for each in group for host in each.routed])
-        known = _latest.get(key)
-        if known is None or not known[0].are_unchanged_in(view):
-            recording = RecordingView(view)
-            known = recording.reads, merge_group(recording, group, owned, https)
-        current[key] = known
+    current = dict(_cached_group(view, group, owned, https) for group in _groups(served))
     _latest.clear()
     _latest.update(current)
     return [merged for _, merged in current.values()]
+
+
+def _cached_group(
+    view: View, group: Sequence[IngressSummary], owned: Mapping[str, str], https: int
+) -> tuple[tuple[object, ...], tuple[Reads, MergedGroup]]:
+    """Return a group's key and value for ``_latest``. The group is merged again if its entry is missing or stale."""
+    key = (https, *group, *[owned.get(host) for each in group for host in each.routed])
+    known = _latest.get(key)
+    if known is None or not known[0].are_unchanged_in(view):
+        recording = RecordingView(view)
+        known = recording.reads, merge_group(recording, group, owned, https)
+    return key, known
 
 
 def _groups(served: Sequence[IngressSummary]) -> list[list[IngressSummary]]:

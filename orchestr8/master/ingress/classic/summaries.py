@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from operator import attrgetter
 
 import msgspec
@@ -44,6 +44,19 @@ def full_name(ingress: Ingress) -> str:
 def served(view: View) -> list[IngressSummary]:
     """Return the Ingresses that have one of our classes or no class, oldest first."""
     return view.derived(KINDS, _served)
+
+
+def warm_caches(view: View) -> Iterator[None]:
+    """Return the remaining steps that summarize the new versions of Ingresses, one in each step."""
+    return view.derived(KINDS, _warm_up_steps)
+
+
+def _warm_up_steps(view: View) -> Iterator[None]:
+    for stored in view.stored_list("Ingress"):
+        if id(ingress := stored.obj) not in _latest and isinstance(ingress, Ingress):
+            _latest[id(ingress)] = _summarize(ingress)
+            yield
+    served(view)  # drops the summaries of old versions
 
 
 def host_owners(summaries: Iterable[IngressSummary]) -> dict[str, str]:

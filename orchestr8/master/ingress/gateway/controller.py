@@ -35,6 +35,11 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     return Plan((*placed.writes, *status_writes(view, found, placements, hosts(view).lost, now.wall)), placed.events)
 
 
+def warm_caches(view: View) -> Iterable[None]:
+    """Return the Ingress controller's steps if a Gateway shares its proxies."""
+    return ingress.warm_caches(view) if survey(view).shared else ()
+
+
 def _node_placements(view: View, found: Survey) -> dict[SurveyedGateway, addresses.GatewayPlacement]:
     if found.shared is None:
         return {}

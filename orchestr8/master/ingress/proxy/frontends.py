@@ -71,6 +71,15 @@ def port_sections(port: int, port_listeners: Sequence[Listener], routes: Routes,
         yield section_text(f"frontend https-{port}", [*_binds(port, f" {tls}", trusted, files), *https])
 
 
+def warm_caches(listeners: Sequence[Listener]) -> Iterator[None]:
+    """Render the rules of each HTTP and HTTPS host, one host in each step."""
+    for listener in listeners:
+        for site in order.sites({listener.host: listener}) if listener.protocol in ("HTTP", "HTTPS") else ():
+            if _is_valid_host(site.host):
+                _site_matches(site.steps, listener.port, listener.protocol, listener.public_port)
+            yield
+
+
 @lru_cache(maxsize=CACHED)
 def _is_valid_host(host: HostPattern) -> bool:
     return not host.name or quoting.is_host(host.name)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import gzip
 import io
 import tarfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 
 import msgspec
@@ -17,7 +17,7 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.limits import KIB
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.proxy import backends, event_dedup, haproxy
+from orchestr8.master.ingress.proxy import backends, event_dedup, frontends, haproxy
 from orchestr8.master.ingress.proxy.files import digest
 from orchestr8.master.ingress.proxy.pods import SUPERVISOR, SUPERVISOR_KEY, ProxySet
 from orchestr8.master.ingress.routes import size_limit
@@ -65,11 +65,25 @@ def fitted(routes: Routes) -> FittedConfiguration:
     data: dict[str, bytes] = {}
 
     def fill(listeners: tuple[Listener, ...]) -> float:
-        data.update(packed(haproxy.configuration(msgspec.structs.replace(routes, listeners=listeners))))
+        data.update(packed(_rendered(msgspec.structs.replace(routes, listeners=listeners))))
         return (sum(map(len, data.values())) + event_dedup.RECORDED_EVENTS_BYTES_MAX) / CONFIG_BYTES_MAX
 
     # ``data`` holds the result of the last attempt
     return FittedConfiguration(data, size_limit.overflow(routes.listeners, fill))
+
+
+@lru_cache(maxsize=2)  # lets the warm-up render and compress in separate steps
+def _rendered(routes: Routes) -> Mapping[str, str]:
+    return haproxy.configuration(routes)
+
+
+def warm_caches(routes: Routes) -> Iterator[None]:
+    """Compute ``fitted(routes)`` in steps."""
+    yield from frontends.warm_caches(routes.listeners)
+    _rendered(routes)
+    yield
+    fitted(routes)
+    yield
 
 
 def left_out(routes: Routes | None) -> frozenset[size_limit.ConfigEntry]:

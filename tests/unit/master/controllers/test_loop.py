@@ -37,11 +37,12 @@ class Beating:
 class Recording:
     """A controller that records when it is called and returns ``plan()``."""
 
-    def __init__(self, plan=lambda: Plan(), pause_seconds=0.0, subjects=()):
+    def __init__(self, plan=lambda: Plan(), pause_seconds=0.0, subjects=(), warm_caches=None):
         self.looks = []
         self._plan = plan
         self._pause_seconds = pause_seconds
         self._subjects = subjects
+        self._warm_caches = warm_caches
 
     def controller(self):
         return Controller(
@@ -52,6 +53,7 @@ class Recording:
             kinds=frozenset({"Namespace"}),
             pause_seconds=self._pause_seconds,
             subjects=self._subjects,
+            warm_caches=self._warm_caches,
         )
 
     def _decide(self, view, key, now):
@@ -59,11 +61,22 @@ class Recording:
         return self._plan()
 
 
+class CountingClock(Clock):
+    """A virtual clock whose CPU time is the work that the test reports."""
+
+    def __init__(self):
+        super().__init__(EPOCH.timestamp())
+        self.worked_seconds = 0.0
+
+    def processor_seconds(self):
+        return self.worked_seconds
+
+
 @asynccontextmanager
-async def running(world, *controllers, store=None):
+async def running(world, *controllers, store=None, clock=None):
     store = store or LocalStore(world.state)
     async with trio.open_nursery() as nursery:
-        clock = Clock(EPOCH.timestamp())
+        clock = clock or Clock(EPOCH.timestamp())
         nursery.start_soon(loop.run, [each.controller() for each in controllers], store, store, clock, world.names)
         await trio.testing.wait_all_tasks_blocked()
         yield store
@@ -76,6 +89,22 @@ async def test_all_keys_are_reconciled_at_startup_and_on_each_full_pass(autojump
         assert recording.looks == [("default", 0.0)]
         await trio.sleep(loop.FULL_PASS_SECONDS + 1)
         assert recording.looks == [("default", 0.0), ("default", loop.FULL_PASS_SECONDS)]
+
+
+async def test_other_controllers_run_during_a_warm_up_and_its_failure_does_not_stop_the_reconcile(autojump_clock):
+    clock, other, other_looks = CountingClock(), Recording(), []
+
+    def warm_caches(view):
+        for _ in range(10):
+            clock.worked_seconds += 0.02
+            yield
+        other_looks.extend(other.looks)
+        assert not warming.looks
+        raise ValueError("bug")
+
+    warming = Recording(warm_caches=warm_caches)
+    async with running(World(), warming, other, clock=clock):
+        assert other_looks == warming.looks == [("default", 0.0)]
 
 
 async def test_change_triggers_only_controllers_that_watch_its_kind(autojump_clock):

@@ -3,24 +3,29 @@
 from __future__ import annotations
 
 import gzip
+from itertools import islice, pairwise
 from typing import Any
 
 import msgspec
+import pytest
 
+from orchestr8.api import kinds
 from orchestr8.api.cluster.ingress_settings import IngressSettings
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.encoding import codec
 from orchestr8.api.network.ingress import Ingress, IngressClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
-from orchestr8.master.ingress.classic import controller
+from orchestr8.master.ingress.classic import controller, routing, summaries
+from orchestr8.master.ingress.proxy import backends, secret
 from orchestr8.master.ingress.proxy.pods import haproxy_pod, node_proxies
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, Remove, Update, UpdateStatus
+from orchestr8.store.state import State
 from orchestr8.store.view import Change
 from tests.support.ingress.classic.annotated import endpoints
-from tests.support.ingress.classic.objects import NOW, ingress, node, service, settings, view_of
+from tests.support.ingress.classic.objects import NOW, ingress, node, put, service, settings, view_of
 
 WEB = ingress("web", ("h.com", "Prefix", "/", "a:80"))
 A = service("a", "10.96.0.1")
@@ -134,6 +139,53 @@ def test_warning_is_reported_once_without_a_reload() -> None:
     (after,) = [write.obj for write in made.writes if isinstance(write, Update)]
     assert after.data["version"] == before.data["version"], "no reload"
     assert plan(*there, annotated, codec.to_builtins(after)).events == ()
+
+
+def sites(domain: str) -> list[dict[str, Any]]:
+    """Return 20 Ingresses whose rules no other test has left in a cache."""
+    return [ingress(f"i{n}", (f"h{n}.{domain}", "Prefix", f"/{domain}/{n}", "a:80")) for n in range(20)]
+
+
+def test_warm_up_handles_one_host_in_each_step_and_leaves_no_work_for_the_reconcile(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    calls: list[str] = []
+
+    def count(module: Any, name: str) -> None:
+        original = getattr(module, name)
+        monkeypatch.setattr(module, name, lambda *args: calls.append(name) or original(*args))
+
+    counted = {"_summarize": summaries, "merge_group": routing, "http_lines": backends, "packed": secret}
+    for name, module in counted.items():
+        count(module, name)
+    view = view_of(settings(), A, *NODES, *sites("steps.test"))
+    done = [0, *(len(calls) for _ in controller.warm_caches(view))]
+    assert set(calls) == set(counted) and calls.count("merge_group") == 20
+    assert max(after - before for before, after in pairwise(done)) == 2, "a merge also renders its rule once"
+    controller.decide(view, Key("Ingress", "", ""), Moment(NOW, 0.0))
+    state_problems(view, NOW)
+    assert len(calls) == done[-1]
+    assert list(controller.warm_caches(view)) == []
+
+
+@pytest.mark.parametrize("steps", range(0, 100, 9))
+def test_changes_during_the_warm_up_reach_the_plan(steps: int) -> None:
+    before, state = [settings(), A, *NODES, *sites("changes.test")], State(kinds.LEVEL)
+    changes = [service("a", "10.96.0.2"), ingress("i3", ("h4.changes.test", "Prefix", "/new", "a:80"))]
+    put(state, *before)
+    warm_up = controller.warm_caches(state.view())
+    list(islice(warm_up, steps))
+    put(state, *changes)
+    list(warm_up)
+    assert controller.decide(state.view(), Key("Ingress", "", ""), Moment(NOW, 0.0)) == plan(*before, *changes)
+
+
+def test_warm_up_keeps_no_old_versions_while_ingress_is_off() -> None:
+    state = State(kinds.LEVEL)
+    for path in ("/a", "/b", "/c"):
+        put(state, ingress("web", ("h.com", "Prefix", path, "a:80")))
+        list(controller.warm_caches(state.view()))
+    assert len(summaries._latest) == 1
 
 
 def caddy(name: str) -> dict[str, Any]:
