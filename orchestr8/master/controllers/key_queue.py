@@ -1,7 +1,8 @@
 """Work queue for the keys of one controller.
 
 A key is due now, due at a given time, or cooling down after a reconcile. Changes during the cooldown are coalesced into
-one reconcile. The queue is bounded by the number of keys. Pure: time is an argument, in monotonic seconds.
+one reconcile. A key can also be held back, which postpones whatever makes it due. The queue is bounded by the number of
+keys. Pure: time is an argument, in monotonic seconds.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ class KeyQueue:
         self._due: dict[Key, None] = {}
         self._at: dict[Key, float] = {}
         self._cooling_down: dict[Key, bool] = {}  # True if the key changed during its cooldown
+        self._held_until: dict[Key, float] = {}
         self._heap: list[tuple[float, int, Key]] = []
         self._order = count()
 
@@ -30,6 +32,8 @@ class KeyQueue:
         """Queue a changed key. It becomes due once its cooldown is over."""
         if key in self._cooling_down:
             self._cooling_down[key] = True
+        elif key in self._held_until and self._at.get(key) == self._held_until[key]:
+            return  # already queued for the end of its hold
         else:
             self._due[key] = None
 
@@ -45,6 +49,11 @@ class KeyQueue:
             self._cooling_down[key] = False
             self._push(now + self._pause_seconds, key)
 
+    def hold(self, key: Key, now: float, seconds: float) -> None:
+        """Postpone any reconcile of a key until ``seconds`` have passed. This does not queue the key."""
+        self._held_until = {each: until for each, until in self._held_until.items() if until > now}
+        self._held_until[key] = now + seconds
+
     def next_due(self) -> float:
         """Return the monotonic time at which the next key is due: -inf for now, inf for never."""
         if self._due:
@@ -54,10 +63,13 @@ class KeyQueue:
     def pop(self, now: float) -> Key | None:
         """Remove and return the next due key, or None."""
         self._advance(now)
-        key = next(iter(self._due), None)
-        if key is not None:
+        while (key := next(iter(self._due), None)) is not None:
             del self._due[key]
-        return key
+            if (until := self._held_until.get(key, now)) <= now:
+                return key
+            if self._at.get(key) != until:
+                self.add_at(key, until)
+        return None
 
     def _push(self, at: float, key: Key) -> None:
         """Add an entry to the heap.

@@ -3,7 +3,8 @@
 Each controller has its own queue and task, so a blocked controller does not delay the others. A round takes the keys
 that are due, reconciles them against one view without yielding, and then proposes their transactions concurrently. A
 transaction is retried with the same request ID until its outcome is known, so a later reconcile never duplicates work
-that is still in progress. If the transaction is rejected, the key is requeued with backoff.
+that is still in progress. If the transaction is rejected, the key is requeued with backoff. A key whose reconcile is
+expensive may have to wait before its next one (cpu_shares.py).
 
 A missed change only causes a delay, because every controller resyncs all its keys every FULL_PASS_SECONDS. An
 unexpected exception is logged, recorded as an event on the object, and fails only that object's reconcile. Objects are
@@ -13,7 +14,9 @@ user input, and one that triggers a bug must not crash one leader after another.
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import chain
 
 import structlog
@@ -33,6 +36,7 @@ from orchestr8.errors import (
     Unavailable,
 )
 from orchestr8.master.controllers import Controller, Moment
+from orchestr8.master.controllers.cpu_shares import CpuShares
 from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.transactions import lazy_transactions, within_namespace_limits
 from orchestr8.master.controllers.warm_up import warm_up
@@ -145,6 +149,7 @@ class _Context:
         self.names = names
         self.admit = admit
         self.eviction_seconds = eviction_seconds
+        self.cpu_shares = CpuShares()
 
     def now(self) -> Moment:
         return Moment(self.clock.now(), self.clock.monotonic_seconds())
@@ -175,6 +180,7 @@ class _Worker:
         self._context = context
         self._queue = KeyQueue(controller.pause_seconds)
         self._failures: dict[Key, int] = {}
+        self._cpu_seconds: dict[Key, float] = defaultdict(float)  # of the keys in the current round
         self._woken = trio.Event()
 
     def watches(self, kind: str, present: Sequence[str]) -> bool:
@@ -193,11 +199,35 @@ class _Worker:
         self._woken.set()
 
     async def run(self) -> None:
+        warm_up_seconds = 0.0
         while True:
             await self._wait_until_due()
-            if self._controller.warm_caches is not None:
-                await warm_up(self._controller.warm_caches, self._context.store.view(), self._context.clock)
+            steps, context = self._controller.warm_caches, self._context
+            if steps is not None:
+                warm_up_seconds += await warm_up(steps, context.store.view(), context.clock)
             await self._run_round()
+            if self._cpu_seconds:  # a round can be empty, for example at the end of a cooldown
+                self._charge_round(warm_up_seconds)
+                warm_up_seconds = 0.0
+
+    @contextmanager
+    def _measuring(self, key: Key) -> Iterator[None]:
+        """Add the CPU time of a block, which must not await, to the cost of the key's reconcile."""
+        started = self._context.clock.processor_seconds()
+        try:
+            yield
+        finally:
+            self._cpu_seconds[key] += self._context.clock.processor_seconds() - started
+
+    def _charge_round(self, shared_seconds: float) -> None:
+        """Hold back the round's keys that exceed their CPU share. ``shared_seconds`` is divided among the keys."""
+        now = trio.current_time()
+        for key, own_seconds in self._cpu_seconds.items():
+            cpu_seconds = own_seconds + shared_seconds / len(self._cpu_seconds)
+            if seconds := self._context.cpu_shares.charge(key, cpu_seconds, now):
+                _log.debug("reconcile throttled", controller=self._controller.name, key="/".join(key), seconds=seconds)
+                self._queue.hold(key, now, seconds)
+        self._cpu_seconds.clear()
 
     async def _wait_until_due(self) -> None:
         await trio.lowlevel.checkpoint()
@@ -215,9 +245,12 @@ class _Worker:
             if key is None:
                 break
             try:
-                plan = within_namespace_limits(view, key, self._controller.decide(view, key, now), now.wall)
-                txns = lazy_transactions(view, key, plan, now.wall, self._context.names, self._context.eviction_seconds)
-                first = next(txns, None)  # encoding all of a large plan at once would block the event loop
+                with self._measuring(key):
+                    plan = within_namespace_limits(view, key, self._controller.decide(view, key, now), now.wall)
+                    txns = lazy_transactions(
+                        view, key, plan, now.wall, self._context.names, self._context.eviction_seconds
+                    )
+                    first = next(txns, None)  # encoding all of a large plan at once would block the event loop
             except Exception as error:  # noqa: BLE001 - see the module docstring
                 self._record_error(view, key, now, error)
                 continue
@@ -247,7 +280,8 @@ class _Worker:
         try:
             while True:
                 try:
-                    txn = next(txns, None)
+                    with self._measuring(key):
+                        txn = next(txns, None)
                 except Exception as error:  # noqa: BLE001 - see the module docstring
                     self._record_error(self._context.store.view(), key, now, error)
                     self._woken.set()

@@ -87,3 +87,20 @@ def test_no_added_key_is_lost(actions):
                 table.done(due, float(now))
                 owed.discard(due)
     assert owed <= set(taken(table, 1_000.0))
+
+
+def test_hold_postpones_changes_and_timers_but_does_not_queue_the_key():
+    table = KeyQueue(1.0)
+    for key in (A, B):
+        table.done(key, 0.0)
+        table.hold(key, 0.0, 10.0)
+    table.add_at(A, 2.0)
+    for now in range(10):
+        table.add(A)
+        assert taken(table, now) == []
+    table.add(A)
+    assert table.next_due() == 10.0
+    assert taken(table, 10.0) == [A]
+    assert table.next_due() == math.inf
+    table.add(B)
+    assert taken(table, 11.0) == [B]

@@ -17,7 +17,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.errors import Conflict, Expired, LimitExceeded, OutcomeUnknown, Unavailable
 from orchestr8.master.controller_registry import run_controllers
-from orchestr8.master.controllers import Controller, loop, transactions
+from orchestr8.master.controllers import Controller, cpu_shares, loop, transactions
 from orchestr8.store.command import Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent
 from orchestr8.util.clock import Clock
@@ -350,3 +350,36 @@ async def test_large_plan_is_encoded_one_transaction_at_a_time(autojump_clock, m
     async with running(world, Recording(lambda: plans.pop() if plans else Plan())):
         await trio.sleep(1)
     assert world.state.view().count("Pod") == 40 and max(ahead) <= 10
+
+
+@pytest.mark.parametrize("expensive_keys", [1, 8])
+async def test_expensive_keys_share_their_namespaces_cpu_and_other_keys_do_not_wait(autojump_clock, expensive_keys):
+    clock, world, seconds = CountingClock(), World(), 40
+    costs = {Key("Pod", "greedy", f"big{n}"): 0.5 for n in range(expensive_keys)}
+    costs |= {Key("Pod", "greedy", "small"): 0.001, Key("Pod", "modest", "big"): 0.1, Key("Node", "", "big"): 0.1}
+    looks = {each: [] for each in costs}
+
+    def decide(view, key, now):
+        clock.worked_seconds += costs[key]
+        looks[key].append(now.monotonic_seconds)
+        return Plan(wake_at=now.wall + timedelta(seconds=1))
+
+    store = LocalStore(world.state)
+    controllers = [Controller(name, lambda change, view: (), lambda view: costs, decide) for name in ("a", "b")]
+    costs = {each: cost / len(controllers) for each, cost in costs.items()}
+    with trio.move_on_after(seconds - 0.5):
+        await loop.run(controllers, store, store, clock, world.names)
+    greedy = [each for each in costs if each.namespace == "greedy" and each.name != "small"]
+    used = sum(costs[each] * len(looks[each]) for each in greedy)
+    allowed = cpu_shares.SHARE * seconds + cpu_shares.BURST_SECONDS
+    assert allowed - 1 <= used <= allowed + 0.5 * expensive_keys, "each key's last reconcile is not paid for yet"
+    for each in costs.keys() - greedy:
+        assert looks[each] == sorted([*range(seconds)] * 2)
+
+
+def test_delay_of_an_expensive_key_is_bounded_and_its_debt_expires():
+    shares = cpu_shares.CpuShares()
+    assert shares.charge(SHOP, cpu_shares.BURST_SECONDS, 0.0) == 0
+    assert shares.charge(SHOP, 1.0, 0.0) == 1 / cpu_shares.SHARE
+    assert shares.charge(SHOP, 1_000.0, 0.0) == cpu_shares.DELAY_SECONDS_MAX
+    assert shares.charge(SHOP, cpu_shares.BURST_SECONDS, 100.0) == 0
