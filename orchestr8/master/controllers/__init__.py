@@ -13,10 +13,12 @@ from datetime import datetime
 
 import msgspec
 
-from orchestr8.master.controllers.warm_up import WarmUp
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from orchestr8.store.view import Change, View
+
+# The state can change between two steps, so a step may only fill caches whose entries are validated when they are read.
+WarmUp = Callable[[View], Iterable[None]]
 
 
 class Moment(msgspec.Struct, frozen=True):

@@ -35,11 +35,10 @@ from orchestr8.errors import (
     TooManyRequests,
     Unavailable,
 )
-from orchestr8.master.controllers import Controller, Moment
+from orchestr8.master.controllers import Controller, Moment, WarmUp
 from orchestr8.master.controllers.cpu_shares import CpuShares
 from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.transactions import lazy_transactions, within_namespace_limits
-from orchestr8.master.controllers.warm_up import warm_up
 from orchestr8.master.state import events
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.store.command import Key, Txn
@@ -52,6 +51,7 @@ FULL_PASS_SECONDS = 300.0
 KEYS_AT_ONCE = 64
 UNFORESEEN_ERROR = "UnforeseenError"  # event reason
 _ROUND_SECONDS = 0.02  # time limit for one round, so that other tasks in this process can run
+_SLICE_SECONDS = 0.01  # CPU time that a warm-up uses before it yields
 _PROPOSE_SECONDS = 5.0
 _RETRY_SECONDS = 0.2
 _BACKOFF_SECONDS_FIRST = 0.01
@@ -88,6 +88,20 @@ async def run(
         nursery.start_soon(_write_events, context, event_receiver)
         nursery.start_soon(_resync_periodically, workers, store)
         await _watch_changes(workers, store)
+
+
+async def warm_up(steps: WarmUp, view: View, clock: Clock) -> float:
+    """Run the steps, and yield to other tasks after each slice of CPU time. Return the CPU time that the steps used."""
+    spent_seconds, started = 0.0, clock.processor_seconds()
+    try:
+        for _ in steps(view):
+            if (seconds := clock.processor_seconds() - started) >= _SLICE_SECONDS:
+                spent_seconds += seconds
+                await trio.lowlevel.checkpoint()
+                started = clock.processor_seconds()
+    except Exception as error:  # noqa: BLE001 - the computation itself meets the same error and reports it
+        _log.warning("cache warm-up failed", exc_info=error)
+    return spent_seconds + clock.processor_seconds() - started
 
 
 async def _admit_unchanged(controller: str, txn: Txn) -> Txn:
