@@ -91,7 +91,6 @@ _USER_ISSUER = "orchestr8"
 ISSUER = "https://kubernetes.default.svc.cluster.local"  # also the default audience of ServiceAccount tokens
 _CLOCK_SKEW_SECONDS = 60
 TOKEN_CACHE_SIZE = 2_048  # cached tokens, about a kilobyte each
-_CACHED_TOKEN_CHARS = 4_096  # a token request can list any number of audiences
 
 
 class TokenObject(msgspec.Struct, frozen=True):
@@ -185,8 +184,7 @@ def verify(cas: tuple[Certificate, ...], text: str, now: dt.datetime) -> BearerT
         signed = (cas, *_verify_signature(cas, text))
         if len(_remembered) >= TOKEN_CACHE_SIZE:
             _remembered.clear()
-        if len(text) <= _CACHED_TOKEN_CHARS:
-            _remembered[text] = signed
+        _remembered[text] = signed
     _, bearer, expires, not_before = signed
     now_seconds = now.timestamp()
     if now_seconds >= expires:

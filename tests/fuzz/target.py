@@ -61,7 +61,7 @@ def judge(target: Target, data: bytes) -> Finding | None:
             signal.setitimer(signal.ITIMER_PROF, 0)
     except _Aborted:
         return Finding(OVER_BUDGET, traceback.format_exc(limit=-8))
-    except Exception as error:  # noqa: BLE001
+    except Exception as error:  # noqa: BLE001 - any unexpected error is a finding
         return Finding(_name_failure(error), traceback.format_exc(limit=-8))
     finally:
         signal.signal(signal.SIGPROF, previous_handler)

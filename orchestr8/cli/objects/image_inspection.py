@@ -7,7 +7,6 @@ import json
 import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any
 
 import msgspec
 
@@ -17,9 +16,9 @@ from orchestr8.api.well_known import DOCKER_FEATURE, INSPECT_IMAGES
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.compose.objects import Object
 from orchestr8.errors import Forbidden, NotFound
 
-Object = dict[str, Any]
 _PULL_ERRORS = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 _POLL_SECONDS = 0.2
 _START_SECONDS = 30.0  # how long a pod may take to reach a node

@@ -38,8 +38,8 @@ def may_prune(kind: str, metadata: Any) -> bool:
 def entries_before_apply(live: Document, manager: str, claimed: Fields, *, is_autoscaled: bool) -> list[Document]:
     """Return the managedFields with which applying ``claimed`` removes every field that was removed from git.
 
-    An apply removes a field only if no other manager has it too. Whoever created the object usually has. A source that
-    adopts an object also succeeds the ``apply`` command or the source that managed the object before.
+    An apply removes a field only if no other manager owns it too, and the client that created the object usually does.
+    A source that adopts an object also takes over the fields of the ``apply`` command or of the previous source.
     """
     entries: list[Document] = live["metadata"].get("managedFields") or []
     is_shared = live["kind"] in SHARED_KINDS

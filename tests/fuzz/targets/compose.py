@@ -40,7 +40,7 @@ def _seeds() -> Iterator[bytes]:
                     yield yaml.safe_dump({section: {"s": {key: value}}}, default_flow_style=True).encode()
 
 
-# Only the command line reads Compose files, so a slow file delays nobody but its author.
+# Only the command line reads Compose files, so a slow file delays only the user who runs the command.
 TARGET = Target(
     run,
     _seeds,

@@ -141,7 +141,7 @@ class PodCertificateRequests:
 class JoinTokens:
     """Controller that deletes the Secret of a join token a day after the token has expired.
 
-    Until then, a host that tries to join is told that its token has expired, rather than that it is unknown.
+    Until then, a join with the token fails with "expired" rather than with the less helpful "unknown".
     """
 
     @staticmethod

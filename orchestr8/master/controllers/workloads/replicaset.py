@@ -19,7 +19,7 @@ import msgspec
 
 from orchestr8.api.machinery import selectors
 from orchestr8.api.machinery.conditions import find_condition, transition_time
-from orchestr8.api.meta import Object
+from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import COMPLETED_PODS
 from orchestr8.api.workloads.replicas import ReplicaSet, ReplicaSetCondition
@@ -98,8 +98,7 @@ def _record_completed(replica_set: PodSet, pods: list[Pod], limit: int) -> list[
     if names != recorded:
         annotations = {key: text for key, text in replica_set.metadata.annotations.items() if key != COMPLETED_PODS}
         annotations |= {COMPLETED_PODS: ",".join(names)} if names else {}
-        metadata = msgspec.structs.replace(replica_set.metadata, annotations=annotations)
-        writes.append(Update(msgspec.structs.replace(replica_set, metadata=metadata)))
+        writes.append(Update(with_metadata(replica_set, annotations=annotations)))
     return writes
 
 
