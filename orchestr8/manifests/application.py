@@ -1,0 +1,219 @@
+"""Generate the objects of a single-container application, for `deploy`, `expose --host` and the dashboard. Pure."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.machinery import quantity
+from orchestr8.api.validation import syntax
+from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.well_known import FILL_FROM_IMAGE
+from orchestr8.errors import AlreadyExists, Invalid
+
+Document = dict[str, Any]
+
+APPLICATION_LABEL = "orchestr8.io/application"  # on every generated object; it also selects the pods
+INGRESS_CLASS = "orchestr8"
+REDIRECT_TO_HTTPS = "ingress.orchestr8.io/redirect-to-https"  # Ingress annotation, enabled by "true"
+USE_CLUSTER_CA = "ingress.orchestr8.io/cluster-ca"  # Ingress annotation, enabled by "true"
+PORT_NAME = "main"
+VOLUME_NAME = "data"
+_DEFAULT_VOLUME_SIZE = "1Gi"
+_STARTUP_SECONDS = 600
+
+
+class ApplicationVolume(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    """A persistent volume that is mounted at ``path``. Empty fields mean 1Gi and the default storage class."""
+
+    path: str
+    size: str = ""
+    storage_class: str = ""
+
+
+class Application(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    """An application. It gets a Service if it has a ``port``, and an Ingress if it also has a ``host``.
+
+    A pod is ready when ``health_path`` responds successfully, or by default when its port accepts connections.
+    ``env_secrets`` names Secrets whose keys all become variables.
+    """
+
+    name: str
+    image: str
+    namespace: str = "default"
+    port: int | None = None
+    host: str = ""
+    env: dict[str, str] = {}
+    env_secrets: tuple[str, ...] = ()
+    volume: ApplicationVolume | None = None
+    replicas: int | None = None
+    health_path: str = ""
+
+
+def application_objects(app: Application) -> list[Document]:
+    """Return the application's objects in the order in which to create them. Raises Invalid."""
+    check_application(app)
+    objects = [_claim(app, app.volume)] if app.volume else []
+    objects.append(_deployment(app))
+    if app.port is not None:
+        # With a named target port, old and new pods can listen on different ports during an update.
+        ports = [{"name": PORT_NAME, "port": app.port, "targetPort": PORT_NAME}]
+        objects.append(_object("v1", "Service", app, {"selector": _labels(app), "ports": ports}))
+    if app.host:
+        objects.append(https_ingress(app.name, app.namespace, app.host, PORT_NAME, _labels(app)))
+    return objects
+
+
+def check_application(app: Application) -> None:
+    """Raise Invalid with one cause for each invalid field, such as ``port``, ``env[NAME]`` or ``volume.path``."""
+    checks: list[tuple[str, object, str]] = [
+        ("name", app.name, syntax.label_1035(app.name)),
+        ("namespace", app.namespace, syntax.label(app.namespace)),
+        ("image", app.image, syntax.word(app.image) and "must be an image name without spaces, such as nginx:1.27"),
+        ("port", app.port, "" if app.port is None else syntax.port(app.port)),
+        ("host", app.host, app.host and host_problem(app.host)),
+        *((f"env[{name}]", name, _variable_problem(name, value)) for name, value in app.env.items()),
+        *(("envSecrets", name, syntax.subdomain(name)) for name in app.env_secrets),
+    ]
+    if app.health_path and (syntax.word(app.health_path) or not app.health_path.startswith("/")):
+        checks.append(("healthPath", app.health_path, "must be a URL path, such as /health"))
+    if volume := app.volume:
+        if not re.fullmatch(r"/[^:\x00-\x1f]+", volume.path) or not posixpath.normpath(volume.path).strip("/"):
+            checks.append(("volume.path", volume.path, "must be an absolute path in the container, such as /data"))
+        if volume.size and not (quantity.is_valid(volume.size) and quantity.parse(volume.size) >= 10**6):
+            checks.append(("volume.size", volume.size, "must be a size with a unit, such as 500Mi or 10Gi"))
+        if volume.storage_class:
+            checks.append(("volume.storageClass", volume.storage_class, syntax.subdomain(volume.storage_class)))
+        if (app.replicas or 1) > 1:
+            checks.append(("replicas", app.replicas, "must be 1, because only one pod can use the volume"))
+    errors = FieldErrors()
+    for field, value, problem in checks:
+        if problem:
+            errors.invalid(field, value, problem)
+    errors.at_least("replicas", app.replicas, 0)
+    if app.port is None and (app.host or app.health_path):
+        errors.required("port", "the port on which the application listens")
+    if errors.causes:
+        raise Invalid("; ".join(f"{each.field}: {each.message}" for each in errors.causes), errors.causes)
+
+
+def check_ownership(name: str, existing: Document) -> None:
+    """Raise AlreadyExists unless an existing object was generated for the application ``name``."""
+    metadata = existing["metadata"]
+    if (metadata.get("labels") or {}).get(APPLICATION_LABEL) != name:
+        raise AlreadyExists(
+            f"{existing['kind']} {metadata['name']} already exists and does not belong to this application: "
+            "choose another name or namespace"
+        )
+
+
+def normalize_host(host: str) -> str:
+    return host.strip().lower().removesuffix(".")
+
+
+def host_problem(host: str) -> str:
+    """Return why a certificate cannot be issued for a host name, or "" if it can."""
+    host = normalize_host(host)
+    if not syntax.address(host):
+        return "must be a DNS name, not an IP address"
+    if syntax.subdomain(host) or any(map(syntax.label, host.split("."))):
+        return "must be an ASCII host name such as shop.example.org, without a scheme, port, path or wildcard"
+    return ""
+
+
+def https_ingress(service: str, namespace: str, host: str, port: int | str, labels: dict[str, str]) -> Document:
+    """Return an Ingress that serves a Service's port over HTTPS, with an automatic certificate."""
+    host = normalize_host(host)
+    backend = {"service": {"name": service, "port": {"number" if isinstance(port, int) else "name": port}}}
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "Ingress",
+        "metadata": {
+            "name": service,
+            "namespace": namespace,
+            "labels": labels,
+            "annotations": {REDIRECT_TO_HTTPS: "true", USE_CLUSTER_CA: "true"},
+        },
+        "spec": {
+            "ingressClassName": INGRESS_CLASS,
+            "rules": [{"host": host, "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}],
+            "tls": [{"hosts": [host], "secretName": f"{service}-tls"}],
+        },
+    }
+
+
+def _variable_problem(name: str, value: str) -> str:
+    if syntax.word(name) or "=" in name:
+        return "a variable's name must be printable ASCII without spaces or '='"
+    return "a variable's value must not contain a NUL character" if "\0" in value else ""
+
+
+def _labels(app: Application) -> dict[str, str]:
+    return {APPLICATION_LABEL: app.name}
+
+
+def _object(api_version: str, kind: str, app: Application, spec: Document, name: str = "") -> Document:
+    metadata = {"name": name or app.name, "namespace": app.namespace, "labels": _labels(app)}
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
+
+
+def claim_name(application: str) -> str:
+    return f"{application}-{VOLUME_NAME}"
+
+
+def _claim(app: Application, volume: ApplicationVolume) -> Document:
+    # ReadWriteOnce would allow a second writer on the same node, after scaling up or while a deleted pod terminates.
+    spec: Document = {
+        "accessModes": ["ReadWriteOncePod"],
+        "resources": {"requests": {"storage": volume.size or _DEFAULT_VOLUME_SIZE}},
+    }
+    if volume.storage_class:
+        spec["storageClassName"] = volume.storage_class
+    return _object("v1", "PersistentVolumeClaim", app, spec, claim_name(app.name))
+
+
+def _deployment(app: Application) -> Document:
+    """Return the Deployment. It needs no preStop hook, because nodes drain a terminating pod before they signal it."""
+    metadata: Document = {"labels": _labels(app)}
+    # Service links would set variables such as SHOP_PORT, which applications mistake for their own settings.
+    pod: Document = {"containers": [_container(app)], "enableServiceLinks": False}
+    strategy: Document = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "100%", "maxUnavailable": 0}}
+    if app.volume:
+        strategy = {"type": "Recreate"}  # the old pod must release the volume first
+        metadata["annotations"] = {FILL_FROM_IMAGE: VOLUME_NAME}
+        pod["volumes"] = [{"name": VOLUME_NAME, "persistentVolumeClaim": {"claimName": claim_name(app.name)}}]
+    spec = {
+        **({} if app.replicas is None else {"replicas": app.replicas}),
+        "selector": {"matchLabels": _labels(app)},
+        "strategy": strategy,
+        "template": {"metadata": metadata, "spec": pod},
+    }
+    return _object("apps/v1", "Deployment", app, spec)
+
+
+def _container(app: Application) -> Document:
+    container: Document = {"name": app.name, "image": app.image}
+    if app.env:
+        # Nodes expand $(NAME) and $$ in values, which would corrupt a password.
+        container["env"] = [
+            {"name": name, "value": re.sub(r"\$(?=[$(])", "$$", text)} for name, text in app.env.items()
+        ]
+    if app.env_secrets:
+        container["envFrom"] = [{"secretRef": {"name": name}} for name in app.env_secrets]
+    if app.port is not None:
+        container["ports"] = [{"name": PORT_NAME, "containerPort": app.port}]
+        # The frequent startup probe finishes a rollout quickly, without probing every second afterwards.
+        container["startupProbe"] = {**_probe(app), "periodSeconds": 1, "failureThreshold": _STARTUP_SECONDS}
+        container["readinessProbe"] = {**_probe(app), "periodSeconds": 5}
+    if app.volume:
+        container["volumeMounts"] = [{"name": VOLUME_NAME, "mountPath": app.volume.path}]
+    return container
+
+
+def _probe(app: Application) -> Document:
+    if app.health_path:
+        return {"httpGet": {"path": app.health_path, "port": PORT_NAME}, "timeoutSeconds": 5}
+    return {"tcpSocket": {"port": PORT_NAME}, "timeoutSeconds": 5}
