@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 import hashlib
+import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, Literal
@@ -16,10 +17,14 @@ import msgspec
 
 Severity = Literal["warning", "failure"]
 WARNING: Final = "warning"  # everything works, but is degraded or at risk
-FAILURE: Final = "failure"  # a part of the cluster itself does not work
+FAILURE: Final = "failure"  # an application is down, or a part of the cluster itself does not work
 CLUSTER = "cluster"  # the subject of a problem that concerns no single host or object
 PROBLEMS_SHOWN = 20  # per reason; the rest are only counted
+_SUMMARY_CHARS = 76  # fits an indented line of an 80-column terminal
+_SUMMARY_WORDS_MIN = 4  # a shorter first clause only names the subject, as in "container web: ..."
+_CLAUSE_END = re.compile(r"[:;.] |, (?=so |but |and )| (?=\([^)]{30})|\n")
 _NEXT = ". Next: "
+_HOUSEKEEPING = ("NewerImage", "ImageNotChecked")  # the application itself works
 # A failing pod alternates between these reasons, but it is the same problem throughout.
 _SAME_AS = {"ErrImagePull": "ImagePullBackOff", "Error": "CrashLoopBackOff", "OOMKilled": "CrashLoopBackOff"}
 
@@ -32,16 +37,27 @@ class ProblemSubject(msgspec.Struct, frozen=True):
     name: str
 
 
+class LogSource(msgspec.Struct, frozen=True):
+    """A container log in the namespace of a problem. ``previous`` selects the run before the current one."""
+
+    pod: str
+    container: str
+    previous: bool
+
+
 class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """One problem.
 
     - ``reason``: a single word, as in Kubernetes.
-    - ``cause``: a sentence that describes the problem.
+    - ``cause``: the full description. ``summary`` is its first clause, and ``details`` is the rest.
     - ``hurts``: the affected object, such as ``deployment default/web`` or ``node w1``.
     - ``remedy``: the command or action that fixes it. Remarks follow a ``#``, so that the command can be pasted.
     - ``hosts``: where to run the command, if that matters.
     - ``pods``: the number of affected pods.
     - ``lasting``: the problem will not resolve by itself.
+    - ``outage``: the failure is that of an application, not of the cluster. This is not a third severity, because
+      released versions could not decode one.
+    - ``log``: the container log that explains a crash. Reading it requires a permission of its own.
     """
 
     reason: str
@@ -53,6 +69,23 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     since: dt.datetime | None = None
     pods: int = 0
     lasting: bool = False
+    outage: bool = False
+    log: LogSource | None = None
+
+    @property
+    def summary(self) -> str:
+        return _split_cause(self.cause)[0]
+
+    @property
+    def details(self) -> str:
+        return _split_cause(self.cause)[1]
+
+    @property
+    def is_cluster_failure(self) -> bool:
+        return self.severity == FAILURE and not self.outage
+
+    def as_outage(self) -> Problem:
+        return msgspec.structs.replace(self, severity=FAILURE, outage=True)
 
     @property
     def subject(self) -> ProblemSubject:
@@ -94,6 +127,18 @@ class RecentStatus(msgspec.Struct, frozen=True):
     problems: Mapping[str, Problem]
 
 
+def _split_cause(cause: str) -> tuple[str, str]:
+    """Return a one-line summary and the details. Splitting the text also works for the problems of older hosts."""
+    if len(cause) <= _SUMMARY_CHARS and "\n" not in cause:
+        return cause, ""
+    for end in _CLAUSE_END.finditer(cause):
+        if len(summary := cause[: end.start()]) > _SUMMARY_CHARS:
+            break
+        if end[0] == "\n" or (len(summary.split()) >= _SUMMARY_WORDS_MIN and summary.count("(") == summary.count(")")):
+            return summary, cause[end.end() :]
+    return cause[: _SUMMARY_CHARS - 3].rsplit(" ", 1)[0] + "...", cause
+
+
 def subject_of(hurts: str) -> ProblemSubject:
     """Parse ``Problem.hurts``. Older hosts send only this string, so it is the single source of the subject."""
     kind, _, rest = hurts.partition(" ")
@@ -117,7 +162,8 @@ def by_id(problems: Iterable[Problem]) -> dict[str, Problem]:
 
 
 def problem_json(id_: str, problem: Problem) -> dict[str, Any]:
-    return {"id": id_, "subject": msgspec.to_builtins(problem.subject), **msgspec.to_builtins(problem)}
+    derived = {"subject": msgspec.to_builtins(problem.subject), "summary": problem.summary, "details": problem.details}
+    return {"id": id_, **derived, **msgspec.to_builtins(problem)}
 
 
 def as_message(cause: str, remedy: str) -> str:
@@ -132,8 +178,16 @@ def from_message(line: str) -> tuple[str, str]:
 
 
 def worst_first(problems: Iterable[Problem]) -> list[Problem]:
-    """Return the failures, then the warnings, each in the order given."""
-    return sorted(problems, key=lambda problem: problem.severity != FAILURE)
+    """Sort the problems by impact. Those of equal impact keep their order, which puts causes before consequences."""
+    return sorted(problems, key=_rank)
+
+
+def _rank(problem: Problem) -> int:
+    if problem.severity != FAILURE:
+        return 3 if problem.subject.namespace and problem.reason not in _HOUSEKEEPING else 4
+    if problem.hurts == CLUSTER:
+        return 0
+    return 1 if problem.outage or problem.pods else 2
 
 
 def merged(measured: Sequence[Problem], known: Iterable[Problem]) -> list[Problem]:
@@ -147,16 +201,20 @@ def shown(problems: Iterable[Problem]) -> list[Problem]:
     """Return at most ``PROBLEMS_SHOWN`` problems per reason, plus a summary problem that counts the rest."""
     counts = Counter[str]()
     kept = []
+    omitted_failures = set()
     for each in problems:
         counts[each.reason] += 1
         if counts[each.reason] <= PROBLEMS_SHOWN:
             kept.append(each)
+        elif each.severity == FAILURE:
+            omitted_failures.add(each.reason)
     return kept + [
         Problem(
             reason=reason,
             cause=f"{count - PROBLEMS_SHOWN} more problems like these ({reason})",
             hurts=CLUSTER,
             remedy="orchestr8 doctor --json",
+            severity=FAILURE if reason in omitted_failures else WARNING,
         )
         for reason, count in counts.items()
         if count > PROBLEMS_SHOWN

@@ -36,7 +36,8 @@ def check_host(host: Host, *words: str, prefix: tuple[str, ...] = ()) -> tuple[i
 
 def failures(report: Report) -> dict[tuple[str, str], dict[str, Any]]:
     """Return the failures by reason and affected object, ignoring SlowDisk, which a busy machine can cause."""
-    found = (each for each in report["problems"] if each["severity"] == "failure" and each["reason"] != "SlowDisk")
+    of_cluster = (each for each in report["problems"] if not each["outage"])
+    found = (each for each in of_cluster if each["severity"] == "failure" and each["reason"] != "SlowDisk")
     return {(each["reason"], each["hurts"]): each for each in found}
 
 
@@ -177,5 +178,5 @@ def test_slow_disk_is_a_failure_only_on_a_configured_master(lab_of: MakeLab) -> 
         assert host.run(["test", "-e", "/var/lib/orchestr8"], check=False).returncode == 1, "doctor changed the host"
         host.run([ORCHESTR8, "master", "init", f"--address={host.ip}"])
         exit_code, report = check_host(host, prefix=tuple(shim.prefix))
-        failed = {each["reason"] for each in report["problems"] if each["severity"] == "failure"}
+        failed = {each["reason"] for each in report["problems"] if each["severity"] == "failure" and not each["outage"]}
         assert (exit_code, failed) == (11, {"SlowDisk", "NotRunning", "NoMasterAnswers"})

@@ -37,7 +37,7 @@ Examples:
   orchestr8 doctor --all          # Check all hosts and the network between them
   orchestr8 doctor --all --json
 
-The exit code is 0 if all checks pass, 1 for warnings and 11 for failures.
+The exit code is 0 if all checks pass, 11 if a host or the cluster is failing, and 1 for any other problem.
 """
 )
 @click.option("--all", "all_hosts", is_flag=True, help="Check every host and the connections between hosts.")
@@ -69,7 +69,7 @@ def doctor(open_cluster: Callable[[], Cluster], all_hosts: bool, roles: tuple[st
             with contextlib.suppress(*_NO_CLUSTER), contextlib.closing(open_cluster()) as cluster:
                 print_page_address(cluster)
     if report.problems:
-        raise SystemExit(CHECK_FAILED if any(each.severity == FAILURE for each in report.problems) else FAILED)
+        raise SystemExit(CHECK_FAILED if any(each.is_cluster_failure for each in report.problems) else FAILED)
 
 
 def _check_this_host(roles: Sequence[str], known: Sequence[Problem], masters: Mapping[str, str]) -> DoctorReport:

@@ -48,7 +48,9 @@ def notify() -> None:
     "--ca-file", "authorities", type=read_text, metavar="FILE", help="CA certificate of the server, if private."
 )
 @click.option("--about", "namespaces", multiple=True, metavar="NAMESPACE", help="Alert only on these namespaces.")
-@click.option("--failures-only", is_flag=True, help="Alert only on failures of the cluster itself.")
+@click.option(
+    "--failures-only", is_flag=True, help="Alert only on failures of the cluster, or of the named namespaces."
+)
 @click.option(
     "--format",
     "format_",

@@ -183,7 +183,7 @@ def _require_healthy_hosts(cluster: Cluster, offline: list[str]) -> None:
 
     from orchestr8.cli.host.preflight import print_problems
     from orchestr8.doctor.report import DoctorReport
-    from orchestr8.problems import FAILURE, shown
+    from orchestr8.problems import shown
 
     with output.ProgressLine() as progress:
         progress.update("checking all hosts")
@@ -191,7 +191,7 @@ def _require_healthy_hosts(cluster: Cluster, offline: list[str]) -> None:
     skipped = {f"{role} {name}" for role in ("master", "node") for name in offline}
     problems = [each for each in report.problems if each.hurts not in skipped and not each.reason.startswith("Upgrade")]
     print_problems(shown(problems))
-    if any(each.severity == FAILURE for each in problems):
+    if any(each.is_cluster_failure for each in problems):
         raise Failure(
             "nothing was changed: the cluster is not healthy", "fix the failures, or add --skip-doctor", CHECK_FAILED
         )

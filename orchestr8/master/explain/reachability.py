@@ -25,7 +25,7 @@ from orchestr8.api.network.policy import NetworkPolicy, peer_selections
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.nodes.network_policies import is_peer, labels_of_namespace, peer_ports, pod_ips
-from orchestr8.master.status.problems.cluster import top_owner
+from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.store.view import View
 from orchestr8.util.addresses import parse_address, parse_network
 

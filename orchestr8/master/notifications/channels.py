@@ -20,7 +20,7 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.api.validation import syntax
 from orchestr8.errors import BadRequest
 from orchestr8.master.notifications.formats import FORMATS, HTTP, HTTPS, JSON, Address, check_url, select_format
-from orchestr8.problems import FAILURE, WARNING
+from orchestr8.problems import FAILURE, WARNING, Problem
 from orchestr8.store.view import View
 
 SECRET_TYPE = "orchestr8.io/notification-channel"
@@ -51,6 +51,12 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     authorities: str = ""
     failures_only: bool = False
     format: str = JSON
+
+    def wants(self, problem: Problem) -> bool:
+        """Apply ``failures_only``. Applications count only if their namespace is named, so no tenant pages admins."""
+        if not self.failures_only:
+            return True
+        return problem.severity == FAILURE if self.namespaces else problem.is_cluster_failure
 
     def __repr__(self) -> str:
         return f"Settings({self.address!r})"  # omits the login
@@ -140,8 +146,6 @@ def parse_settings(namespace: str, data: Mapping[str, bytes]) -> Settings:
         authorities=authorities,
         failures_only=texts.get("severity", "").lower() == FAILURE,
     )
-    if settings.failures_only and settings.namespaces:
-        _reject("severity", "not allowed for a namespace, which has only warnings: failures concern the cluster itself")
     if address.is_mail:
         return _with_email_settings(settings, texts)
     format_ = select_format(address, texts.get("format", "").lower())

@@ -25,7 +25,7 @@ from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.notifications.record import ChannelFailure, NotificationRecord
 from orchestr8.master.policy.address_guard import AddressGuard, cluster_guard
-from orchestr8.problems import FAILURE, Problem
+from orchestr8.problems import Problem
 from orchestr8.raft.leadership import Leadership
 from orchestr8.store.command import Delete, Txn
 from orchestr8.util.dashboard_urls import page_address
@@ -153,7 +153,7 @@ class Notifier:
             id_: each
             for namespace in settings.namespaces or (None,)
             for id_, each in problems.get(namespace, {}).items()
-            if each.hurts != state.channel.hurts and (each.severity == FAILURE or not settings.failures_only)
+            if each.hurts != state.channel.hurts and settings.wants(each)
         }
         state.gone_since = decide.absence_times(state.gone_since, state.record, wanted, now)
         if state.sending is not None or trio.current_time() < state.send_at:

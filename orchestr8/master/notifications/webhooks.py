@@ -44,7 +44,10 @@ def _build_text(address: Address, notice: Notice, envelope: Envelope) -> Encoded
 
 
 def _build_json(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
-    opened = ({**problem_json(id_, each), "cause": each.cause[:CAUSE_CHARS]} for id_, each in notice.opened.items())
+    opened = (
+        problem_json(id_, msgspec.structs.replace(each, cause=each.cause[:CAUSE_CHARS]))
+        for id_, each in notice.opened.items()
+    )
     closed = ({"id": id_, "subject": subject_of(e.hurts), **msgspec.to_builtins(e)} for id_, e in notice.closed.items())
     content = {"opened": list(opened), "closed": list(closed), "untold": notice.untold, "test": notice.is_test}
     card = _card_fields(notice, envelope) if address.is_workflow else {}

@@ -108,6 +108,7 @@ def _phases(view: View) -> dict[str, int]:
 def master_list(raft: RaftStatus, members: Members, progress: Replication) -> dict[str, Any]:
     """Return the masters and their problems as JSON-compatible data."""
     quorum = has_quorum(raft)
+    problems = worst_first(master_problems(raft, members, progress, quorum))
     return {
         "version": __version__,
         "answeredBy": raft.node_id,
@@ -121,7 +122,8 @@ def master_list(raft: RaftStatus, members: Members, progress: Replication) -> di
         "masters": [
             _master(name, member, raft, (progress or {}).get(name)) for name, member in sorted(members.members.items())
         ],
-        "warnings": problem_lines(master_problems(raft, members, progress, quorum)),
+        "problems": [problem_json(id_, each) for id_, each in by_id(problems).items()],
+        "warnings": problem_lines(problems),
     }
 
 

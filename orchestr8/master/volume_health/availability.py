@@ -78,7 +78,7 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
             remedy=f"{rollback.command(claimed.namespace)}  # finishes the rollback if it was interrupted",
             since=rollback.started_at,
         )
-        return UnavailableData(problem)
+        return UnavailableData(problem.as_outage() if is_overdue else problem)
     if storage.BUSY in annotations:
         operation = annotations[storage.BUSY].partition(" ")[2].rpartition("-")[0] or "a move or restore"
         cause = f"its volume is locked by an operation in progress ({operation})"
@@ -108,7 +108,7 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
         cause += f"; it has {describe_backup(health, now)}"
     counted = sum(reason != NODE_DOWN or not pod.spec.node_name for pod in pods)  # a dead node counts its own pods
     problem = Problem(reason=reason, cause=cause, hurts=claimed.subject, remedy=remedy, since=since, pods=counted)
-    return UnavailableData(problem, restore_to)
+    return UnavailableData(problem if reason == RESTORE_PENDING else problem.as_outage(), restore_to)
 
 
 def _restore_command(claimed: ClaimedVolume, node: str, reason: str, hostname: str) -> str:

@@ -20,7 +20,7 @@ from orchestr8.master.ingress import classic
 from orchestr8.master.scheduler.explain import remedies
 from orchestr8.master.scheduler.info import PodFamily
 from orchestr8.master.state.object_state import is_active
-from orchestr8.master.status.problems.cluster import top_owner
+from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.volume_health.availability import NODE_DOWN, pod_data_problem
 from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.view import View

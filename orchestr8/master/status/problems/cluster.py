@@ -13,8 +13,9 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from orchestr8.api.core.events import Event
-from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.pods.pod import Pod
+from orchestr8.master.status.problems.outages import mark_outages
+from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.status.problems.pods import NODE_NOT_READY, problem_of
 from orchestr8.master.status.problems.proxies import ingress_problems
 from orchestr8.master.volume_health.availability import (
@@ -24,17 +25,24 @@ from orchestr8.master.volume_health.availability import (
     ROLLBACK_UNFINISHED,
     pod_data_problem,
 )
-from orchestr8.problems import Problem, affected_object
+from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
 _REPORTED_ELSEWHERE = (NODE_NOT_READY, NODE_DOWN, DATA_MISSING, RESTORE_PENDING, ROLLBACK_UNFINISHED)
 _GRACE_SECONDS = 10  # shorter problems are part of a normal startup
 _PROBE_GRACE_SECONDS = 30
-_MAX_OWNER_DEPTH = 4  # pod -> ReplicaSet -> Deployment, plus any owners that custom resources add
 
 
 def pod_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
-    """Return why the pod is not running, or None."""
+    """Return why the pod is not running, or None. The severity is the same as in the cluster's list of problems."""
+    problem = _find_problem(view, pod, now)
+    if problem is None or problem.reason in _REPORTED_ELSEWHERE or pod.has_finished:
+        return problem
+    (rated,) = mark_outages(view, [msgspec.structs.replace(problem, hurts=top_owner(view, pod))], now)
+    return msgspec.structs.replace(rated, hurts=problem.hurts)
+
+
+def _find_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
     own = problem_of(pod, _events(view).get(pod.metadata.uid or "", ()), now)
     data = pod_data_problem(view, pod, now)
     if data is None:
@@ -49,11 +57,11 @@ def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:
     """
     groups: dict[str, list[Problem]] = defaultdict(list)
     for pod in view.derived(frozenset({"Pod"}), _unhealthy_pods):
-        problem = pod_problem(view, pod, now)
+        problem = _find_problem(view, pod, now)
         if problem is not None and problem.reason not in _REPORTED_ELSEWHERE and _is_past_grace_period(problem, now):
             owner_problem = msgspec.structs.replace(problem, hurts=top_owner(view, pod))
             groups[owner_problem.id].append(owner_problem)
-    merged = map(_merge_group, groups.values())
+    merged = mark_outages(view, map(_merge_group, groups.values()), now)
     return sorted([*merged, *ingress_problems(view)], key=lambda problem: (-problem.pods, problem.hurts))
 
 
@@ -73,22 +81,6 @@ def _is_healthy(pod: Pod) -> bool:
 def _is_past_grace_period(problem: Problem, now: dt.datetime) -> bool:
     grace_seconds = _PROBE_GRACE_SECONDS if problem.reason == "Unhealthy" else _GRACE_SECONDS
     return problem.since is None or (now - problem.since).total_seconds() >= grace_seconds
-
-
-def top_owner(view: View, pod: Pod) -> str:
-    """Return the top-level owner, such as ``deployment default/web``, or the pod itself if it has no owner."""
-    namespace, owner = pod.metadata.namespace or "", ""
-    obj: Object = pod
-    for _ in range(_MAX_OWNER_DEPTH):
-        reference = controller_of(obj)
-        if reference is None:
-            break
-        owner = affected_object(reference.kind, namespace, reference.name)
-        stored = view.stored(reference.kind, namespace, reference.name)
-        if stored is None:
-            break
-        obj = stored.obj
-    return owner or f"pod {namespace}/{pod.metadata.name}"
 
 
 def _events(view: View) -> Mapping[str, Sequence[Event]]:

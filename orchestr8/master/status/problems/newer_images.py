@@ -14,7 +14,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.names import InvalidImageName, complete, normalize
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.state import cluster_settings
-from orchestr8.master.status.problems.cluster import top_owner
+from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 

@@ -9,11 +9,13 @@ import datetime as dt
 import re
 from collections.abc import Iterator, Sequence
 
+import msgspec
+
 from orchestr8.api.core.events import Event
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
 from orchestr8.errors import says_disk_is_full
-from orchestr8.problems import Problem
+from orchestr8.problems import FAILURE, LogSource, Problem
 
 NODE_NOT_READY = "NodeNotReady"
 _CRASH_LOOP = "CrashLoopBackOff"
@@ -51,7 +53,8 @@ def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime) -> Problem |
     ready = find_condition(pod, "Ready")
     if ready is not None and ready.reason == NODE_NOT_READY:
         remedy = f"orchestr8 describe node {pod.spec.node_name}"
-        return _new_problem(pod, NODE_NOT_READY, f"its node {pod.spec.node_name} is not responding", remedy)
+        cause = f"its node {pod.spec.node_name} is not responding"
+        return msgspec.structs.replace(_new_problem(pod, NODE_NOT_READY, cause, remedy), severity=FAILURE)
     problem = next(filter(None, (_container_problem(pod, each, now) for each in _containers(pod))), None)
     if problem is not None:
         return problem
@@ -111,6 +114,7 @@ def _exit_problem(
     pod: Pod, status: ContainerStatus, terminated: ContainerStateTerminated, reason: str, *, lasting: bool = False
 ) -> Problem:
     container = status.name
+    log = LogSource(pod.metadata.name, container, previous=reason == _CRASH_LOOP)
     logs = f"orchestr8 logs {_pod_arguments(pod, container)}" + (" --previous" if reason == _CRASH_LOOP else "")
     if terminated.reason == "StartError":
         message = terminated.message or "the runtime gave no reason"
@@ -118,7 +122,7 @@ def _exit_problem(
         return _new_problem(pod, reason, f"container {container} failed to start: {message}", remedy, lasting=lasting)
     if terminated.reason == "OOMKilled":
         cause, remedy = "exceeded its memory limit (OOMKilled)", f"raise resources.limits.memory, or see {logs}"
-        return _new_problem(pod, reason, f"container {container} {cause}", remedy, lasting=lasting)
+        return _new_problem(pod, reason, f"container {container} {cause}", remedy, lasting=lasting, log=log)
     if reason == _CRASH_LOOP:
         restarts = f"{status.restart_count} restart{'' if status.restart_count == 1 else 's'}"
         summary = f"keeps crashing (exit code {terminated.exit_code}, {restarts})"
@@ -126,7 +130,7 @@ def _exit_problem(
         summary = f"exited with code {terminated.exit_code}"
     output = f": {terminated.message.strip()}" if terminated.message else ""
     cause = f"container {container} {summary}{output}"
-    return _new_problem(pod, reason, cause, logs, lasting=lasting)
+    return _new_problem(pod, reason, cause, logs, lasting=lasting, log=log)
 
 
 def _setup_problem(pod: Pod, events: Sequence[Event], now: dt.datetime) -> Problem | None:
@@ -180,12 +184,21 @@ def _suggest_remedy(pod: Pod, reason: str, message: str) -> str:
 
 
 def _new_problem(
-    pod: Pod, reason: str, cause: str, remedy: str, *, lasting: bool = False, since: dt.datetime | None = None
+    pod: Pod,
+    reason: str,
+    cause: str,
+    remedy: str,
+    *,
+    lasting: bool = False,
+    since: dt.datetime | None = None,
+    log: LogSource | None = None,
 ) -> Problem:
     ready = find_condition(pod, "Ready")
     since = since or (ready.last_transition_time if ready is not None else pod.metadata.creation_timestamp)
     hurts = f"pod {pod.metadata.namespace}/{pod.metadata.name}"
-    return Problem(reason=reason, cause=cause, hurts=hurts, remedy=remedy, since=since, pods=1, lasting=lasting)
+    return Problem(
+        reason=reason, cause=cause, hurts=hurts, remedy=remedy, since=since, pods=1, lasting=lasting, log=log
+    )
 
 
 def _pod_arguments(pod: Pod, container: str = "") -> str:

@@ -187,7 +187,7 @@ def expiring_certificates(view: View, now: dt.datetime) -> Iterator[Problem]:
             recreate = (
                 f"orchestr8 create secret tls {name} -n {namespace} --cert=FILE --key=FILE --dry-run=client -o yaml"
             )
-            yield Problem(
+            problem = Problem(
                 reason="IngressCertificateEnds",
                 cause=f"the Ingress certificate {'expired' if not_after < now else 'expires'} on {not_after:%Y-%m-%d}",
                 hurts=f"secret {secret_name}",
@@ -195,3 +195,4 @@ def expiring_certificates(view: View, now: dt.datetime) -> Iterator[Problem]:
                 since=not_after if not_after < now else None,
                 lasting=True,
             )
+            yield problem.as_outage() if not_after < now else problem

@@ -19,6 +19,7 @@ from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.status.problems.outages import mark_outages
 from orchestr8.problems import Problem, affected_object
 from orchestr8.store.view import View
 
@@ -28,7 +29,11 @@ _WAITS_FOR_ITS_POD = ("WaitForFirstConsumer", "WaitForPodScheduled")
 _LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 
 
-def stuck_rollouts(view: View, now: dt.datetime) -> Iterator[Problem]:
+def stuck_rollouts(view: View, now: dt.datetime) -> list[Problem]:
+    return mark_outages(view, _stuck_rollouts(view), now)
+
+
+def _stuck_rollouts(view: View) -> Iterator[Problem]:
     for deployment in view.list(Deployment):
         progressing = find_condition(deployment, "Progressing")
         if progressing is not None and progressing.reason == "ProgressDeadlineExceeded":
@@ -72,8 +77,12 @@ def _last_failures(view: View) -> list[tuple[Job, Any]]:
     return [(job, find_condition(job, "Failed")) for job in last.values() if has_condition(job, "Failed")]
 
 
-def rejected_pods(view: View, now: dt.datetime) -> Iterator[Problem]:
-    """Yield the workloads whose pods cannot be created, because a quota or another admission rule rejects them."""
+def rejected_pods(view: View, now: dt.datetime) -> list[Problem]:
+    """Return the workloads whose pods cannot be created, because a quota or another admission rule rejects them."""
+    return mark_outages(view, _rejected_pods(view), now)
+
+
+def _rejected_pods(view: View) -> Iterator[Problem]:
     for replica_set in view.list(ReplicaSet):
         failure = find_condition(replica_set, "ReplicaFailure")
         if failure is not None and failure.status == "True":

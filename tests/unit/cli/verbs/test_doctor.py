@@ -50,7 +50,11 @@ def test_exit_code_reflects_the_worst_problem(cli, api, problems, exit_code, cel
     assert sum(line.startswith("CHECK") for line in lines) == 2, "seven hosts are too wide for one table"
     assert all(f"{each.severity}: {each.text()}" in lines for each in problems)
     in_json = cli("doctor --all --json")
-    named = [as_json(each) | {"id": each.id, "subject": as_json(each.subject)} for each in report.problems]
+    named = [
+        as_json(each)
+        | {"id": each.id, "subject": as_json(each.subject), "summary": each.summary, "details": each.details}
+        for each in report.problems
+    ]
     assert (in_json.exit_code, json.loads(in_json.stdout)) == (exit_code, as_json(report) | {"problems": named})
 
 

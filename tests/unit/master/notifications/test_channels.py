@@ -46,7 +46,6 @@ LOUD = "```\n<!channel> @everyone <@U1> [x](https://example.org) \x1b[2J\u202e\r
         (HOOK | {"to": "ops@example.org"}, "to: not allowed"),
         (HOOK | {"severty": "failure"}, "severty: unknown key"),
         (HOOK | {"severity": "all"}, "severity: must be warning or failure"),
-        (HOOK | {"severity": "failure"}, "severity: not allowed"),
         (HOOK | {"namespaces": "bank"}, "namespaces: not allowed"),
         (HOOK | {"ca.crt": "KEY"}, "ca.crt: must contain PEM certificates"),
         (MAIL | {"to": "ops"}, "to: must be 1 to 20"),
