@@ -11,6 +11,7 @@ import click
 
 from orchestr8 import errors
 from orchestr8.cli.display import suggested_commands
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.errors import Invalid, NotFound, Orchestr8Error
 from orchestr8.util.terminal_text import styled
 
@@ -70,9 +71,9 @@ class Failure(click.ClickException):
         self.exit_code = exit_code  # type: ignore[misc]
 
     def show(self, file: IO[Any] | None = None) -> None:
-        click.echo(styled("error: ", "red", "bold") + self.message, err=True, file=file)
+        echo(self.message, err=True, label=styled("error: ", "red", "bold"))
         if self.hint:
-            click.echo(styled("next:  ", "cyan") + self.hint, err=True, file=file)
+            echo(self.hint, err=True, label=styled("next:  ", "cyan"))
 
 
 def failure(error: Orchestr8Error, *, where: str = "", api_hints: bool = True) -> Failure:

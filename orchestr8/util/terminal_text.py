@@ -12,6 +12,7 @@ import io
 import os
 import re
 import sys
+import unicodedata
 from typing import BinaryIO, TextIO
 
 _NUMBER = int.from_bytes(os.urandom(4), "big") | 1 << 32
@@ -39,8 +40,13 @@ def sanitized(text: str) -> str:
 
 
 def visible_length(text: str) -> int:
-    """Return the number of characters without our own colours."""
-    return len(_OWN_SEQUENCE.sub("", text))
+    """Return the number of columns that the text occupies on a terminal."""
+    plain = _OWN_SEQUENCE.sub("", text)
+    if plain.isascii():
+        return len(plain)
+    return sum(
+        2 if unicodedata.east_asian_width(each) in "WF" else 1 for each in plain if not unicodedata.combining(each)
+    )
 
 
 def styled(text: str, *styles: str) -> str:
@@ -90,7 +96,9 @@ def _guarded(stream: TextIO) -> TextIO:
 
 
 class _Guard(io.BufferedIOBase):
-    """Filters the output of a text stream to its terminal."""
+    """Filters the output of a text stream to its terminal, and erases a progress line before any other output."""
+
+    _shows_progress = False  # shared, because stdout and stderr write to the same screen
 
     def __init__(self, terminal: BinaryIO, encoding: str) -> None:
         self.terminal = terminal
@@ -102,6 +110,12 @@ class _Guard(io.BufferedIOBase):
         return len(data)
 
     def show(self, text: str) -> None:
+        if not text:
+            return
+        is_update = text.startswith(WIPED_LINE)
+        if _Guard._shows_progress and not is_update:
+            text = WIPED_LINE + text
+        _Guard._shows_progress = is_update and text != WIPED_LINE
         shown = _OVERLONG_WORD.sub(_truncate, sanitized(text)).replace(_MARK, "\x1b[")
         self.terminal.write(shown.encode(self.encoding, errors="replace"))
 

@@ -16,6 +16,8 @@ from typing import Any
 
 import click
 
+from orchestr8.cli.display.problem_list import print_problem
+from orchestr8.cli.display.wrapping import DEFAULT_WIDTH, echo, terminal_width, truncate
 from orchestr8.util.terminal_text import WIPED_LINE, sanitized, styled
 
 _GAP = "   "
@@ -123,7 +125,7 @@ def print_difference(before: str, after: str, before_name: str, after_name: str)
 
 def print_warnings(texts: Iterable[str]) -> None:
     for text in texts:
-        click.echo(styled("warning: ", "yellow", "bold") + sanitized(text), err=True)
+        print_problem("warning", text)
 
 
 def age_of(timestamp: str) -> str:
@@ -174,16 +176,18 @@ class ProgressLine:
 
     def print_line(self, text: str, *, err: bool = False) -> None:
         """Print a permanent line above the progress line."""
-        if self._terminal and self._shown:
-            click.echo(WIPED_LINE, err=True, nl=False)
-        click.echo(text, err=err)
+        echo(text, err=err)
 
     def update(self, text: str) -> None:
         waited = time.monotonic() - self._since
         if waited < self._DELAY_SECONDS:
             return
         if self._terminal:
-            click.echo(f"{WIPED_LINE}  {text}  {int(waited)} s", err=True, nl=False)
+            # Only one row can be erased, so the line must not wrap. Some terminals wrap at the last column.
+            clock = f"  {int(waited)} s"
+            room = (terminal_width(err=True) or DEFAULT_WIDTH) - len(clock) - 1
+            line = truncate("  " + " ".join(sanitized(text).split()), room)
+            click.echo(f"{WIPED_LINE}{line}{clock}", err=True, nl=False)
             self._shown = text
         elif text != self._shown:
             click.echo(f"  {text}", err=True)

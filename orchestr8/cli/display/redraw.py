@@ -8,7 +8,7 @@ import shutil
 import sys
 import time
 from collections.abc import Callable
-from typing import NoReturn
+from typing import NoReturn, TextIO
 
 import click
 
@@ -18,21 +18,24 @@ _PAUSE_SECONDS = 1.0
 
 
 class _Recording(io.StringIO):
-    """A buffer for captured output, which keeps colours if the real output is a terminal."""
+    """A buffer for captured output, which is coloured and wrapped if the real output is a terminal."""
 
-    def __init__(self, for_terminal: bool) -> None:
+    def __init__(self, real: TextIO) -> None:
         super().__init__()
-        self._for_terminal = for_terminal
+        self._real = real
 
     def isatty(self) -> bool:
-        return self._for_terminal
+        return self._real.isatty()
+
+    def fileno(self) -> int:
+        return self._real.fileno()
 
 
 def redraw_forever(show: Callable[[], None]) -> NoReturn:
     """Call ``show`` every second until it raises or the user interrupts. Its stderr is captured too."""
     on_terminal, shown = sys.stdout.isatty(), ""
     while True:
-        recording = _Recording(on_terminal)
+        recording = _Recording(sys.stdout)
         with contextlib.redirect_stdout(recording), contextlib.redirect_stderr(recording):
             show()
         text = recording.getvalue()

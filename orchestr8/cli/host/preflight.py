@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import datetime as dt
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from pathlib import Path
 
 import click
 
 from orchestr8.cli.display.output import format_count
+from orchestr8.cli.display.problem_list import print_problems
 from orchestr8.cli.failures import CHECK_FAILED, Failure
 from orchestr8.config import MasterSection, WorkerSection
 from orchestr8.doctor.host import check_host
 from orchestr8.doctor.model import problems_of
-from orchestr8.problems import FAILURE, Problem
+from orchestr8.problems import FAILURE
 from orchestr8.util.names import host_name
-from orchestr8.util.terminal_text import sanitized, styled
 
 
 def run_preflight_checks(roles: Collection[str], *, name: str = "", data_dir: Path | None = None) -> None:
@@ -38,9 +37,3 @@ def run_preflight_checks(roles: Collection[str], *, name: str = "", data_dir: Pa
         )
     passed = sum(not each.problems for each in checks)
     click.echo(f"checked this host: {format_count(passed, 'check')} passed", err=True)
-
-
-def print_problems(problems: Iterable[Problem], now: dt.datetime | None = None, *, err: bool = True) -> None:
-    for each in problems:
-        label = styled(f"{each.severity}: ", "red" if each.severity == FAILURE else "yellow", "bold")
-        click.echo(label + sanitized(each.text(now)), err=err)

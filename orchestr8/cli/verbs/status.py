@@ -80,7 +80,7 @@ def _is_partial(response: dict[str, Any]) -> bool:
 def _show_visible_problems(response: dict[str, Any]) -> None:
     import msgspec  # imported late: the full status does not need these
 
-    from orchestr8.cli.host.preflight import print_problems
+    from orchestr8.cli.display.problem_list import print_problems
     from orchestr8.problems import Problem, shown
 
     found = format_count(response["total"], "problem") if response["total"] else "no problems"
