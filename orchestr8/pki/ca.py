@@ -78,7 +78,7 @@ def create(now: dt.datetime, *, is_successor: bool = False) -> Authority:
         .not_valid_before(now - BACKDATED)
         .not_valid_after(now + CA_LIFE)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_CA_USAGE, critical=True)
+        .add_extension(CA_USAGE, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
@@ -186,7 +186,7 @@ def certificate_from_pem(pem: bytes) -> x509.Certificate:
         raise CorruptState(f"this is not a certificate in PEM: {error}") from error
 
 
-_CA_USAGE = x509.KeyUsage(
+CA_USAGE = x509.KeyUsage(
     digital_signature=True,  # bearer tokens are signed with the same key
     key_cert_sign=True,
     crl_sign=True,

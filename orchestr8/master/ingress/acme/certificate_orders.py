@@ -8,9 +8,10 @@ annotated for cert-manager are left to it. An order leaves out wildcards, which 
 from __future__ import annotations
 
 import datetime as dt
+import hashlib
 import zlib
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Iterable, Iterator
+from typing import Any, Literal
 
 import msgspec
 
@@ -35,6 +36,9 @@ from orchestr8.store.view import View
 
 HOSTS_ANNOTATION = "orchestr8.io/acme-hosts"
 RENEW_AT_ANNOTATION = "orchestr8.io/acme-renew-at"
+CA_ID_ANNOTATION = "orchestr8.io/ingress-ca"
+DIGEST_ANNOTATION = "orchestr8.io/ingress-ca-certificate"  # detects that a user has replaced the certificate
+_ANNOTATIONS = (names.MADE_BY_ACME, HOSTS_ANNOTATION, RENEW_AT_ANNOTATION, CA_ID_ANNOTATION, DIGEST_ANNOTATION)
 _CERT_MANAGER_ISSUERS = ("cert-manager.io/issuer", "cert-manager.io/cluster-issuer")
 _HOSTS_MAX = 100  # public CAs' limit per certificate
 _RENEW_AFTER = 2 / 3  # fraction of the certificate's lifetime
@@ -61,16 +65,23 @@ class CertificateOrder(msgspec.Struct, frozen=True, kw_only=True):
 
 def due_orders(view: View, settings: AcmeSettings, now: dt.datetime) -> list[CertificateOrder]:
     """Return the due orders, at most one per Secret: Ingresses first, oldest first, then listeners."""
+    requested = (*ingress_orders(view, summaries.served(view)), *_listener_orders(view)) if settings.directory else ()
+    return [order for order in one_per_secret(requested) if _is_due(view, order, settings, now)]
+
+
+def one_per_secret(requested: Iterable[CertificateOrder]) -> list[CertificateOrder]:
     orders: dict[str, CertificateOrder] = {}
-    for order in (*_ingress_orders(view), *_listener_orders(view)) if settings.directory else ():
+    for order in requested:
         if len(order.hosts) <= _HOSTS_MAX:
             orders.setdefault(order.name, order)
-    return [order for order in orders.values() if _is_due(view, order, settings, now)]
+    return list(orders.values())
 
 
-def _ingress_orders(view: View) -> Iterator[CertificateOrder]:
-    served = summaries.served(view) if cluster_settings(view).spec.ingress.enabled else []
-    owned, claims = summaries.host_owners(served), hosts(view)
+def ingress_orders(view: View, served: Iterable[summaries.IngressSummary]) -> Iterator[CertificateOrder]:
+    """Yield the orders of these Ingresses, except for hosts that belong to another namespace."""
+    if not cluster_settings(view).spec.ingress.enabled:
+        return
+    owned, claims = summaries.host_owners(summaries.served(view)), hosts(view)
     for ingress in (each.ingress for each in served if each.ingress.spec.tls and not each.is_canary):
         namespace = ingress.metadata.namespace
         for tls in () if _is_for_cert_manager(view, ingress) else ingress.spec.tls:
@@ -121,9 +132,27 @@ def certificate_secret(
         HOSTS_ANNOTATION: ",".join(order.hosts),
         RENEW_AT_ANNOTATION: renew_at.isoformat(),
     }
-    meta = existing.metadata if existing is not None else ObjectMeta(name=order.secret, namespace=order.namespace)
-    meta = msgspec.structs.replace(meta, annotations={**meta.annotations, **annotations})
+    meta = secret_metadata(order, existing, annotations)
     return Secret(metadata=meta, type=TLS_SECRET, data={"tls.crt": chain, "tls.key": key})
+
+
+def secret_metadata(order: CertificateOrder, existing: Secret | None, annotations: dict[str, str]) -> ObjectMeta:
+    """Return the Secret's metadata, with these annotations instead of those of the previous certificate."""
+    meta = existing.metadata if existing is not None else ObjectMeta(name=order.secret, namespace=order.namespace)
+    kept = {key: value for key, value in meta.annotations.items() if key not in _ANNOTATIONS}
+    return msgspec.structs.replace(meta, annotations=kept | annotations)
+
+
+def chain_digest(chain: bytes) -> str:
+    return hashlib.sha256(chain).hexdigest()
+
+
+def issuer_of(secret: Secret) -> Literal["acme", "cluster", "user"]:
+    """Return where the Secret's certificate came from. A user's certificate is never replaced."""
+    annotations = secret.metadata.annotations
+    if names.MADE_BY_ACME in annotations:
+        return "acme"
+    return "cluster" if annotations.get(DIGEST_ANNOTATION) == chain_digest(secret.data.get("tls.crt", b"")) else "user"
 
 
 def renewal_time(valid_from: dt.datetime, valid_until: dt.datetime) -> dt.datetime:
@@ -154,7 +183,7 @@ def _is_due(view: View, order: CertificateOrder, settings: AcmeSettings, now: dt
         return True
     annotations = secret.metadata.annotations
     if names.MADE_BY_ACME not in annotations:
-        return False
+        return issuer_of(secret) == "cluster"
     if annotations[names.MADE_BY_ACME] != settings.directory or annotations.get(HOSTS_ANNOTATION) != ",".join(
         order.hosts
     ):

@@ -3,6 +3,8 @@
 Challenge responses are written to a ConfigMap, which the controllers distribute to every proxy. The CA is asked to
 validate only after every address serves them. The certificate is stored in a Secret, so all nodes serve it and it
 survives the loss of any of them. If the CA provides renewal information, it is polled, because the CA may revoke early.
+
+While ACME is not configured, the cluster signs certificates itself (cluster_ca.py).
 """
 
 from __future__ import annotations
@@ -19,11 +21,21 @@ import trio
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, AcmeSettings, IngressSettings
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.errors import CorruptState, DeadlineExceeded, Expired, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import (
+    AlreadyExists,
+    CorruptState,
+    DeadlineExceeded,
+    Expired,
+    NotFound,
+    Orchestr8Error,
+    Unavailable,
+)
+from orchestr8.master.controllers.loop import warm_up
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.acme import backoff, certificate_orders
+from orchestr8.master.ingress.acme import backoff, certificate_orders, cluster_ca
 from orchestr8.master.ingress.acme.client import AcmeClient, AcmeError, ExternalAccount, WebClient
+from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.gateway import objects
 from orchestr8.master.ingress.proxy import pods
 from orchestr8.master.ingress.proxy.frontends import CHALLENGE_PATH
@@ -115,6 +127,8 @@ class _Issuer:
                 await trio.sleep(_SETTLE_SECONDS)
             self._changed = trio.Event()
             settings = self._settings()
+            if settings.enabled and not settings.acme.directory:
+                await self._sign_due_certificates()
             if not settings.acme.directory or not self._is_enabled():
                 continue
             orders = certificate_orders.due_orders(self._store.view(), settings.acme, self._clock.now())
@@ -124,6 +138,26 @@ class _Issuer:
             for order in orders:
                 await self._process(order, settings.acme)
             await self._refresh_renewal_windows(settings.acme)
+
+    async def _sign_due_certificates(self) -> None:
+        await warm_up(summaries.warm_caches, self._store.view(), self._clock)
+        for order in cluster_ca.requested_orders(self._store.view()):
+            await trio.lowlevel.checkpoint()
+            try:
+                await self._sign_if_due(order)
+            except Orchestr8Error as error:  # retried at the next check
+                message = f"{', '.join(order.hosts)}: {error.message}"
+                await self._record_event(order, "Warning", "CertificateFailed", message)
+
+    async def _sign_if_due(self, order: certificate_orders.CertificateOrder) -> None:
+        if self._store.view().get(Secret, names.NAMESPACE, names.CA_SEED) is None:
+            await self._write(Create(cluster_ca.new_seed_secret()))
+        view, now = self._store.view(), self._clock.now()
+        if view.stored(*order.subject) is not None and cluster_ca.is_due(view, order, now):
+            secret, exists = cluster_ca.signed_secret(view, order, now), view.get(Secret, order.namespace, order.secret)
+            await self._write(Update(secret) if exists else Create(secret))
+            message = f"Obtained a certificate for {', '.join(order.hosts)} from the cluster's CA"
+            await self._record_event(order, "Normal", "CertificateObtained", message)
 
     async def _detect_dns_changes(self) -> None:
         if trio.current_time() >= self._looked_up_at + _CHECK_SECONDS:
@@ -195,6 +229,8 @@ class _Issuer:
                 await self._store_challenges({})
         valid_from, valid_until = validity(chain)
         existing = self._store.view().get(Secret, order.namespace, order.secret)
+        if existing is not None and certificate_orders.issuer_of(existing) == "user":
+            raise AlreadyExists(f"secret {order.name} received another certificate during the order, which is kept")
         renew_at = certificate_orders.renewal_time(valid_from, valid_until)
         secret = certificate_orders.certificate_secret(order, existing, directory, chain, key, renew_at)
         await self._write(Update(secret) if existing is not None else Create(secret))

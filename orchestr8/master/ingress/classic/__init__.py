@@ -6,13 +6,15 @@ This module defines the names of the objects, labels and annotations involved.
 from __future__ import annotations
 
 from orchestr8.api.well_known import PROXY_LABEL
+from orchestr8.manifests.application import INGRESS_CLASS, REDIRECT_TO_HTTPS
 
 CONTROLLER = "orchestr8.io/ingress"  # spec.controller of the IngressClasses that we serve
-CLASS = "orchestr8"  # the IngressClass that is created when Ingress is enabled
+CLASS = INGRESS_CLASS  # the IngressClass that is created when Ingress is enabled
 NAMESPACE = "kube-system"
 LEGACY_CONFIG = "orchestr8-ingress"  # Secret: the configuration of the Caddy proxies that earlier releases ran
 CHALLENGES = "orchestr8-ingress-challenges"  # ConfigMap: token -> key authorization (RFC 8555, 8.3)
 ACCOUNT = "orchestr8-acme-account"  # Secret: the ACME account key
+CA_SEED = "orchestr8-ingress-ca"  # Secret: the seed of the CAs that are used without ACME
 POD_LABEL = PROXY_LABEL
 MADE_BY_ACME = "orchestr8.io/acme"  # Secret annotation: the directory URL of the ACME server
-REDIRECT = "ingress.orchestr8.io/redirect-to-https"  # Ingress annotation, enabled by "true"
+REDIRECT = REDIRECT_TO_HTTPS

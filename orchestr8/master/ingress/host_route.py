@@ -1,0 +1,96 @@
+"""Report how a host name is served for a namespace, for `deploy`, `certificate ingress-ca` and the dashboard.
+
+    GET /orchestr8/v1/ingress-hosts/NAMESPACE/HOST
+
+The Ingress need not exist yet. Permission to list Ingresses is enough, because the response contains no key.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+
+import msgspec
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.cluster.ingress_settings import HTTPS_PORT
+from orchestr8.api.core.configuration import Secret
+from orchestr8.api.network.ingress import GROUP
+from orchestr8.errors import NotFound
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import Response, json_response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.controllers.loop import warm_up
+from orchestr8.master.ingress.acme import certificate_orders, cluster_ca
+from orchestr8.master.ingress.classic import controller, summaries
+from orchestr8.master.ingress.gateway.hosts import hosts
+from orchestr8.master.ingress.proxy import pods
+from orchestr8.master.ingress.routes.certificates import read_certificate
+from orchestr8.master.state.cluster_settings import cluster_settings
+from orchestr8.pki.ca import split_bundle
+from orchestr8.pki.user_certificates import host_names
+from orchestr8.store.view import View
+
+
+class HostReport(msgspec.Struct, kw_only=True, rename="camel"):
+    """The state of one host name, as one namespace sees it."""
+
+    enabled: bool  # whether Ingresses are served at all
+    acme: bool
+    url: str
+    taken: bool  # by another namespace, or by a Gateway
+    addresses: tuple[str, ...] = ()  # of the ready proxies
+    problems: dict[str, tuple[str, ...]] = {}  # by the name of each Ingress that has this host
+    issuer: str = ""  # cluster, acme or user; "" until there is a certificate for the host
+    certificate: str = ""
+    ca: str = ""  # only if the issuer is the cluster
+    ca_hosts: tuple[str, ...] = ()  # the names for which that CA can sign
+
+
+async def answer(deps: ApiDeps, call: Call) -> Response:
+    if call.request.method != "GET" or len(call.rest) != 2 or not all(call.rest):
+        raise NotFound(NO_SUCH_RESOURCE)
+    namespace, host = call.rest
+    call.require(Attributes("list", GROUP, "ingresses", namespace=namespace))
+    await warm_up(controller.warm_caches, deps.store.view(), deps.clock)
+    return json_response(host_report(deps.store.view(), namespace, host.lower(), deps.clock.now()))
+
+
+def host_report(view: View, namespace: str, host: str, now: dt.datetime) -> HostReport:
+    settings, claims = cluster_settings(view).spec.ingress, hosts(view)
+    naming = [each for each in summaries.served(view) if host in each.claimed]
+    is_foreign = summaries.host_owners(naming).get(host, namespace) != namespace
+    report = HostReport(
+        enabled=bool(settings.enabled),
+        acme=bool(settings.acme.directory),
+        url=f"https://{host}" + ("" if settings.https_port in (None, HTTPS_PORT) else f":{settings.https_port}"),
+        taken=is_foreign or host in claims.won or claims.older_claim(host, namespace, None) is not None,
+    )
+    own = [each for each in naming if each.ingress.metadata.namespace == namespace]
+    if not own or not report.enabled or report.taken:
+        return report
+    proxies, problems = pods.proxies(view, pods.node_proxies(settings)), controller.problems(view)
+    report.addresses = controller.node_addresses(controller.chosen_nodes(view), proxies)
+    report.problems = {each.ingress.metadata.name: problems.get(each.name, ()) for each in own}
+    names = [tls.secret_name or "" for each in own for tls in each.ingress.spec.tls if host in tls.hosts]
+    if names and (secret := view.get(Secret, namespace, names[0])) is not None:
+        _add_certificate(report, view, secret, host, now)
+    return report
+
+
+def _add_certificate(report: HostReport, view: View, secret: Secret, host: str, now: dt.datetime) -> None:
+    namespace, name, issuer = secret.metadata.namespace, secret.metadata.name, certificate_orders.issuer_of(secret)
+    found = read_certificate(view, namespace, name)
+    if isinstance(found, str):
+        return
+    if {host, f"*.{host.partition('.')[2]}"}.isdisjoint(host_names(found.chain)):
+        if issuer == "user":  # otherwise it is about to be replaced
+            problem = f"secret {namespace}/{name} is not valid for {host}: replace or delete it"
+            report.problems = {ingress: (*texts, problem) for ingress, texts in report.problems.items()}
+        return
+    report.issuer, report.certificate = issuer, split_bundle(found.chain.encode())[0].decode()
+    for order in cluster_ca.requested_orders(view, namespace) if issuer == "cluster" else ():
+        if order.secret == name and (authority := cluster_ca.find_ca(view, order)) is not None:
+            # The namespace's editors can replace ca.crt, so it is returned only after verification.
+            report.ca = authority.authority(now, secret.data.get("ca.crt", b"")).certificate_pem.decode()
+            report.ca_hosts = order.hosts
