@@ -31,10 +31,12 @@ interface TableOptions {
   columns: Column[];
   /** Returns the identity of a row. The default is its UID. */
   key?(row: ApiObject): unknown;
-  /** The text to show if there are no rows. */
-  empty?: string;
+  /** The content to show if there are no rows. */
+  empty?: unknown;
   /** Whether to show a filter box. */
   filter?: boolean;
+  /** On a phone, show each row in two lines, without labels and without the columns of class "secondary". */
+  compact?: boolean;
 }
 
 /** The pods whose logs are shown. Without `pod`, `workload` and `selector`, it is the whole namespace. */

@@ -9,12 +9,13 @@ const READ_SECONDS = 30;
  */
 export async function certificatesOf(page, owner, list) {
   let all = [];
+  /** @type {ApiObject | null} Null if the request failed. */
   let dates = {};
   async function read() {
     const before = JSON.stringify(dates);
     dates = await api
       .get(`/orchestr8/v1/${owner}-certificates/${encodeURIComponent(page.namespace)}`)
-      .catch(() => ({}));
+      .catch(() => null);
     if (JSON.stringify(dates) !== before) list.show(all.map((each) => ({ ...each })));
   }
   await page.every(READ_SECONDS, read);
@@ -25,14 +26,16 @@ export async function certificatesOf(page, owner, list) {
       return items;
     },
     line: (namespace, secret, hosts) => [
-      secret ? stateOf(dates[`${namespace}/${secret}`]) : status("idle", "no Secret set"),
+      secret ? stateOf(dates, `${namespace}/${secret}`) : status("idle", "no Secret set"),
       h("div", { class: "muted" }, `${hosts.join(", ")}${secret ? `, in Secret ${secret}` : ""}`),
     ],
   };
 }
 
 /** Returns the status of a certificate. One in the last tenth of its lifetime is overdue for renewal. */
-function stateOf(dates) {
+function stateOf(all, key) {
+  if (!all) return status("unknown", "unknown");
+  const dates = all[key];
   if (dates === undefined) return status("unknown", "loading");
   if (!dates) return status("bad", "no certificate");
   const [from, until] = [Date.parse(dates.validFrom), Date.parse(dates.validUntil)];

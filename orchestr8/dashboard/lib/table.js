@@ -5,6 +5,7 @@ import { fill, h } from "./dom.js";
 const ROWS_DRAWN = 200;
 const CELLS_DRAWN = 500; // a cell has about two elements, and a page should have at most 1,500
 const SPARE_ROWS = 8;
+const SHORT_TEXT = 22; // longer cells may break within a word, so that they cannot widen the table
 const order = new Intl.Collator("en", { numeric: true });
 
 /**
@@ -12,8 +13,16 @@ const order = new Intl.Collator("en", { numeric: true });
  * column is {title, cell(row), text(row), sort(row), class}; `text` and `sort` default to the cell's text.
  * @param {TableOptions} options
  */
-export function table({ label, columns, key = (row) => row.metadata?.uid, empty = "Nothing here.", filter = true }) {
+export function table({
+  label,
+  columns,
+  key = (row) => row.metadata?.uid,
+  empty = "Nothing here.",
+  filter = true,
+  compact,
+}) {
   let rows = [];
+  let isLoading = true;
   let shown = [];
   let drawn = new Map();
   /** @type {number | null} */
@@ -54,7 +63,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
   const scroller = h("div", { class: "scroller", onscroll: () => isLong() && draw(), onkeydown: jump }, grid);
   const nothing = h("p", { class: "empty" });
   const toolbar = h("div", { class: "toolbar" }, search, count);
-  const root = h("div", { class: "table" }, filter && toolbar, scroller, nothing);
+  const root = h("div", { class: compact ? "table compact" : "table" }, filter && toolbar, scroller, nothing);
   const [above, below] = [0, 1].map(() => h("tr", { class: "spacer", "aria-hidden": "true" }));
   new ResizeObserver(() => isLong() && requestAnimationFrame(draw)).observe(scroller);
 
@@ -71,7 +80,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
       shown.sort((one, other) => direction * compare(value(one), value(other)));
     }
     fill(count, words.length ? `${shown.length} of ${rows.length}` : `${rows.length} in total`);
-    fill(nothing, !shown.length && (rows.length ? "Nothing matches the filter." : empty));
+    fill(nothing, !shown.length && (rows.length ? "Nothing matches the filter." : isLoading ? "Loading…" : empty));
     [toolbar.hidden, scroller.hidden, nothing.hidden] = [!rows.length && !words.length, !shown.length, !!shown.length];
     grid.ariaRowCount = String(shown.length + 1);
     scroller.classList.toggle("long", isLong());
@@ -120,6 +129,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
           line,
           columns.map((each) => cellOf(each, row)),
         );
+      if (isLong()) for (const cell of line.querySelectorAll(".long-text")) cell.title ||= cell.textContent;
       line.ariaRowIndex = first + index + 2;
       drawn.set(id, { line, row });
       return line;
@@ -132,6 +142,7 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
   /** @param {ApiObject[]} given */
   const show = (given) => {
     rows = given;
+    isLoading = false;
     select();
   };
   select();
@@ -139,7 +150,9 @@ export function table({ label, columns, key = (row) => row.metadata?.uid, empty 
 }
 
 function cellOf(column, row) {
-  return h("td", { class: column.class, "data-label": column.title }, h("div", column.cell(row)));
+  const content = h("div", column.cell(row));
+  if (column.title && content.textContent.length > SHORT_TEXT) content.className = "long-text";
+  return h("td", { class: column.class, "data-label": column.title }, content);
 }
 
 function textOf(column, row) {

@@ -15,8 +15,12 @@ const COLUMNS = [
   { title: "User", cell: ({ user, by }) => (by ? `${by} as ${user}` : user) },
   { title: "Verb", cell: ({ verb, dryRun }) => [verb, dryRun && [" ", h("span", { class: "badge" }, "dry run")]] },
   { title: "Object", cell: objectOf },
-  { title: "Result", cell: ({ code }) => status(code < 400 ? "ok" : code < 500 ? "warn" : "bad", resultOf(code)) },
-  { title: "From", cell: ({ address, master }) => h("span", { class: "muted" }, `${address}\u00a0at\u00a0${master}`) },
+  {
+    title: "Result",
+    class: "state",
+    cell: ({ code }) => status(code < 400 ? "ok" : code < 500 ? "warn" : "bad", resultOf(code)),
+  },
+  { title: "From", cell: ({ address, master }) => h("span", { class: "muted" }, `${address} via ${master}`) },
 ];
 
 /** @param {Page} page */
@@ -41,6 +45,7 @@ export default async function (page) {
     columns: COLUMNS,
     key: ({ id }) => id,
     filter: false,
+    compact: true,
     empty: "No matching requests.",
   });
   const missing = h("div", { class: "stack" });

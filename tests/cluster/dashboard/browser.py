@@ -18,6 +18,7 @@ SCREENSHOTS = TMP / "screenshots"
 HOSTILE = "<img src=x onerror=alert(1)></td><b>\x1b[31m\x07\u202egnp.exe"
 HOSTILE_SHOWN = r"<img src=x onerror=alert(1)></td><b>\u001b[31m\u0007\u202egnp.exe"
 WIDE, NARROW = {"width": 1280, "height": 800}, {"width": 320, "height": 640}
+DESKTOP, PHONE = {"width": 1440, "height": 900}, {"width": 390, "height": 844}
 
 _AXE_FILE = TMP / "axe.min.js"
 _AXE_PACKAGE = "https://registry.npmjs.org/axe-core/-/axe-core-4.14.1.tgz"
@@ -33,6 +34,8 @@ _RUN_AXE = """async (runOnly) => {
 }"""
 _REPORT_VIOLATIONS = """addEventListener("securitypolicyviolation", (event) =>
   console.error(`the content security policy refused: ${event.violatedDirective} ${event.blockedURI}`));"""
+_OVERFLOWING_TABLES = """() => [...document.querySelectorAll("main .scroller")]
+  .filter((each) => each.scrollWidth > each.clientWidth + 1).map((each) => each.firstChild.ariaLabel)"""
 _NETWORK_ERRORS = ("Failed to load resource", "WebSocket connection to")
 
 expect.set_options(timeout=_WAIT_MS)
@@ -116,7 +119,7 @@ class Tab:
         self.page.locator("main h1").wait_for()
 
     def accessibility_faults(self) -> list[str]:
-        """Return axe-core's violations (A and AA; light, dark and forced colours) and any overflow at 320 px."""
+        """Return axe-core's violations (A and AA; light, dark and forced colours) and any horizontal overflow."""
         page, faults = self.page, []
         if not page.evaluate("'axe' in window"):
             page.evaluate(_axe())
@@ -130,7 +133,11 @@ class Tab:
         with self.narrow():
             if (width := page.evaluate("document.documentElement.scrollWidth")) > NARROW["width"]:
                 faults.append(f"at 320 px the page is {width} px wide")
-        return faults
+        return faults + [f"at 1440 px the table {name} overflows" for name in self.overflowing_tables()]
+
+    def overflowing_tables(self) -> list[str]:
+        with self.resized(DESKTOP):
+            return self.page.evaluate(_OVERFLOWING_TABLES)
 
     def faults_of_frames(self) -> list[str]:
         """Return axe-core's violations in the page's frames, which it does not check by default."""
@@ -142,9 +149,12 @@ class Tab:
         faults = self.accessibility_faults()
         assert not faults, "\n".join(faults)
 
+    def narrow(self) -> AbstractContextManager[None]:
+        return self.resized(NARROW)
+
     @contextmanager
-    def narrow(self) -> Iterator[None]:
-        self.page.set_viewport_size(NARROW)
+    def resized(self, size: dict[str, int]) -> Iterator[None]:
+        self.page.set_viewport_size(size)
         yield
         self.page.set_viewport_size(WIDE)
 

@@ -32,7 +32,8 @@ PLANT_FAULTS = """async () => {
   const { h } = await import("/ui/lib/ui.js");
   const refused = new Promise((done) => addEventListener("securitypolicyviolation", () => setTimeout(done)));
   const wide = h("p", { style: { color: "black", width: "400px" } }, "dark on dark");
-  document.querySelector("main").append(h("input"), wide, h("style", "p {}"));
+  const table = h("div", { class: "scroller" }, h("table", { style: { width: "2000px" } }));
+  document.querySelector("main").append(h("input"), wide, table, h("style", "p {}"));
   await refused;
 }"""
 
@@ -41,7 +42,7 @@ def test_page_checks_detect_injected_violations(cluster, visit):
     tab = visit("viewer")
     tab.page.evaluate(PLANT_FAULTS)
     faults = " ".join(tab.accessibility_faults())
-    assert all(each in faults for each in ("light: label:", "dark: color-contrast:", "at 320 px"))
+    assert all(each in faults for each in ("light: label:", "dark: color-contrast:", "at 320 px", "at 1440 px"))
     assert any("the content security policy refused: style-src" in each for each in tab.errors)
     tab.errors.clear()
 
