@@ -1,11 +1,14 @@
 // Draws the resource usage of a node or pod over time: sparklines for lists, and graphs with a table alternative.
 // A null value means unknown. It leaves a gap and is never drawn as zero.
 
-import { api, bytes, fill, h, isPaused, svg } from "../lib/ui.js";
+import { api, bytes, empty, fill, h, isPaused, svg } from "../lib/ui.js";
 
 const REFRESH_MS = 20_000;
 const RANGES = { 60: "1 hour", 360: "6 hours", 1440: "24 hours" };
 const TABLE_ROWS = 12;
+const DAY_MINUTES = 1440;
+const MAX_POINTS = 30_000; // per request, across all pods of a workload
+const POD_SERIES = { cpuCores: null, memoryBytes: null };
 const HEIGHT = 100;
 const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "short" });
 const DAY_AND_CLOCK = new Intl.DateTimeFormat("en-GB", { weekday: "short", hour: "2-digit", minute: "2-digit" });
@@ -31,18 +34,49 @@ export function sparkline(values, top, label) {
   });
 }
 
-export function podUsage({ namespace, name, signal }) {
-  const path = `namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(name)}`;
-  return usageGraphs(path, { cpuCores: null, memoryBytes: null }, signal);
+const readUsage = async (path, signal) => (await api.get(`/orchestr8/v1/usage/${path}`, { signal })).items;
+
+export function nodeUsage({ name, capacities, signal }) {
+  return usageGraphs(async () => (await readUsage(`nodes/${encodeURIComponent(name)}`, signal))[0], capacities, signal);
 }
 
-/** Returns a self-refreshing graph for each series in `capacities`. `path` selects one item of the usage API. */
-export function usageGraphs(path, capacities, signal) {
-  const graphs = h("div", { class: "graphs" });
+export function podUsage({ namespace, name, signal }) {
+  const path = `namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(name)}`;
+  return usageGraphs(async () => (await readUsage(path, signal))[0], POD_SERIES, signal);
+}
+
+/** Returns graphs of the total usage of the pods that match `selector`. With many pods, they cover less than a day. */
+export function workloadUsage({ namespace, selector, countPods, signal }) {
+  const read = async () => {
+    const minutes = Math.min(DAY_MINUTES, TABLE_ROWS * Math.ceil(MAX_POINTS / TABLE_ROWS / countPods()));
+    const query = new URLSearchParams({ labelSelector: selector, minutes: String(minutes) });
+    return sumUsage(await readUsage(`namespaces/${encodeURIComponent(namespace)}/pods?${query}`, signal));
+  };
+  return usageGraphs(read, POD_SERIES, signal);
+}
+
+function sumUsage(items) {
+  const measured = items.filter((item) => !item.unknown);
+  if (!measured.length) return { unknown: items[0]?.unknown ?? "there are no pods" };
+  const [{ start, cpuCores }] = measured;
+  // Nodes can respond in different minutes, so the series are aligned by their start.
+  const total = (name) =>
+    cpuCores.map((_, minute) => {
+      const values = known(measured.map((item) => item[name][minute + (start - item.start) / 60] ?? null));
+      return values.length ? sum(values) : null;
+    });
+  const share = measured.length < items.length ? `${measured.length} of the` : "all";
+  const note = `Total for ${share} ${items.length} pods`;
+  return { start, cpuCores: total("cpuCores"), memoryBytes: total("memoryBytes"), note: items.length > 1 && note };
+}
+
+/** Returns a self-refreshing graph for each series in `capacities`. `read` resolves to one item of the usage API. */
+function usageGraphs(read, capacities, signal) {
+  const graphs = h("div", { class: "graphs" }, empty("Loading…"));
   const numbers = h("div", { class: "scroller" });
   const why = h("span", { class: "muted" });
-  let minutes = 1440;
-  let item = { unknown: "" };
+  let minutes = DAY_MINUTES;
+  let item;
   const buttons = Object.entries(RANGES).map(([value, text]) => {
     const onclick = () => {
       minutes = Number(value);
@@ -52,6 +86,7 @@ export function usageGraphs(path, capacities, signal) {
   });
   const draw = () => {
     for (const button of buttons) button.ariaPressed = String(Number(button.value) === minutes);
+    if (!item) return;
     // If there is less data than the selected range, it still fills the width, and the axis shows where it starts.
     const all = item.cpuCores ?? [];
     const measuredMinutes = all.length - all.findIndex((value) => value !== null);
@@ -68,15 +103,12 @@ export function usageGraphs(path, capacities, signal) {
       shown.map((series) => graph(series, timeOf)),
     );
     fill(numbers, asTable(shown, count, timeOf));
-    fill(why, item.unknown && `Unknown: ${item.unknown}`);
+    fill(why, item.unknown ? `Unknown: ${item.unknown}` : item.note);
   };
   const refresh = async (isFirst) => {
     if (signal.aborted) return;
     if (isFirst || !(document.hidden || isPaused())) {
-      item = await api.get(`/orchestr8/v1/usage/${path}`, { signal }).then(
-        ({ items }) => items[0],
-        (error) => ({ unknown: error.message }),
-      );
+      item = await read().catch((error) => ({ unknown: error.message }));
       draw();
     }
     setTimeout(refresh, REFRESH_MS);
@@ -169,6 +201,10 @@ function known(values) {
   return values.filter((value) => value !== null);
 }
 
+function sum(values) {
+  return values.reduce((total, value) => total + value, 0);
+}
+
 function mean(values) {
-  return values.reduce((sum, value) => sum + value, 0) / values.length;
+  return sum(values) / values.length;
 }

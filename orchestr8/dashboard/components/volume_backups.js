@@ -1,10 +1,11 @@
-// The Storage page's sections about each claim's backups and about the nodes' trash.
+// Shows each claim's backups and the nodes' trash.
 
 import { age, api, bytes, command, duration, fill, h, may, notice, quote, section, status, table } from "../lib/ui.js";
 import { muted, textColumn } from "./object_parts.js";
+import { ADMINISTRATOR, backupButtons, restoreButton, VOLUMES } from "./volume_actions.js";
 
 const TRASH = "/orchestr8/v1/trash";
-const EVERYTHING = { verb: "*", group: "*", resource: "*" }; // only administrators may list the trash
+const REFRESH_SECONDS = 30; // each request contacts every node
 /** @type {Record<string, [tone: string, word: string]>} */
 const STATES = {
   Ok: ["ok", "Up to date"],
@@ -18,29 +19,47 @@ const STATES = {
 };
 
 const claimName = ({ namespace, claim }) => `${namespace}/${claim}`;
-const restoreCommand = (row, source) =>
-  command(`orchestr8 volume restore ${quote(row.claim)} -n ${quote(row.namespace)} --from ${quote(source)}`);
 const detail = (text) => text && h("div", { class: "muted" }, text);
 
+export const isManaged = (volume) => volume.phase === "Bound" && volume.backup?.state in STATES;
+
+/** @param {ApiObject} volume */
+export const backupState = ({ backup }) => [status(...STATES[backup.state]), detail(backup.error)];
+
 /**
- * Returns the `sections`, and `show(answer)`, which renders a response of the volume list or its `error`.
+ * Calls `draw({volumes, error})` periodically, and returns a function that refreshes immediately. It does not wait for
+ * the first response, which an unresponsive node delays by seconds.
  * @param {Page} page
  */
-export async function backupSections(page, seconds) {
+export function pollVolumes(page, draw) {
+  const refresh = async () =>
+    draw(await api.get(VOLUMES, { signal: page.signal }).catch((error) => ({ volumes: [], error })));
+  page.every(REFRESH_SECONDS, refresh);
+  return refresh;
+}
+
+/**
+ * Resolves to the Storage page's Backups and Trash sections. `onVolumes` receives each new list of volumes.
+ * @param {Page} page
+ */
+export async function backupSections(page, onVolumes) {
   const inScope = ({ namespace }) => !page.namespace || namespace === page.namespace;
-  const [backups, advice] = [backupTable(), h("div", { class: "stack" })];
+  const trash = (await may(ADMINISTRATOR)) ? trashList(page, inScope) : null;
+  const refresh = () => Promise.all([refreshVolumes(), trash?.refresh()]);
+  const [backups, advice] = [backupTable(refresh), h("div", { class: "stack" })];
   const box = h("div", { class: "stack" }, muted("Loading…"));
   const show = ({ volumes, error }) => {
+    onVolumes(volumes);
     if (error) return fill(box, notice("warn", `The backups cannot be listed: ${error.message}`));
     if (volumes.length && !volumes.some((each) => each.backup))
       return fill(box, notice("warn", "The leader is too old to back up volumes: run orchestr8 upgrade."));
-    const rows = volumes.filter((each) => each.phase === "Bound" && each.backup?.state in STATES && inScope(each));
+    const rows = volumes.filter((each) => isManaged(each) && inScope(each));
     backups.show(rows);
     fill(advice, rows.some((each) => each.backup.state === "NoTarget") && noTarget());
     if (!box.contains(backups)) fill(box, advice, backups);
   };
-  const trash = (await may(EVERYTHING)) && section("Trash", trashList(page, seconds, inScope));
-  return { show, sections: [section("Backups", box), trash] };
+  const refreshVolumes = pollVolumes(page, show);
+  return [section("Backups", box), trash && section("Trash", trash)];
 }
 
 const noTarget = () => [
@@ -48,7 +67,7 @@ const noTarget = () => [
   command("orchestr8 backup target set 's3://BUCKET/PREFIX?endpoint=URL' --secret SECRET"),
 ];
 
-function lastBackup({ backup: { last } }) {
+export function lastBackup({ backup: { last } }) {
   if (!last) return muted("none");
   return [age(last.at), " ago", detail(`${last.isLiveCopy ? "live copy" : "snapshot"}, ${bytes(last.sizeBytes ?? 0)}`)];
 }
@@ -56,7 +75,7 @@ function lastBackup({ backup: { last } }) {
 const trialRestore = ({ backup: { verified } }) =>
   verified ? [verified.error ? "failed " : "passed ", age(verified.at), " ago"] : muted("none");
 
-const backupTable = () =>
+const backupTable = (refresh) =>
   table({
     label: "Backups",
     key: (row) => row.volume,
@@ -64,14 +83,14 @@ const backupTable = () =>
     columns: [
       textColumn("Claim", claimName),
       textColumn("Class", (row) => row.storageClass),
-      { title: "State", cell: ({ backup }) => [status(...STATES[backup.state]), detail(backup.error)] },
+      { title: "State", cell: backupState },
       { title: "Last backup", cell: lastBackup, sort: ({ backup }) => backup.last?.at ?? "" },
       { title: "Trial restore", cell: trialRestore },
-      { title: "Restore", cell: (row) => row.backup.last && restoreCommand(row, "latest") },
+      { title: "", cell: (row) => backupButtons(row, refresh) },
     ],
   });
 
-function trashList(page, seconds, inScope) {
+function trashList(page, inScope) {
   const notices = h("div", { class: "stack" }, muted("Loading…"));
   const list = table({
     label: "Trash",
@@ -83,11 +102,10 @@ function trashList(page, seconds, inScope) {
       { title: "Reason", cell: ({ entry }) => [`${entry.origin.reason} `, age(entry.trashedAt), " ago"] },
       textColumn("Size", (item) => bytes(item.sizeBytes)),
       textColumn("Kept for", (item) => (item.isPinned ? "its snapshots" : duration(item.remainingSeconds))),
-      { title: "Restore", cell: ({ entry }) => entry.origin.claim && undoCommand(entry) },
+      { title: "Restore", cell: ({ entry }) => entry.origin.claim && undoControl(entry, refresh) },
     ],
   });
-  // Not awaited, because an unresponsive node delays the response.
-  page.every(seconds, async () => {
+  async function refresh() {
     try {
       const { items, problems } = await api.get(TRASH, { signal: page.signal });
       list.show(items.filter(({ entry }) => inScope(entry.origin)));
@@ -96,11 +114,12 @@ function trashList(page, seconds, inScope) {
     } catch (error) {
       fill(notices, notice("warn", `The trash cannot be listed: ${error.message}`));
     }
-  });
-  return notices;
+  }
+  page.every(REFRESH_SECONDS, refresh); // not awaited, because an unresponsive node delays the response
+  return Object.assign(notices, { refresh });
 }
 
-const undoCommand = ({ id, origin }) =>
+const undoControl = ({ id, origin, trashedAt }, refresh) =>
   origin.reason === "deleted"
     ? command(`orchestr8 revert pvc/${quote(origin.claim)} -n ${quote(origin.namespace)}`)
-    : restoreCommand(origin, id);
+    : restoreButton(origin, async () => [{ id, at: trashedAt, note: "in the trash" }], refresh);

@@ -1,4 +1,4 @@
-// Shows one workload: its rollout, pods, revisions and timeline.
+// Shows one workload: its URLs, ports, rollout, variables, volumes, usage, pods, revisions and timeline.
 import {
   age,
   api,
@@ -32,6 +32,8 @@ import {
   textColumn,
   timelineOf,
 } from "./object_parts.js";
+import { workloadUsage } from "./usage_graph.js";
+import { accessView } from "./workload_access.js";
 import {
   deleteButton,
   diffButton,
@@ -46,13 +48,17 @@ import {
   conditionOf,
   controllerOf,
   countsOf,
+  failingFirst,
   imagesOf,
+  podState,
   ROLLING_KINDS,
   SCALABLE_KINDS,
   selectorOf,
   WORKLOAD_KINDS,
   workloadState,
 } from "./workload_state.js";
+import { variableList } from "./workload_variables.js";
+import { volumesView } from "./workload_volumes.js";
 
 const REVISIONS_SECONDS = 10; // only updates the healthy durations; workload changes also trigger a refresh
 
@@ -69,6 +75,9 @@ export default async function (page) {
   const summary = h("div", { class: "stack" });
   const labels = h("div");
   const revisions = rolls && revisionList(page, reference);
+  const variables = h("div", { class: "stack variables", tabindex: 0, role: "region", "aria-label": "Variables" });
+  const [access, volumes] = await Promise.all([accessView(page, namespace), volumesView(page, namespace)]);
+  let pods = [];
   let workload;
   let drawnUid;
   await page.liveObject(kind, namespace, name, (object) => {
@@ -77,6 +86,11 @@ export default async function (page) {
     if (object && object.metadata.uid !== drawnUid) return redrawPage();
     if (revisions && object && versionOf(object) !== versionOf(workload) && workload) revisions.refresh();
     if (workload && !object) return redrawPage(); // remove its buttons and revisions too
+    if (object && (!workload || object.metadata.generation !== workload.metadata.generation)) {
+      access.show(object, pods);
+      fill(variables, variableList(object));
+      volumes.showWorkload(object);
+    }
     workload = object;
     fill(summary, object ? summaryOf(object) : goneNotice(kind, namespace, name));
     fill(labels, object && labelFacts(object));
@@ -91,22 +105,36 @@ export default async function (page) {
     editButton(reference),
     deleteButton(reference),
   );
+  const onPods = (items) => {
+    pods = items;
+    access.show(workload, pods);
+    return failingFirst(pods, podState);
+  };
   const [problems, children] = await Promise.all([
     problemsOf(
       page,
       (subject) => subject.kind === lowerKind && subject.namespace === namespace && subject.name === name,
     ),
-    kind === "CronJob" ? jobsOf(page, workload) : podsOf(page, workload),
+    kind === "CronJob" ? jobsOf(page, workload) : podsOf(page, workload, onPods),
     revisions && page.every(REVISIONS_SECONDS, revisions.refresh),
   ]);
   const state = section(rolls ? "Rollout" : kind, summary);
-  const overview = [
-    h("div", { class: "grid" }, state, section("Labels and annotations", labels)),
+  const usage = { namespace, selector: selectorOf(workload), countPods: () => pods.length, signal: page.signal };
+  const overview = () => [
+    h(
+      "div",
+      { class: "grid" },
+      h("div", { class: "stack" }, section("Access", access), section("Variables", variables)),
+      state,
+    ),
+    section("Volumes", volumes),
+    kind !== "CronJob" && section("Usage", workloadUsage(usage)),
     children,
     revisions && section("Revisions", revisions.element),
+    section("Labels and annotations", labels),
   ];
   const all = [
-    { label: "Overview", draw: () => overview },
+    { label: "Overview", draw: overview },
     { label: "Timeline", draw: () => timelineOf(page, reference) },
   ];
   return [problems, tabs(all, page)];
@@ -162,10 +190,10 @@ function cronJobFacts({ spec, status = {} }) {
   ];
 }
 
-async function podsOf(page, workload) {
+async function podsOf(page, workload, rowsOf) {
   const { namespace } = workload.metadata;
   const listPath = `${path("Pod", namespace)}?labelSelector=${encodeURIComponent(selectorOf(workload))}`;
-  return section("Pods", await listOrReason(page, listPath, podTable(namespace, { filter: false })));
+  return section("Pods", await listOrReason(page, listPath, podTable(namespace, { filter: false }), rowsOf));
 }
 
 async function jobsOf(page, { metadata: { namespace, uid } }) {
@@ -211,8 +239,10 @@ function revisionList(page, workload) {
       revisions.sort((a, b) => b.number - a.number);
       rows = new Map(revisions.map((row) => [JSON.stringify(row), rows.get(JSON.stringify(row)) ?? row]));
       list.show([...rows.values()]);
+      list.hidden = false;
       fill(refusal);
     } catch (error) {
+      list.hidden = !rows.size;
       if (!page.signal.aborted) fill(refusal, failure(error));
     }
   }

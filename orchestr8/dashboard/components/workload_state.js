@@ -10,6 +10,7 @@ const OPERATORS = {
   Exists: (key) => key,
   DoesNotExist: (key) => `!${key}`,
 };
+const URGENCY = { bad: 2, warn: 1, unknown: 1 };
 const STARTING = /^(Pending|ContainerCreating|PodInitializing|Terminating|Init:\d+\/\d+)$/;
 
 export const controllerOf = (object) => object.metadata.ownerReferences?.find((owner) => owner.controller);
@@ -18,9 +19,23 @@ export const conditionOf = (object, type) => object.status?.conditions?.find((ea
 
 const holds = (object, type) => conditionOf(object, type)?.status === "True";
 
-export function imagesOf({ spec }) {
-  const podSpec = (spec.jobTemplate?.spec ?? spec).template?.spec ?? spec;
-  return (podSpec.containers ?? []).map((container) => container.image ?? "");
+/** Returns a workload's pod template, or the pod itself. */
+export const templateOf = (object) => (object.spec.jobTemplate ?? object).spec.template ?? object;
+
+export const allContainers = ({ spec }) => [...spec.containers, ...(spec.initContainers ?? [])];
+
+export const imagesOf = (object) => (templateOf(object).spec.containers ?? []).map((each) => each.image ?? "");
+
+/** Returns whether a Service selects a pod or pod template of its namespace. */
+export function selects(service, pod) {
+  const pairs = Object.entries(service.spec.selector ?? {});
+  return pairs.length > 0 && pairs.every(([key, value]) => pod.metadata?.labels?.[key] === value);
+}
+
+/** Returns the objects with the worst state first, and otherwise in the given order. */
+export function failingFirst(objects, stateOf) {
+  const groups = Map.groupBy(objects, (each) => URGENCY[stateOf(each).tone] ?? 0);
+  return [...groups].sort(([a], [b]) => b - a).flatMap(([, group]) => group);
 }
 
 /**

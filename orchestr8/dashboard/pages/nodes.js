@@ -5,12 +5,13 @@ import { editButton, podTable, problemsOf } from "../components/object_parts.js"
 import { podGrid } from "../components/pod_grid.js";
 import { quantity } from "../components/quantity.js";
 import { timeline } from "../components/timeline.js";
-import { cores, SERIES, sparkline, usageGraphs } from "../components/usage_graph.js";
+import { cores, nodeUsage, SERIES, sparkline } from "../components/usage_graph.js";
 import {
   action,
   age,
   api,
   bytes,
+  empty,
   facts,
   failure,
   fill,
@@ -37,10 +38,12 @@ export default function (page) {
 
 async function allNodes(page) {
   page.command("orchestr8 top nodes --history");
+  page.actions(h("a", { class: "button primary", href: href("add-node") }, "Add a node"));
   let nodes = [];
   let pods = null;
   let days = new Map();
-  let latest = new Map();
+  /** @type {Map<string, ApiObject> | null} */
+  let latest = null;
   const columns = [
     {
       title: "Name",
@@ -63,10 +66,17 @@ async function allNodes(page) {
     key: ({ node }) => node.metadata.uid,
     empty: "No node has joined yet.",
   });
-  const grid = h("div", { class: "stack" });
+  const grid = h("div", { class: "stack" }, empty("Loading…"));
   const refusal = h("div");
   const drawList = () =>
-    list.show(nodes.map((node) => ({ node, day: days.get(node.metadata.name), now: latest.get(node.metadata.name) })));
+    list.show(
+      nodes.map((node) => ({
+        node,
+        day: days.get(node.metadata.name),
+        now: latest?.get(node.metadata.name),
+        isLoading: !latest,
+      })),
+    );
   const drawGrid = () => {
     const names = (some) => some.map(({ metadata }) => metadata.name);
     if (pods) fill(grid, podGrid(names(nodes), pods, new Set(names(nodes.filter(isSilent)))));
@@ -125,7 +135,7 @@ function usageCell(row, name) {
   const capacity = capacityOf(row.node, name);
   const words =
     share === null
-      ? h("span", { class: "muted", title: row.now?.unknown }, "unknown")
+      ? h("span", { class: "muted", title: row.now?.unknown }, row.isLoading ? "Loading…" : "unknown")
       : [h("b", `${Math.round(100 * share)} %`), h("small", { class: "muted" }, ` of ${format(capacity)}`)];
   return h(
     "div",
@@ -219,7 +229,7 @@ async function oneNode(page, name) {
     head,
     await problemsOf(page, (subject) => subject.kind === "node" && subject.name === name),
     draining,
-    section("Usage", usageGraphs(`nodes/${encodeURIComponent(name)}`, capacities, page.signal)),
+    section("Usage", nodeUsage({ name, capacities, signal: page.signal })),
     h("div", { class: "grid" }, section("Host", about), !namespace && section("Requested by its pods", requested)),
     podSection,
     section("Conditions", conditions),

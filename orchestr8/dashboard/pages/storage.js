@@ -13,11 +13,10 @@ import {
   stateColumn,
   textColumn,
 } from "../components/object_parts.js";
+import { VOLUMES } from "../components/volume_actions.js";
 import { backupSections } from "../components/volume_backups.js";
-import { api, bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
+import { bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
 
-const VOLUMES = "/orchestr8/v1/volumes";
-const USAGE_SECONDS = 30; // each request contacts every node
 const SELECTED_NODE = "volume.kubernetes.io/selected-node";
 const DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class";
 const TONES = { Bound: "ok", Available: "idle", Pending: "busy", Terminating: "busy", Released: "warn" };
@@ -55,19 +54,12 @@ export default async function (page) {
     page.live(path("Pod", namespace), keep("pods"), { optional: true }),
     page.live(claimEventsPath, keep("events"), { optional: true }),
   ]);
-  const backups = (await may({ verb: "get", path: VOLUMES })) && (await backupSections(page, USAGE_SECONDS));
-  if (backups) {
-    // Not awaited, because an unresponsive node delays the response by seconds.
-    page.every(USAGE_SECONDS, async () => {
-      const answer = await api.get(VOLUMES, { signal: page.signal }).catch((error) => ({ volumes: [], error }));
-      backups.show(answer);
-      keep("usage")(new Map(answer.volumes.map((each) => [each.volume, each.usedBytes])));
-    });
-  }
+  const keepUsage = (all) => keep("usage")(new Map(all.map((each) => [each.volume, each.usedBytes])));
+  const backups = (await may({ verb: "get", path: VOLUMES })) && (await backupSections(page, keepUsage));
   return [
     problems,
     section("Claims", claims),
-    ...(backups ? backups.sections : []),
+    backups,
     section("Volumes", volumes),
     section("Storage classes", classes),
   ];

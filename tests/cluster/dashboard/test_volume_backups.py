@@ -1,4 +1,4 @@
-"""Tests of the volume backups and the trash on the Problems and Storage pages, with a real S3 server."""
+"""Tests of backing up and restoring a volume in the dashboard, with a real S3 server."""
 
 from __future__ import annotations
 
@@ -7,16 +7,59 @@ import re
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
-from tests.cluster.dashboard.workload_pages import check_commands, row
+from tests.cluster.dashboard.workload_pages import button, check_commands, row
+from tests.cluster.manifests import container, deployment
 from tests.cluster.space import space
-from tests.cluster.volumes.objects import claim, ended, runs, secret, user, volume_of
+from tests.cluster.volumes.objects import claim, ended, inside, mount, of_claim, runs, secret, user, volume_of
+from tests.support.cli.pages import parsed
+
+PAGE = "workloads/ledger/deployment/books"
 
 
-def test_pages_show_backups_the_trash_and_restore_commands(cluster, visit, garage):
+def _run_in_books(cluster, here, script):
+    (pod,) = here.live_pods("books", 1, seconds=120)
+    return inside(cluster, here, pod["metadata"]["name"], script)
+
+
+def _open_restore_dialog(tab, table_row):
+    button(table_row, "Restore").click()
+    dialog = tab.page.get_by_role("dialog")
+    expect(dialog).to_contain_text(re.compile(r"moved to the trash.\s*These pods will restart: books-"), timeout=90_000)
+    return dialog
+
+
+def _confirm_restore(dialog):
+    parsed(dialog.locator(".command code").inner_text())
+    dialog.get_by_label("Type books to confirm").fill("books")
+    button(dialog, "Replace data").click()
+    expect(dialog).to_have_count(0, timeout=180_000)
+
+
+def _back_up_and_restore(cluster, here, tab):
+    _run_in_books(cluster, here, "echo balanced > /data/total")
+    tab.go(PAGE)
+    volume = row(tab, "Volumes", "Claim books")
+    button(volume, "Back up").click()
+    expect(volume).to_contain_text(re.compile("/data.*of 16MiUp to date.*ago"), timeout=180_000)
+    _run_in_books(cluster, here, "echo damaged > /data/total")
+
+    dialog = _open_restore_dialog(tab, volume)
+    button(dialog, "Replace data").click()
+    expect(dialog.get_by_role("alert")).to_have_text("Nothing was changed. Type books to confirm.")
+    tab.check_accessibility()
+    tab.screenshot("restore")
+    assert _run_in_books(cluster, here, "cat /data/total") == "damaged"
+    _confirm_restore(dialog)
+    assert _run_in_books(cluster, here, "cat /data/total") == "balanced"
+
+
+def test_volume_is_backed_up_restored_and_recovered_from_the_trash(cluster, visit, garage):
     with space(cluster.api, "ledger") as here:
         here.create(secret("keys", **garage.credentials), claim("books"), claim("drafts"))
-        here.create(user("books", "books"), user("drafts", "drafts"))
-        runs(here, "books")
+        main = container(volumeMounts=[mount("books", "/data")])
+        here.create(deployment("books", replicas=1, containers=[main], volumes=[of_claim("books")]))
+        here.create(user("drafts", "drafts"))
+        here.live_pods("books", 1)
         runs(here, "drafts")
         drafts = volume_of(here, "drafts")["metadata"]["name"]
         ended(here, "drafts")
@@ -28,7 +71,11 @@ def test_pages_show_backups_the_trash_and_restore_commands(cluster, visit, garag
 
         cluster.cli("backup", "target", "set", garage.address, "--secret=keys", "-n", here.name)
         try:
-            cluster.cli("volume", "backup", "books", "-n", here.name, timeout_seconds=180)
+            _back_up_and_restore(cluster, here, tab)
+            expect(button(visit("viewer", PAGE).page, "Restore")).to_have_attribute(
+                "title", re.compile("administrator")
+            )
+            tab.go("problems")
             expect(tiles).to_contain_text(re.compile("Volume backups[1-9]"))
             until(
                 "the deleted volume is gone",
@@ -37,9 +84,8 @@ def test_pages_show_backups_the_trash_and_restore_commands(cluster, visit, garag
                 seconds=60,
             )
             tab.go("storage?namespace=ledger")
-            restore = "orchestr8 volume restore books -n ledger --from latest"
             expect(row(tab, "Backups", "ledger/books")).to_contain_text(
-                re.compile(f"localUp to date.*live copy.*{restore}"), timeout=90_000
+                re.compile("localUp to date.*live copy.*Restore"), timeout=90_000
             )
             expect(row(tab, "Trash", "ledger/drafts")).to_contain_text(
                 re.compile("deleted.*orchestr8 revert pvc/drafts -n ledger"), timeout=90_000
@@ -47,5 +93,7 @@ def test_pages_show_backups_the_trash_and_restore_commands(cluster, visit, garag
             check_commands(tab, "storage?namespace=ledger")
             tab.check_accessibility()
             tab.screenshot("storage-backups")
+            _confirm_restore(_open_restore_dialog(tab, row(tab, "Trash", "ledger/books")))
+            assert _run_in_books(cluster, here, "cat /data/total") == "damaged"
         finally:
             cluster.cli("backup", "target", "remove")

@@ -1,4 +1,4 @@
-"""Locators and checks for the workload, pod, network and storage pages."""
+"""Objects, locators and checks for the workload, pod, network and storage pages."""
 
 from __future__ import annotations
 
@@ -9,6 +9,17 @@ from playwright.sync_api import expect
 from tests.support.cli.pages import page_of, parsed
 
 WRITERS = ("admin", "member")
+
+
+def ingress(name, host, **spec):
+    """Return an Ingress that routes a host to port 80 of the Service of the same name."""
+    path = {"path": "/", "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": 80}}}}
+    rules = [{"host": host, "http": {"paths": [path]}}]
+    return {"kind": "Ingress", "metadata": {"name": name}, "spec": {"rules": rules, **spec}}
+
+
+def secret_variable(name, secret, key):
+    return {"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}}
 
 
 def button(inside, name):

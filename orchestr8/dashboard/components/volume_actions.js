@@ -1,0 +1,129 @@
+// Backs up and restores a claim, with the same requests as `orchestr8 volume`.
+
+import { action, announce, api, bytes, command, dialog, failure, field, fill, h, notice, quote } from "../lib/ui.js";
+import { muted } from "./object_parts.js";
+
+export const VOLUMES = "/orchestr8/v1/volumes";
+export const ADMINISTRATOR = { verb: "*", group: "*", resource: "*" };
+const INTERRUPTED = "The restore was interrupted. If it had already replaced the data, the old data is in the trash.";
+const TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
+
+/**
+ * Runs a long operation on a claim (see master/volumes/progress.py), and resolves to its result.
+ * @param {ApiObject} target
+ * @param {string} verb
+ * @param {{body?: object, signal?: AbortSignal, report?: (text: string) => unknown}} options
+ */
+async function runOperation({ namespace, claim }, verb, { body, signal, report }) {
+  const address = `${VOLUMES}/${encodeURIComponent(namespace)}/${encodeURIComponent(claim)}/${verb}`;
+  const post = body && { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
+  for await (const line of api.lines(address, { ...post, signal })) {
+    const message = JSON.parse(line);
+    if (message.error) throw new Error(message.error.message);
+    if ("result" in message) return message.result;
+    report?.(message.step ?? `${bytes(message.bytes)}${message.total ? ` of ${bytes(message.total)}` : ""}`);
+  }
+  throw new Error("The master closed the connection before it finished. Check the volume before you try again.");
+}
+
+/** Returns the buttons for an entry of the volume list. `refresh` is called after a change. */
+export function backupButtons(volume, refresh) {
+  if (volume.backup.state === "NoTarget") return null;
+  const backUp = action("Back up", {
+    need: ADMINISTRATOR,
+    done: `${volume.claim} was backed up.`,
+    async run() {
+      const report = (text) => announce(`Backing up ${volume.claim}: ${text}`, "busy");
+      report("starting");
+      await runOperation(volume, "backups", { body: {}, report });
+      refresh();
+    },
+  });
+  const listBackups = async (signal) =>
+    (await runOperation(volume, "backups", { signal })).toReversed().map(({ id, at, sizeBytes, isEarlierVolume }) => ({
+      id,
+      at,
+      note: `${bytes(sizeBytes)}${isEarlierVolume ? ", from an earlier volume" : ""}`,
+    }));
+  return h("div", { class: "row buttons" }, backUp, restoreButton(volume, listBackups, refresh));
+}
+
+/** Returns a button that restores `target`, a {namespace, claim}. `listSources` resolves to [{id, at, note}]. */
+export function restoreButton(target, listSources, refresh) {
+  const run = async () => {
+    const isRestored = await askAndRestore(target, listSources);
+    refresh();
+    return isRestored;
+  };
+  return action("Restore", { need: ADMINISTRATOR, run, done: `${target.claim} was restored.` });
+}
+
+async function askAndRestore(target, listSources) {
+  const { namespace, claim } = target;
+  const closed = new AbortController();
+  const { signal } = closed;
+  const choice = h("select", { onchange: review });
+  const typed = h("input", { autocomplete: "off", autocapitalize: "none", spellcheck: false });
+  const preview = h("div", { class: "stack", "aria-live": "polite" }, muted("Loading…"));
+  const progress = h("div");
+  let plan;
+
+  async function review() {
+    const source = choice.value;
+    plan = null;
+    fill(preview, muted("Checking what will change…"));
+    const body = { source, dryRun: true };
+    const answer = await runOperation(target, "restore", { body, signal }).catch((error) => error);
+    if (source !== choice.value) return;
+    if (answer instanceof Error) return fill(preview, failure(answer));
+    plan = answer;
+    const equivalent = `orchestr8 volume restore ${quote(claim)} -n ${quote(namespace)} --from ${quote(source)}`;
+    fill(preview, consequences(claim, plan), command(equivalent));
+  }
+
+  async function run() {
+    if (!plan) throw new Error("Choose a backup, and wait until it has been checked.");
+    if (typed.value.trim() !== claim) throw new Error(`Nothing was changed. Type ${claim} to confirm.`);
+    const report = (text) => fill(progress, notice("busy", `Restoring: ${text}. Keep this dialog open.`));
+    choice.disabled = true;
+    report("starting");
+    try {
+      await runOperation(target, "restore", { body: { source: plan.source, node: plan.node }, signal, report });
+    } finally {
+      choice.disabled = false;
+      fill(progress);
+      if (signal.aborted) announce(INTERRUPTED, "warn");
+    }
+  }
+
+  function offer(sources) {
+    if (!sources.length) return fill(preview, notice("idle", `${claim} has no backups yet.`));
+    fill(
+      choice,
+      sources.map(({ id, at, note }) => h("option", { value: id }, `${TIME.format(new Date(at))} (${note})`)),
+    );
+    return review();
+  }
+
+  listSources(signal).then(offer, (error) => fill(preview, failure(error)));
+  const body = [field("Restore from", choice), preview, field(`Type ${claim} to confirm`, typed), progress];
+  const isRestored = await dialog({
+    title: `Restore ${namespace}/${claim}`,
+    body,
+    submit: "Replace data",
+    danger: true,
+    run,
+  });
+  closed.abort();
+  return isRestored;
+}
+
+function consequences(claim, { node, previousNode, pods, keepsData }) {
+  const sentences = [
+    `All data in ${claim} will be replaced.`,
+    previousNode && (keepsData ? "The current data will be moved to the trash." : "The current data will be lost."),
+    previousNode && previousNode !== node && `The volume will move from node ${previousNode} to ${node}.`,
+    pods.length > 0 && `These pods will restart: ${pods.join(", ")}.`,
+  ];
+  return notice(keepsData ? "warn" : "bad", sentences.filter(Boolean).join("\n"));
+}

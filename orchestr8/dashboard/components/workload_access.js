@@ -1,0 +1,97 @@
+// Shows how to reach a workload: its URLs and ports.
+
+import { api, facts, fill, h, may, objectLink, path, status } from "../lib/ui.js";
+import { servedKinds } from "./gateways.js";
+import { lines, muted } from "./object_parts.js";
+import { selects, templateOf } from "./workload_state.js";
+import { ingressUrls, routeUrls, serviceUrls } from "./workload_urls.js";
+
+/**
+ * Resolves to an element whose `show(workload, pods)` renders the URLs and ports.
+ * @param {Page} page
+ */
+export async function accessView(page, namespace) {
+  const box = h("div");
+  /** @type {Record<string, ApiObject[]>} */
+  const lists = { Service: [], Ingress: [], HTTPRoute: [], Gateway: [] };
+  const unreadable = new Set();
+  let template;
+  let nodeAddress;
+
+  function draw() {
+    if (!template) return;
+    const services = lists.Service.filter((service) => selects(service, template));
+    const names = services.map(({ metadata }) => metadata.name);
+    const urls = [
+      ...lists.Ingress.flatMap((ingress) => ingressUrls(ingress, names, proxy)),
+      ...lists.HTTPRoute.flatMap((route) => routeUrls(route, names, lists.Gateway)),
+      ...services.flatMap((service) => serviceUrls(service, nodeAddress)),
+    ];
+    const links = [...new Map(urls.map((each) => [each.url, each])).values()].map(urlLink);
+    const none = unreadable.size ? `unknown (cannot list: ${[...unreadable].join(", ")})` : "none";
+    fill(
+      box,
+      facts([
+        ["URL", links.length ? lines(links) : muted(none)],
+        ["Ports", lines([...services.flatMap(servicePorts), ...containerPorts(template, services)])],
+      ]),
+    );
+  }
+
+  function follow(kind, scope = namespace) {
+    const keep = (items, error) => {
+      lists[kind] = items;
+      if (error) unreadable.add(kind);
+      draw();
+    };
+    return page.live(path(kind, scope), keep, { optional: true });
+  }
+
+  async function followRoutes() {
+    if (!(await servedKinds(page.signal).catch(() => [])).includes("HTTPRoute")) return;
+    const scope = (await may({ verb: "list", kind: "Gateway" })) ? "" : namespace;
+    await Promise.all([follow("HTTPRoute"), follow("Gateway", scope)]);
+  }
+
+  const [proxy] = await Promise.all([readProxySettings(page), follow("Service"), follow("Ingress"), followRoutes()]);
+  const show = (workload, pods) => {
+    template = templateOf(workload);
+    nodeAddress = pods.find((pod) => pod.status?.hostIP)?.status.hostIP;
+    draw();
+  };
+  return Object.assign(box, { show });
+}
+
+/** Resolves to the built-in proxy's settings. If they cannot be read, the standard ports are assumed. */
+async function readProxySettings({ signal }) {
+  if (!(await may({ verb: "get", kind: "ClusterSettings", name: "cluster" }))) return {};
+  const settings = await api.get(path("ClusterSettings", "", "cluster"), { signal }).catch(() => null);
+  return settings?.spec?.ingress ?? {};
+}
+
+const urlLink = ({ url, isServed }) => [
+  url.includes("*") ? url : h("a", { class: "url", href: url, target: "_blank", rel: "noopener noreferrer" }, url),
+  !isServed && [" ", status("warn", "not served yet")],
+];
+
+/** @param {ApiObject} service */
+const servicePorts = ({ metadata: { namespace, name }, spec }) =>
+  (spec.ports ?? []).map(({ protocol, port, targetPort, nodePort }) => [
+    `${protocol} ${targetPort} through Service `,
+    objectLink("Service", namespace, name, `${name}:${port}`),
+    nodePort && `, node port ${nodePort}`,
+  ]);
+
+/** Returns the declared ports that the Services do not already describe. */
+function containerPorts(template, services) {
+  const targets = services.flatMap(({ spec }) => spec.ports ?? []).map((each) => `${each.protocol} ${each.targetPort}`);
+  return template.spec.containers
+    .flatMap((container) => container.ports ?? [])
+    .map(({ protocol = "TCP", containerPort, hostPort, name }) => ({
+      text: `${protocol} ${containerPort}`,
+      hostPort,
+      name,
+    }))
+    .filter(({ text, hostPort }) => hostPort || !targets.includes(text))
+    .map(({ text, hostPort, name }) => [text, name && ` (${name})`, hostPort && `, host port ${hostPort}`]);
+}

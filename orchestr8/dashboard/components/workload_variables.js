@@ -1,0 +1,41 @@
+// Shows a workload's environment variables. Secrets are named, but never fetched.
+
+import { facts, h, objectLink } from "../lib/ui.js";
+import { muted } from "./object_parts.js";
+import { allContainers, templateOf } from "./workload_state.js";
+
+// Compose files often put credentials directly in variables. They should not appear unasked on a shared screen.
+const SENSITIVE_NAME = /pass|pwd|secret|token|key|credential/i;
+const URL_WITH_PASSWORD = /:\/\/[^/@:]*:[^/@]+@/;
+
+export function variableList(workload) {
+  const { namespace } = workload.metadata;
+  const containers = allContainers(templateOf(workload));
+  const groups = containers
+    .filter(({ env, envFrom }) => env?.length || envFrom?.length)
+    .map(({ name, env = [], envFrom = [] }) => [
+      containers.length > 1 && h("h3", `Container ${name}`),
+      facts([
+        ...envFrom.map((each) => [
+          h("code", `${each.prefix ?? ""}*`),
+          reference(namespace, each.secretRef, each.configMapRef),
+        ]),
+        ...env.map((each) => [h("code", each.name), variableValue(namespace, each)]),
+      ]),
+    ]);
+  return groups.length ? groups : muted("No variables are set.");
+}
+
+function reference(namespace, secret, configMap) {
+  const [kind, { name, key }] = secret ? ["Secret", secret] : ["ConfigMap", configMap];
+  return muted([`from ${kind} `, objectLink(kind, namespace, name), key ? ` (key ${key})` : " (all keys)"]);
+}
+
+function variableValue(namespace, { name, value, valueFrom }) {
+  const { secretKeyRef, configMapKeyRef, fieldRef, resourceFieldRef, fileKeyRef } = valueFrom ?? {};
+  if (secretKeyRef || configMapKeyRef) return reference(namespace, secretKeyRef, configMapKeyRef);
+  if (valueFrom) return muted(`from ${fieldRef?.fieldPath ?? resourceFieldRef?.resource ?? fileKeyRef?.path}`);
+  if (!value) return muted("empty");
+  const isSensitive = SENSITIVE_NAME.test(name) || URL_WITH_PASSWORD.test(value);
+  return isSensitive ? h("details", h("summary", "Show value"), h("code", value)) : h("code", value);
+}

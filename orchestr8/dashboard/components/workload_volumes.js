@@ -1,0 +1,102 @@
+// Shows a workload's volumes, with the size and backups of each claim.
+
+import { bytes, h, href, may, objectLink, path, status, table } from "../lib/ui.js";
+import { lines, muted } from "./object_parts.js";
+import { backupButtons, VOLUMES } from "./volume_actions.js";
+import { backupState, isManaged, lastBackup, pollVolumes } from "./volume_backups.js";
+import { allContainers, templateOf } from "./workload_state.js";
+
+/**
+ * Resolves to a table whose `showWorkload(workload)` renders the volumes.
+ * @param {Page} page
+ */
+export async function volumesView(page, namespace) {
+  let workload;
+  /** @type {ApiObject[] | null} Null if the user may not list them. */
+  let claims = null;
+  let volumes = [];
+  let refresh;
+  const mayList = await may({ verb: "get", path: VOLUMES });
+  let unknown = mayList ? "Loading…" : "requires cluster-wide access";
+
+  function sizeCell(row) {
+    if (!row.claimName || !claims) return null;
+    if (!row.claim) return status("bad", "Claim not found");
+    const size = row.claim.status?.capacity?.storage;
+    if (!size) return status("busy", "Pending");
+    return Number.isFinite(row.volume?.usedBytes) ? `${bytes(row.volume.usedBytes)} of ${size}` : size;
+  }
+  const backupCell = ({ claimName, volume }) => (volume ? backupState(volume) : claimName && muted(unknown || "none"));
+  const list = table({
+    label: "Volumes",
+    filter: false,
+    key: (row) => row.claimName ?? row.name,
+    columns: [
+      { title: "Mounted at", cell: (row) => lines(row.paths.map((each) => h("code", each))) },
+      { title: "Source", cell: (row) => sourceOf(namespace, row) },
+      { title: "Size", cell: sizeCell },
+      { title: "Backups", cell: backupCell },
+      { title: "Last backup", cell: ({ volume }) => volume && lastBackup(volume) },
+      { title: "", cell: ({ volume }) => volume && (backupButtons(volume, refresh) ?? setUpLink()) },
+    ],
+  });
+
+  function draw() {
+    if (!workload) return;
+    const rows = volumesOf(workload, claims ?? []).map((row) => ({
+      ...row,
+      claim: claims?.find(({ metadata }) => metadata.name === row.claimName),
+      volume: volumes.find(({ claim }) => claim === row.claimName),
+    }));
+    // Listing the volumes contacts every node, so it is done only for workloads with claims.
+    if (mayList && rows.some((row) => row.claimName)) refresh ??= pollVolumes(page, onVolumes);
+    list.hidden = !rows.length;
+    list.show(rows);
+  }
+  function onVolumes(answer) {
+    volumes = answer.volumes.filter((each) => each.namespace === namespace && isManaged(each));
+    unknown = answer.error ? `unknown: ${answer.error.message}` : "";
+    draw();
+  }
+  function onClaims(items, error) {
+    claims = error ? null : items;
+    draw();
+  }
+  await page.live(path("PersistentVolumeClaim", namespace), onClaims, { optional: true });
+  const showWorkload = (newest) => {
+    workload = newest;
+    draw();
+  };
+  return Object.assign(list, { showWorkload });
+}
+
+const setUpLink = () => h("a", { class: "button", href: href("storage") }, "Set up backups");
+
+/** Returns the volumes of the pod template, and the claims that a StatefulSet has created for its replicas. */
+function volumesOf(workload, claims) {
+  const template = templateOf(workload);
+  const mounts = allContainers(template).flatMap((container) => container.volumeMounts ?? []);
+  const perReplica = (workload.spec.volumeClaimTemplates ?? []).flatMap(({ metadata: { name } }) =>
+    claims
+      .filter(({ metadata }) => metadata.name.match(/^(.*)-\d+$/)?.[1] === `${name}-${workload.metadata.name}`)
+      .map(({ metadata }) => ({ name, persistentVolumeClaim: { claimName: metadata.name } })),
+  );
+  return [...perReplica, ...(template.spec.volumes ?? [])].map(({ name, ...source }) => ({
+    name,
+    source,
+    claimName: source.persistentVolumeClaim?.claimName,
+    paths: [...new Set(mounts.filter((each) => each.name === name).map((each) => each.mountPath))],
+  }));
+}
+
+/**
+ * @param {string} namespace
+ * @param {ApiObject} row
+ */
+function sourceOf(namespace, { claimName, source }) {
+  if (claimName) return ["Claim ", objectLink("PersistentVolumeClaim", namespace, claimName)];
+  if (source.configMap) return ["ConfigMap ", objectLink("ConfigMap", namespace, source.configMap.name)];
+  if (source.secret) return ["Secret ", objectLink("Secret", namespace, source.secret.secretName)];
+  if (source.hostPath) return `Host path ${source.hostPath.path}`;
+  return source.emptyDir || source.ephemeral ? "Temporary, deleted with the pod" : Object.keys(source)[0];
+}
