@@ -3,7 +3,6 @@ import {
   action,
   age,
   facts,
-  fill,
   h,
   href,
   notice,
@@ -34,7 +33,7 @@ export const textColumn = (title, text, more) => ({ title, cell: text, text, ...
 
 export function stateColumn(stateOf) {
   const cell = (object) => status(stateOf(object).tone, stateOf(object).word);
-  return { title: "State", cell, text: (object) => stateOf(object).word };
+  return { title: "State", class: "state", cell, text: (object) => stateOf(object).word };
 }
 
 /**
@@ -71,6 +70,7 @@ const imageTag = (image) =>
 
 export const imagesColumn = {
   title: "Images",
+  class: "secondary",
   cell: (object) => lines(imagesOf(object).map(imageTag)),
   text: (object) => imagesOf(object).join(" "),
 };
@@ -87,13 +87,13 @@ export function podTable(namespace, { singleNode = false, ...options } = {}) {
     ...nameColumns(namespace),
     stateColumn(podState),
     textColumn("Ready", (pod) => `${ready(pod)}/${pod.spec.containers.length}`),
-    textColumn("Restarts", (pod) => String(restartsOf(pod)), { sort: restartsOf, class: "number" }),
+    textColumn("Restarts", (pod) => String(restartsOf(pod)), { sort: restartsOf, class: "number secondary" }),
     imagesColumn,
     !singleNode &&
       textColumn("Node", (pod) => pod.spec.nodeName ?? "none", { cell: (pod) => nodeLink(pod.spec.nodeName) }),
     ageColumn,
   ].filter(Boolean);
-  return table({ label: "Pods", columns, empty: "There are no pods.", ...options });
+  return table({ label: "Pods", columns, compact: true, empty: "There are no pods.", ...options });
 }
 
 /** @param {ApiObject} object */
@@ -112,12 +112,9 @@ export function labelFacts({ metadata }) {
 
 /** Returns an element that lists the problems whose subject `matches`. It is empty if there are none. */
 export async function problemsOf(page, matches) {
-  const box = h("div");
-  await page.problems(({ problems }) => {
-    const own = problems.filter(({ subject }) => matches(subject));
-    fill(box, own.length > 0 && problemList(own));
-  });
-  return box;
+  const list = problemList([]);
+  await page.problems(({ problems }) => list.show(problems.filter(({ subject }) => matches(subject))));
+  return list;
 }
 
 /** Keeps `list` filled from an API path. Returns an element with the list, or with the error if access is denied. */

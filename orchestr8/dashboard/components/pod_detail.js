@@ -180,6 +180,12 @@ function fetched(page, apiPath, draw) {
   return [box, refresh];
 }
 
+/** Updates a list of problems in place, so that it stays expanded, and returns it unless there is no problem. */
+function showProblem(cards, problem) {
+  cards.show(problem ? [problem] : []);
+  return problem && cards;
+}
+
 async function overviewTab(view) {
   const { page, namespace, name } = view;
   const [summary, labels] = [h("div"), h("div")];
@@ -196,7 +202,8 @@ async function overviewTab(view) {
       { title: "Resources", cell: amounts },
     ],
   });
-  const [problem, findProblem] = fetched(page, whyPath(view), (why) => why.problem && problemList([why.problem]));
+  const cards = problemList([]);
+  const [problem, findProblem] = fetched(page, whyPath(view), (why) => showProblem(cards, why.problem));
   let explained;
   const [{ podUsage }] = await Promise.all([
     import("./usage_graph.js"),
@@ -223,12 +230,13 @@ async function overviewTab(view) {
 }
 
 async function whyTab(view) {
-  const [box, refresh] = fetched(view.page, whyPath(view), explanation);
+  const cards = problemList([]);
+  const [box, refresh] = fetched(view.page, whyPath(view), (why) => explanation(why, cards));
   await view.page.every(WHY_SECONDS, () => (box.isConnected || !box.hasChildNodes()) && refresh());
   return h("div", { class: "stack" }, box, command(`orchestr8 why ${quote(view.name)} ${scopeOption(view.namespace)}`));
 }
 
-function explanation({ problem, explanation: { state, headline, nodes = [], hints = [], preemption } }) {
+function explanation({ problem, explanation: { state, headline, nodes = [], hints = [], preemption } }, cards) {
   const titles = [...new Set(nodes.flatMap((node) => node.cells.map((cell) => cell.column)))];
   const filterColumn = (title) => ({
     title,
@@ -248,7 +256,7 @@ function explanation({ problem, explanation: { state, headline, nodes = [], hint
   const list = table({ label: "Nodes and filters", columns, key: (node) => node.node, filter: false });
   list.show(nodes);
   return [
-    problem && problem.reason !== "Unschedulable" && problemList([problem]),
+    problem?.reason !== "Unschedulable" && showProblem(cards, problem),
     section(
       "Placement",
       h("p", `${state}: ${headline}`),

@@ -1,5 +1,6 @@
 // The Masters page: the masters, their store, backups, certificates and versions.
 
+import { problemsOf } from "../components/object_parts.js";
 import {
   action,
   age,
@@ -7,6 +8,7 @@ import {
   backUpButton,
   bytes,
   duration,
+  empty,
   facts,
   fill,
   h,
@@ -15,7 +17,6 @@ import {
   missingPermission,
   notice,
   now,
-  problemList,
   section,
   status,
   table,
@@ -32,9 +33,8 @@ export default async function (page) {
   const missing = await missingPermission({ verb: "get", path: `${OWN}/status` });
   if (missing) return notice("idle", `This page requires cluster-wide access. ${missing}`);
 
-  const [problems, store, versions, summary, files, certificates] = Array.from({ length: 6 }, () =>
-    h("div", { class: "stack" }),
-  );
+  const [store, versions, summary, files, certificates] = Array.from({ length: 5 }, () => h("div", { class: "stack" }));
+  for (const place of [files, certificates]) fill(place, empty("Loading…"));
   const masters = table({ label: "Masters", columns: MASTER_COLUMNS, key: (each) => each.name, filter: false });
   const backups = table({
     label: "Backups",
@@ -83,12 +83,9 @@ export default async function (page) {
     page.every(60, withErrorNotice(certificates, readCertificates)),
   ]);
   page.actions(backUpButton(readBackups));
-  await Promise.all([
+  const [problems] = await Promise.all([
+    problemsOf(page, ({ kind }) => kind === "master" || kind === "cluster"),
     page.every(2, readStatus),
-    page.problems((report) => {
-      const own = report.problems.filter(({ subject }) => subject.kind === "master" || subject.kind === "cluster");
-      fill(problems, own.length > 0 && problemList(own));
-    }),
     Promise.race([slow, new Promise((done) => setTimeout(done, 350))]),
   ]);
   return [
@@ -157,7 +154,10 @@ function storeFacts({ store, answeredBy, term, revision }) {
 }
 
 function versionFacts({ masters, nodes, upgrade }) {
-  const hosts = [...masters.map((each) => ({ ...each, name: `master ${each.name}` })), ...nodes];
+  const hosts = [
+    ...masters.map((each) => ({ ...each, name: `master ${each.name}` })),
+    ...nodes.map((each) => ({ ...each, name: `node ${each.name}` })),
+  ];
   const groups = Object.entries(Object.groupBy(hosts, ({ version }) => version.replace(/^v/, "") || "unknown"));
   const differ = groups.filter(([version]) => version !== "unknown").length > 1;
   return [

@@ -7,7 +7,6 @@ import {
   keyOf,
   labelFacts,
   lines,
-  listOrReason,
   muted,
   nameColumns,
   named,
@@ -17,7 +16,9 @@ import {
   stateColumn,
   textColumn,
 } from "../components/object_parts.js";
-import { facts, fill, h, href, objectLink, path, section, table, tabs } from "../lib/ui.js";
+import { failingFirst, podState, selects } from "../components/workload_state.js";
+import { balancerAddresses } from "../components/workload_urls.js";
+import { facts, fill, h, href, notice, objectLink, path, section, table, tabs } from "../lib/ui.js";
 
 const SERVICE_LABEL = "kubernetes.io/service-name";
 const KINDS = [
@@ -51,23 +52,78 @@ export default async function (page) {
 const isOfNetwork = (page) => (subject) =>
   KINDS.includes(subject.kind) && [subject.namespace, ""].includes(page.namespace);
 
-/** Returns the endpoints of the given slices. A dual-stack pod appears in two slices but is counted once. */
-function endpointsOf(slices) {
+/**
+ * Returns the endpoints of a Service. A dual-stack pod appears in two slices but is counted once. A pending pod that has
+ * no address yet appears in no slice, but is counted as not ready.
+ */
+function endpointsOf(slices, pendingPods) {
   const byTarget = new Map();
   for (const { endpoints, ports } of slices) {
     for (const each of endpoints ?? []) {
       const key = each.targetRef?.name ?? each.addresses[0];
       const addresses = [...(byTarget.get(key)?.addresses ?? []), ...each.addresses];
-      byTarget.set(key, { ...each, key, addresses, ports: ports ?? [], isReady: each.conditions?.ready !== false });
+      // With publishNotReadyAddresses, `ready` is always true, and only `serving` reflects the pod's readiness.
+      const isReady = each.conditions?.ready !== false && each.conditions?.serving !== false;
+      byTarget.set(key, { ...each, key, addresses, ports: ports ?? [], isReady });
     }
+  }
+  for (const pod of pendingPods) {
+    const key = pod.metadata.name;
+    const unlisted = {
+      key,
+      targetRef: { kind: "Pod", name: key },
+      nodeName: pod.spec.nodeName,
+      addresses: [],
+      ports: [],
+    };
+    byTarget.set(key, { ...(byTarget.get(key) ?? unlisted), pod });
   }
   return [...byTarget.values()];
 }
 
-/** Returns the tone and word for a Service. `endpoints` is null if the user may not read them. */
-function serviceState({ spec, endpoints }) {
-  if (spec.type === "ExternalName") return { tone: "idle", word: "External name" };
-  if (!endpoints) return { tone: "unknown", word: "Unknown" };
+/**
+ * Calls `draw` with the Services of a namespace, or only the named one, now and after each change. Each has its
+ * `endpoints`, which are null if the user may not read them.
+ */
+async function followServices(page, namespace, name, draw) {
+  const lists = new Map();
+  const queries = {
+    Service: name && { fieldSelector: `metadata.name=${name}` },
+    EndpointSlice: name && { labelSelector: `${SERVICE_LABEL}=${name}` },
+    Pod: { fieldSelector: "status.phase=Pending" },
+  };
+  function redraw() {
+    const serviceKey = ({ metadata }) => `${metadata.namespace}/${metadata.labels?.[SERVICE_LABEL]}`;
+    const slices = lists.get("EndpointSlice") && Map.groupBy(lists.get("EndpointSlice"), serviceKey);
+    const pods = Map.groupBy(lists.get("Pod") ?? [], (pod) => pod.metadata.namespace);
+    const withEndpoints = (service) => {
+      const pending = (pods.get(service.metadata.namespace) ?? []).filter(
+        (pod) => !pod.metadata.deletionTimestamp && selects(service, pod),
+      );
+      return { ...service, endpoints: slices && endpointsOf(slices.get(keyOf(service)) ?? [], pending) };
+    };
+    draw(lists.get("Service").map(withEndpoints));
+  }
+  const follow = ([kind, query]) => {
+    const keep = (items, error) => {
+      lists.set(kind, error ? null : items);
+      if (lists.size === Object.keys(queries).length) redraw();
+    };
+    const suffix = query ? `?${new URLSearchParams(query)}` : "";
+    return page.live(path(kind, namespace) + suffix, keep, { optional: kind !== "Service" });
+  };
+  await Promise.all(Object.entries(queries).map(follow));
+}
+
+/** Returns whether each node answers for this Service itself, so that it needs no endpoints (see dns_service.py). */
+const isNodeDns = (service) =>
+  keyOf(service) === "kube-system/kube-dns" && !service.spec.selector && !service.endpoints?.length;
+
+function serviceState(service) {
+  if (service.spec.type === "ExternalName") return { tone: "idle", word: "External name" };
+  if (isNodeDns(service)) return { tone: "ok", word: "Served by each node" };
+  if (!service.endpoints) return { tone: "unknown", word: "Unknown" };
+  const endpoints = service.endpoints.filter((each) => !each.conditions?.terminating);
   const ready = endpoints.filter((each) => each.isReady).length;
   if (!endpoints.length) return { tone: "bad", word: "No endpoints" };
   return {
@@ -76,8 +132,13 @@ function serviceState({ spec, endpoints }) {
   };
 }
 
-const balancerAddresses = (object) =>
-  (object.status?.loadBalancer?.ingress ?? []).map((each) => each.ip ?? each.hostname);
+/** Returns why a Service has no endpoints to list. */
+function explainNoEndpoints(service) {
+  if (service.spec.type === "ExternalName") return "This Service is a DNS alias, so it needs no endpoints.";
+  if (isNodeDns(service)) return "Each node answers DNS queries itself, so this Service needs no endpoints.";
+  if (!service.endpoints) return "You do not have permission to list EndpointSlices.";
+  return service.spec.selector ? "No pod matches the selector." : "This Service has no selector and no endpoints.";
+}
 
 function addressesOf(service) {
   const { externalName, clusterIPs = [], externalIPs = [] } = service.spec;
@@ -88,7 +149,7 @@ function addressesOf(service) {
 const portsOf = ({ spec }) =>
   (spec.ports ?? []).map(
     ({ protocol, port, targetPort, nodePort }) =>
-      `${protocol} ${port} to ${targetPort}${nodePort ? `, node port ${nodePort}` : ""}`,
+      `${protocol} ${port}${targetPort === port ? "" : ` → ${targetPort}`}${nodePort ? `, node port ${nodePort}` : ""}`,
   );
 
 const linesColumn = (title, textsOf) => ({
@@ -100,35 +161,17 @@ const linesColumn = (title, textsOf) => ({
 async function services(page) {
   const list = table({
     label: "Services",
+    compact: true,
     empty: "There are no Services.",
     columns: [
       ...nameColumns(page.namespace, ({ metadata }) => serviceLink(metadata.namespace, metadata.name)),
       { ...stateColumn(serviceState), title: "Endpoints" },
-      textColumn("Type", (service) => service.spec.type),
+      textColumn("Type", (service) => service.spec.type, { class: "secondary" }),
       linesColumn("Addresses", addressesOf),
       linesColumn("Ports", portsOf),
     ],
   });
-  let all = [];
-  /** @type {Map<string, ApiObject[]> | null} */
-  let slices = null;
-  const draw = () =>
-    list.show(
-      all.map((service) => ({ ...service, endpoints: slices && endpointsOf(slices.get(keyOf(service)) ?? []) })),
-    );
-  const onSlices = (items, error) => {
-    slices = error
-      ? null
-      : Map.groupBy(items, ({ metadata }) => `${metadata.namespace}/${metadata.labels?.[SERVICE_LABEL]}`);
-    draw();
-  };
-  await Promise.all([
-    page.live(path("Service", page.namespace), (items) => {
-      all = items;
-      draw();
-    }),
-    page.live(path("EndpointSlice", page.namespace), onSlices, { optional: true }),
-  ]);
+  await followServices(page, page.namespace, "", (all) => list.show(failingFirst(all, serviceState)));
   return list;
 }
 
@@ -139,12 +182,11 @@ async function servicePage(page) {
   page.title(name, h("a", { href: href("network", { namespace }) }, "Network"), `Service in ${namespace}`);
   page.command(`orchestr8 describe ${named(reference)}`);
   page.actions(editButton(reference));
-  const [summary, labels] = [h("div"), h("div")];
+  const [summary, endpoints, labels] = [h("div"), h("div"), h("div")];
   const list = table({
     label: "Endpoints",
     filter: false,
     key: (endpoint) => endpoint.key,
-    empty: "No endpoints: no running pod matches the selector.",
     columns: [
       {
         title: "Pod",
@@ -157,14 +199,14 @@ async function servicePage(page) {
       { title: "Node", cell: (endpoint) => nodeLink(endpoint.nodeName) },
     ],
   });
-  const selector = encodeURIComponent(`${SERVICE_LABEL}=${name}`);
-  const [problems, endpoints] = await Promise.all([
+  const [problems] = await Promise.all([
     problemsOf(
       page,
       (subject) => subject.kind === "service" && subject.namespace === namespace && subject.name === name,
     ),
-    listOrReason(page, `${path("EndpointSlice", namespace)}?labelSelector=${selector}`, list, endpointsOf),
-    page.liveObject("Service", namespace, name, (service) => {
+    followServices(page, namespace, name, ([service]) => {
+      list.show(service?.endpoints ?? []);
+      fill(endpoints, service && (service.endpoints?.length ? list : notice("idle", explainNoEndpoints(service))));
       fill(summary, service ? serviceFacts(service) : goneNotice("Service", namespace, name));
       fill(labels, service && labelFacts(service));
     }),
@@ -177,8 +219,9 @@ async function servicePage(page) {
   ];
 }
 
-function endpointState({ isReady, conditions }) {
+function endpointState({ isReady, conditions, pod }) {
   if (isReady) return { tone: "ok", word: "Ready" };
+  if (pod) return podState(pod);
   return conditions.terminating ? { tone: "busy", word: "Terminating" } : { tone: "warn", word: "Not ready" };
 }
 

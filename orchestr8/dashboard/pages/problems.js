@@ -1,5 +1,6 @@
 // The Problems page, which is also the start page.
 
+import { hasFailingPods } from "../lib/problem_list.js";
 import { duration, fill, h, href, problemList, requireKind, status } from "../lib/ui.js";
 
 const MAX_CARDS = 50;
@@ -12,21 +13,18 @@ export default async function (page) {
   const oninput = () => draw();
   const search = h("input", { type: "search", placeholder: "Filter", "aria-label": "Filter the problems", oninput });
   let report;
-  let drawn;
-  let workloadActions;
 
   // The workload actions are loaded only if a rollout is stuck.
-  const isStuck = ({ remedy }) => /^orchestr8 (rollout undo|rollback) /.test(remedy);
-  const loadActions = async () => {
-    if (workloadActions || !report.problems.some(isStuck)) return;
-    workloadActions = await import("../components/workload_actions.js");
-    drawn = null;
-    draw();
-  };
-  const buttonsOf = (problem) => {
+  const isStuck = (problem) => /^orchestr8 (rollout undo|rollback) /.test(problem.remedy);
+  const cards = problemList([], (problem) => {
+    if (!isStuck(problem)) return null;
     const { kind, ...metadata } = problem.subject;
-    return isStuck(problem) && workloadActions?.rollBackButton({ kind: requireKind(kind).kind, metadata });
-  };
+    const place = h("span");
+    import("../components/workload_actions.js").then(({ rollBackButton }) =>
+      fill(place, rollBackButton({ kind: requireKind(kind).kind, metadata })),
+    );
+    return place;
+  });
 
   function draw() {
     const { summary, problems, total } = report;
@@ -44,13 +42,10 @@ export default async function (page) {
     tiles.hidden = !summary;
     search.hidden = !own.length;
     fill(tiles, summary && tilesOf(summary, problems));
-    // Skip identical redraws, which would clear the user's text selection.
-    const json = JSON.stringify([found.slice(0, MAX_CARDS), notes, own.length || summary]);
-    if (json === drawn) return;
-    drawn = json;
+    cards.show(found.slice(0, MAX_CARDS));
     fill(
       list,
-      own.length ? problemList(found.slice(0, MAX_CARDS), buttonsOf) : noProblems(summary, page.namespace),
+      own.length ? cards : noProblems(summary, page.namespace),
       notes.map((note) => h("p", { class: "muted" }, note)),
     );
   }
@@ -59,9 +54,7 @@ export default async function (page) {
   await page.problems((newest) => {
     report = newest;
     draw();
-    loadActions();
   });
-  await loadActions();
   return [tiles, list];
 }
 
@@ -89,11 +82,16 @@ function tilesOf(summary, problems) {
   const tile = (label, tone, text) => h("div", { class: "card" }, h("dt", label), h("dd", status(tone, text)));
   const share = ({ ready, all }) => [!all ? "idle" : ready === all ? "ok" : "warn", `${ready}/${all}`];
   const { Running = 0, Pending = 0, Unknown = 0 } = summary.pods;
+  // A pod that keeps crashing is still in the Running phase, so the phases alone would look healthy.
+  const ofWorkloads = Map.groupBy(problems.filter(hasFailingPods), ({ hurts }) => hurts);
+  const failing = [...ofWorkloads.values()].reduce((sum, own) => sum + Math.max(...own.map(({ pods }) => pods)), 0);
   const isLate = problems.some(({ reason }) => reason.startsWith("Backup"));
   return [
     summary.quorum ? tile("Masters", ...share(summary.masters)) : tile("Masters", "bad", "no quorum"),
     tile("Nodes ready", ...share(summary.nodes)),
-    tile("Pods running", ...share({ ready: Running, all: Running + Pending + Unknown })),
+    failing
+      ? tile("Pods", problems.some(({ outage }) => outage) ? "bad" : "warn", `${failing} failing`)
+      : tile("Pods running", ...share({ ready: Running, all: Running + Pending + Unknown })),
     tile(
       "Cluster state backup",
       isLate ? "warn" : summary.backupMinutes === null ? "idle" : "ok",

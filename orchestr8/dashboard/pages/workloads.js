@@ -10,28 +10,22 @@ import {
   textColumn,
 } from "../components/object_parts.js";
 import { restartButton, rollBackButton } from "../components/workload_actions.js";
-import { controllerOf, ROLLING_KINDS, WORKLOAD_KINDS, workloadState } from "../components/workload_state.js";
-import { action, fill, h, notice, path, table } from "../lib/ui.js";
-
-const EXAMPLE = `apiVersion: apps/v1
-kind: Deployment
-metadata:
-  name: web
-spec:
-  replicas: 2
-  selector:
-    matchLabels: {app: web}
-  template:
-    metadata:
-      labels: {app: web}
-    spec:
-      containers:
-        - name: web
-          image: docker.io/library/nginx:stable
-`;
+import {
+  controllerOf,
+  failingFirst,
+  ROLLING_KINDS,
+  WORKLOAD_KINDS,
+  workloadState,
+} from "../components/workload_state.js";
+import { hasFailingPods, severityTone } from "../lib/problem_list.js";
+import { action, fill, go, h, href, notice, path, table } from "../lib/ui.js";
 
 /** Returns whether another workload owns this one, as a Deployment owns its ReplicaSets. */
 const isPart = (workload) => WORKLOAD_KINDS.includes(controllerOf(workload)?.kind);
+
+/** Returns the state of a row. A workload's own status says "Rolling out" even while its new pods cannot start. */
+const rowState = (row) =>
+  row.problem ? { tone: severityTone(row.problem), word: row.problem.reason } : workloadState(row);
 
 const buttons = (workload) =>
   ROLLING_KINDS.includes(workload.kind) &&
@@ -43,25 +37,39 @@ export default async function (page) {
   const { namespace } = page;
   page.title("Workloads");
   page.command(`orchestr8 get deployments,statefulsets,daemonsets,cronjobs,jobs ${scopeOption(namespace)}`);
-  page.actions(createButton(namespace || "default"));
+  page.actions(deployButton(namespace || "default"));
   const list = table({
     label: "Workloads",
-    empty: "There are no workloads.",
+    empty: ["There are no workloads yet. ", h("a", { href: href("deploy") }, "Deploy an application"), "."],
+    compact: true,
     columns: [
       ...nameColumns(namespace),
       textColumn("Kind", (workload) => workload.kind),
-      stateColumn(workloadState),
+      stateColumn(rowState),
       textColumn("Pods", (workload) => workloadState(workload).count),
       imagesColumn,
       ageColumn,
-      { title: "", cell: buttons },
+      { title: "", class: "secondary", cell: buttons },
     ],
   });
   const refusal = h("div");
   const byKind = new Map();
+  let problems = new Map();
+  const withProblem = (workload) => {
+    const [problem] = problems.get(`${workload.kind.toLowerCase()} ${keyOf(workload)}`) ?? [];
+    return problem ? { ...workload, problem } : workload;
+  };
+  const drawList = () => {
+    const all = [...byKind.values()].flatMap((each) => each ?? []).sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
+    list.show(failingFirst(all.map(withProblem), rowState));
+  };
+  page.problems((report) => {
+    problems = Map.groupBy(report.problems.filter(hasFailingPods), ({ hurts }) => hurts);
+    drawList();
+  });
   const draw = (kind) => (items, error) => {
     byKind.set(kind, error ? null : items.filter((each) => !isPart(each)));
-    list.show([...byKind.values()].flatMap((each) => each ?? []).sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1)));
+    drawList();
     const refused = WORKLOAD_KINDS.filter((each) => byKind.get(each) === null);
     fill(refusal, refused.length > 0 && notice("idle", `You do not have permission to list: ${refused.join(", ")}.`));
   };
@@ -69,8 +77,7 @@ export default async function (page) {
   return [refusal, list];
 }
 
-function createButton(namespace) {
-  const run = async () =>
-    (await import("../components/edit.js")).openEditor({ namespace, text: EXAMPLE, title: "New workload" });
-  return action("Create", { need: { verb: "create", kind: "Deployment", namespace }, run, primary: true });
+function deployButton(namespace) {
+  const need = { verb: "create", kind: "Deployment", namespace };
+  return action("Deploy", { need, run: () => go(href("deploy")), primary: true });
 }

@@ -8,12 +8,14 @@ from pathlib import Path
 from playwright.sync_api import expect
 
 from tests.cluster.cluster import API_PORT, Cluster
-from tests.cluster.dashboard.browser import TMP, Tab, chromium, new_profile
+from tests.cluster.dashboard.browser import DESKTOP, PHONE, TMP, Tab, chromium, new_profile
 from tests.cluster.dashboard.people import SHOP, login_link
+from tests.cluster.dashboard.workload_pages import ingress, secret_variable
 from tests.cluster.lab import Lab, registry
 from tests.cluster.lab.inside import entered
 from tests.cluster.manifests import container, deployment, service, web_container
 from tests.cluster.space import Space
+from tests.cluster.volumes.objects import claim, mount, of_claim, secret
 
 IMAGES = Path(__file__).parents[3] / "docs/images"
 # Maps each file name to its page and colour scheme.
@@ -26,7 +28,7 @@ PAGES = {
     "masters": ("masters", "light"),
 }
 _ORDERS = 'trap "exit 0" TERM; while sleep 1; do echo "INFO order $RANDOM paid, $((RANDOM % 9 + 1)) items"; done'
-_MAILER = "echo 'ERROR cannot reach smtp.shop.example:587'; exit 1"
+_MAILER = "echo 'INFO starting mailer 2.4.1'; echo 'ERROR cannot reach smtp.shop.example:587'; exit 1"
 # Pages use the system font, and the default font of a minimal Debian does not look like a typical desktop.
 _FONTS = f"""<fontconfig><dir>{TMP}/fonts</dir><dir>/usr/share/fonts</dir><cachedir>{TMP}/fonts/cache</cachedir>
 <match><test name="family" compare="contains"><string>mono</string></test>
@@ -46,15 +48,18 @@ def main() -> None:
         with chromium(entered(lab.segment)) as browser:
             link = login_link(cluster.api, f"https://{lab['m1'].ip}:{API_PORT}")
             tab = Tab(new_profile(browser, device_scale_factor=1.5), link)
-            for name in ("mailer", "search"):
+            tab.page.set_viewport_size(DESKTOP)
+            for name in ("mailer", "search", "orders"):
                 expect(tab.page.locator(".problem", has_text=name).first).to_be_visible(timeout=120_000)
             for name, (page, colours) in PAGES.items():
                 tab.page.emulate_media(color_scheme=colours)
                 tab.go(page)
                 tab.page.wait_for_timeout(1_500)  # for content that renders late; no assertion depends on it
+                if name == "problems":
+                    tab.page.locator(".problem", has_text="search").get_by_text("Details").click()
                 tab.page.screenshot(path=IMAGES / f"{name}.png", caret="initial")
-            with tab.narrow():
-                tab.go("problems")
+            with tab.resized(PHONE):
+                tab.go("workloads")
                 tab.page.screenshot(path=IMAGES / "phone.png", caret="initial")
             assert not tab.errors, tab.errors
 
@@ -62,8 +67,14 @@ def main() -> None:
 def _open_the_shop(cluster: Cluster) -> None:
     cluster.cli("create", "namespace", SHOP)
     shop = Space(cluster.api, SHOP)
+    cluster.cli("patch", "clustersettings", "cluster", "--type=merge", "-p", '{"spec":{"ingress":{"enabled":true}}}')
+    variables = [{"name": "DATABASE_HOST", "value": "db"}, secret_variable("DATABASE_PASSWORD", "db", "password")]
+    web = web_container(env=variables, volumeMounts=[mount("uploads", "/srv/uploads")])
     for each in (
-        deployment("web", replicas=3),
+        secret("db", password="example"),
+        claim("uploads", "1Gi"),
+        deployment("web", replicas=3, containers=[web], volumes=[of_claim("uploads")]),
+        ingress("web", "shop.example.org", tls=[{"hosts": ["shop.example.org"], "secretName": "web-tls"}]),
         service("web"),
         deployment("orders", replicas=2, containers=[container(_ORDERS)]),
         deployment("mailer", replicas=1, containers=[container(_MAILER)]),
@@ -73,6 +84,7 @@ def _open_the_shop(cluster: Cluster) -> None:
     shop.live_pods("web", 3, seconds=120)
     cluster.cli("set", "env", "deployment/web", "SALE=autumn", "-n", SHOP)
     cluster.cli("rollout", "status", "deployment/web", "-n", SHOP, timeout_seconds=180)
+    cluster.cli("set", "image", "deployment/orders", f"main={registry.REGISTRY}/orders:2.0", "-n", SHOP)
 
 
 if __name__ == "__main__":

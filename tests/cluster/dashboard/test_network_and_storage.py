@@ -77,7 +77,7 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
 
     tab = visit(who, "network?namespace=shop")
     expect(row(tab, "Services", "till-closed")).to_contain_text("No endpoints")
-    expect(row(tab, "Services", "1 of 1 ready")).to_contain_text(["TCP 80 to 8080"])
+    expect(row(tab, "Services", "1 of 1 ready")).to_contain_text(["TCP 80 → 8080"])
     expect(tab.page.get_by_role("tab", name="Gateways")).to_have_count(0)
     check_accessibility_as_admin()
     open_tab(tab, "Ingresses")

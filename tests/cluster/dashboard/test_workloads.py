@@ -70,13 +70,13 @@ def test_all_users_see_a_rollout_and_writers_restart_scale_and_roll_back(cluster
         button(row(tab, "Workloads", "rolling"), "Restart").click()
         submit(tab, "Restart")
         assert _template(shop)["metadata"] != before["metadata"]
-        button(tab.page, "Create").click()
-        expect(tab.page.get_by_role("dialog").get_by_role("textbox")).to_have_value(re.compile("kind: Deployment"))
+        button(tab.page, "Deploy").click()
+        expect(tab.page).to_have_url(re.compile("#/deploy"))
         tab.page.close()
         expect(row(viewer, "Revisions", "current")).to_contain_text(re.compile(f"{who}healthy for"))
 
     viewer.go("workloads?namespace=shop")
-    expect_refused(viewer, button(viewer.page, "Create"), "create deployments")
+    expect_refused(viewer, button(viewer.page, "Deploy"), "create deployments")
     expect_refused(viewer, button(row(viewer, "Workloads", "rolling"), "Roll back"), "patch deployments")
     viewer.check_accessibility()
     shop.delete("Deployment", "rolling")
