@@ -237,8 +237,9 @@ def node_status(node: Node) -> str:
     return f"{text},SchedulingDisabled" if node.spec.unschedulable else text
 
 
-def _node_row(node: Node, now: dt.datetime) -> list[Cell]:
-    roles = sorted(key.removeprefix(_ROLE_LABEL) for key in node.metadata.labels if key.startswith(_ROLE_LABEL))
+def node_row(node: Node, now: dt.datetime, implied_roles: tuple[str, ...] = ()) -> list[Cell]:
+    labelled = (key.removeprefix(_ROLE_LABEL) for key in node.metadata.labels if key.startswith(_ROLE_LABEL))
+    roles = sorted({*implied_roles, *labelled})
     addresses = {address.type: address.address for address in reversed(node.status.addresses)}
     info = node.status.node_info
     unknown = "<unknown>"
@@ -274,7 +275,7 @@ KINDS: tuple[Kind, ...] = (
         columns=(
             NAME,
             Column("Status", "Whether the node is ready and accepts new pods."),
-            Column("Roles", "Roles of the node, from its labels."),
+            Column("Roles", "Roles of the node, from the list of masters and from its labels."),
             AGE,
             Column("Version", "Version of the agent on the node."),
             Column("Internal-IP", "IP address inside the cluster.", priority=1),
@@ -283,7 +284,7 @@ KINDS: tuple[Kind, ...] = (
             Column("Kernel-Version", "Version of the kernel.", priority=1),
             Column("Container-Runtime", "Container runtime and its version.", priority=1),
         ),
-        row=_node_row,
+        row=node_row,
     ),
     Kind(
         cls=Lease,

@@ -25,6 +25,7 @@ from orchestr8.errors import BadRequest, Expired, Invalid
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.formats import tables
 from orchestr8.master.apiserver.formats.metadata import requested_metadata
+from orchestr8.master.apiserver.formats.node_roles import with_node_roles
 from orchestr8.master.apiserver.messages import AnyResponse, Query, Request, Response, Send, StreamResponse
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs.selection import (
@@ -67,7 +68,8 @@ async def list_collection(deps: ApiDeps, target: ResourceTarget, request: Reques
     page = await _page(deps, await _view(deps, request.query), selected, request.query)
     form = tables.requested_table(request)
     if form is not None:
-        table = await tables.list_table(target.kind, page.stored, page.meta, form, deps.clock.now())
+        kind = with_node_roles(target.kind, deps.is_master)
+        table = await tables.list_table(kind, page.stored, page.meta, form, deps.clock.now())
         return Response(body=table, content_type=form.content_type)
     items = [each.json for each in page.stored]
     if metadata_form is not None:

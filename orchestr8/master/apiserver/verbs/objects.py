@@ -36,6 +36,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.executor import run_fairly
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.formats import bodies, tables
+from orchestr8.master.apiserver.formats.node_roles import with_node_roles
 from orchestr8.master.apiserver.messages import HttpError, Request, Response
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import StatusSubject, success_response
@@ -104,7 +105,8 @@ class ObjectHandler:
         if form is None:
             return Response(body=stored.json)
         meta = ListMeta(resource_version=str(stored.revision))
-        table = tables.table(target.kind, [stored.obj], meta, form, self._deps.clock.now())
+        kind = with_node_roles(target.kind, self._deps.is_master)
+        table = tables.table(kind, [stored.obj], meta, form, self._deps.clock.now())
         return Response(body=table, content_type=form.content_type)
 
     async def create(self, target: ResourceTarget, request: Request) -> Response:

@@ -15,6 +15,7 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.formats import protobuf_encoding, tables
 from orchestr8.master.apiserver.formats.metadata import MetadataForm
+from orchestr8.master.apiserver.formats.node_roles import with_node_roles
 from orchestr8.master.apiserver.messages import JSON
 from orchestr8.master.apiserver.verbs.selection import ObjectSelection
 from orchestr8.master.apiserver.versions import local_conversion
@@ -169,6 +170,7 @@ class TableEncoder(EventEncoder):
         self.content_type = form.content_type
         self._form = form
         self._clock = deps.clock
+        self._table_kind = with_node_roles(selection.kind, deps.is_master)
         self._columns_sent = False
 
     @property
@@ -186,7 +188,7 @@ class TableEncoder(EventEncoder):
 
     def _table(self, objects: list[Object], revision: int) -> bytes:
         meta = ListMeta(resource_version=str(revision))
-        table = tables.table(self._selection.kind, objects, meta, self._form, self._clock.now(), not self._columns_sent)
+        table = tables.table(self._table_kind, objects, meta, self._form, self._clock.now(), not self._columns_sent)
         self._columns_sent = True
         return table
 
