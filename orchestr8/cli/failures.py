@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 from pathlib import Path
 from typing import IO, Any
 
@@ -86,12 +87,23 @@ def failure(error: Orchestr8Error, *, where: str = "", api_hints: bool = True) -
     exit_code, hint = next(
         (_EXIT_CODES_AND_HINTS[code] for code in (error.code, *codes) if code in _EXIT_CODES_AND_HINTS), (FAILED, "")
     )
-    hint = (hint or _list_hint(error)) if api_hints else ""
+    hint = (_namespace_hint(error) or hint or _list_hint(error)) if api_hints else ""
     message = f"{where}: {error.message}" if where else error.message
     if isinstance(error, Invalid):
         missing = [cause for cause in error.causes if cause.message not in error.message]
         message += "".join(f"\n  {cause.field}: {cause.message}" for cause in missing)
     return Failure(message, hint, exit_code)
+
+
+def _namespace_hint(error: Orchestr8Error) -> str:
+    """Return a hint on using the namespace that a master suggested when it denied a request."""
+    found = re.search(r'; the user can (\S+) (\S+) in the namespace "([a-z0-9-]+)"$', error.message)
+    if not found or not isinstance(error, errors.Forbidden):
+        return ""
+    verb, resource, namespace = found.groups()
+    if verb == "list":
+        return f"try a namespace that you can read: orchestr8 get {resource} -n {namespace}"
+    return f"if you meant that namespace, use `-n {namespace}`; otherwise ask an administrator for permission"
 
 
 def _list_hint(error: Orchestr8Error) -> str:

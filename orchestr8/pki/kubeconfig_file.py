@@ -158,9 +158,10 @@ def remove_cluster(path: Path, ca_pem: bytes) -> str:
 def renamed(existing: Document, ours: Document, lineage: Sequence[bytes] = ()) -> Document:
     """Return ``ours`` with names that are either unused in ``existing`` or already belong to our cluster.
 
-    In the second case, other settings of those entries, such as a namespace or a proxy, are preserved.
+    In the second case, other settings of those entries, such as a namespace or a proxy, are preserved unless ``ours``
+    sets them.
     """
-    (cluster,), (user,), _ = (ours[section] for section in _SECTIONS)
+    (cluster,), (user,), (context,) = (ours[section] for section in _SECTIONS)
     clusters = {each["name"]: each.get("cluster") or {} for each in _entries(existing, "clusters")}
     contexts = {each["name"]: each.get("context") or {} for each in _entries(existing, "contexts")}
     our_ca, user_prefix = cluster["cluster"][_CA], str(user["name"]).rpartition("@")[0]
@@ -175,7 +176,9 @@ def renamed(existing: Document, ours: Document, lineage: Sequence[bytes] = ()) -
         **ours,
         "clusters": [{"name": name, "cluster": {**clusters.get(name, {}), **cluster["cluster"]}}],
         "users": [{"name": user_name, "user": user["user"]}],
-        "contexts": [{"name": context_name, "context": {**contexts.get(context_name, {}), **pair}}],
+        "contexts": [
+            {"name": context_name, "context": {**contexts.get(context_name, {}), **context["context"], **pair}}
+        ],
         "current-context": context_name,
     }
 

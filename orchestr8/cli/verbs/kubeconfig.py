@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from pathlib import Path
 
 import click
 
 from orchestr8.cli.cluster import reporting_errors
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host.local_master import (
     kubeconfig_document,
@@ -17,6 +19,7 @@ from orchestr8.cli.host.local_master import (
     new_administrator,
     record_issued,
 )
+from orchestr8.cli.options import option_value
 from orchestr8.client.access import default_kubeconfig
 
 
@@ -27,6 +30,7 @@ Examples (on a master, as root):
   orchestr8 kubeconfig --admin jo -o jo.yaml  # For an administrator whose access you can revoke
   orchestr8 kubeconfig --viewer jo > jo.yaml  # For a user with read-only access
   orchestr8 kubeconfig --user jo --group dev  # For a user whose permissions come from roles
+  orchestr8 kubeconfig --user jo -n shop      # The same, with shop as the default namespace
   orchestr8 kubeconfig --server https://m1.lan:6443 --server https://m2.lan:6443
 """
 )
@@ -36,6 +40,7 @@ Examples (on a master, as root):
 @click.option("--viewer", metavar="NAME", help="Issue it for a user who can read everything except Secrets.")
 @click.option("--user", metavar="NAME", help="Issue it for a user whose permissions come from role bindings.")
 @click.option("--group", "groups", multiple=True, metavar="NAME", help="Group to add the user to.")
+@click.option("-n", "--namespace", metavar="NAME", help="Default namespace of the kubeconfig; grants no permissions.")
 @click.option("--server", "servers", multiple=True, metavar="URL", help="URL of an API server; default: all masters.")
 @click.option(
     "-o",
@@ -52,6 +57,7 @@ def kubeconfig(
     viewer: str | None,
     user: str | None,
     groups: tuple[str, ...],
+    namespace: str | None,
     servers: tuple[str, ...],
     file: Path | None,
     force: bool,
@@ -65,6 +71,10 @@ def kubeconfig(
 
     if len([each for each in (admin, viewer, user) if each]) > 1 or (groups and not user):
         raise click.UsageError("specify one of --admin, --viewer and --user; --group requires --user")
+    if namespace is None:
+        namespace = option_value("namespace")  # it may also come before the command
+    if namespace is not None and not re.fullmatch(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", namespace):
+        raise click.UsageError(f"--namespace {namespace!r} is invalid: use up to 63 lower-case letters, digits and '-'")
     with reporting_errors(api_hints=False):
         settings = local_master_settings(config, data_dir)
         if file is not None and not force and _has_content(file) and not kubeconfig_file.is_users_own(file):
@@ -74,11 +84,13 @@ def kubeconfig(
             subject = new_administrator(settings, admin)
         is_own = file is not None and file.resolve() == default_kubeconfig().resolve()
         document = kubeconfig_document(settings, subject, servers, for_this_host=is_own)
+        if namespace:
+            document["contexts"][0]["context"]["namespace"] = namespace
         if subject is not None:
             record_issued(settings, document)
-            click.echo(f"To revoke this access:  orchestr8 certificate revoke {shlex.quote(subject.name)}", err=True)
+            echo(f"To revoke this access:  orchestr8 certificate revoke {shlex.quote(subject.name)}", err=True)
         elif not is_own:
-            click.echo("This is root's kubeconfig. For another user:  orchestr8 kubeconfig --admin NAME", err=True)
+            echo("This is root's kubeconfig. For another user:  orchestr8 kubeconfig --admin NAME", err=True)
         if file is None:
             click.echo(yaml.safe_dump(document, sort_keys=False), nl=False)
             return
@@ -86,7 +98,7 @@ def kubeconfig(
             file, document, overwrite=force, lineage=local_authorities(settings).lineage
         )
     for line in kubeconfig_hints(added, default_kubeconfig()):
-        click.echo(line, err=True)
+        echo(line, err=True)
 
 
 def _has_content(file: Path) -> bool:

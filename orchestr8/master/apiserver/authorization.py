@@ -11,9 +11,11 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import islice
 
 import msgspec
 
+from orchestr8.api import kinds
 from orchestr8.api.access.rbac import ClusterRoleBinding, PolicyRule, Role, RoleBinding, Subject
 from orchestr8.api.access.rules import ALL, Attributes, RuleIndex, allows
 from orchestr8.api.pods.pod import Pod
@@ -31,6 +33,8 @@ from orchestr8.store.view import View
 
 _CACHE_ENTRIES, _CACHE_ENTRY_CHARS = 2_048, 512  # cache of allowed requests: number of entries, and size of each
 _SCANNED_RULES = 32  # up to this many rules, a linear scan is faster than an index
+_SUGGESTION_GRANTS = 32  # bindings searched for a namespace to suggest, so that a denial stays cheap
+_IS_NAMESPACED = {(kind.group, kind.plural): kind.namespaced for kind in kinds.KINDS}
 _PUBLIC_RESOURCES = frozenset(
     {"selfsubjectaccessreviews", "selfsubjectrulesreviews", "selfsubjectreviews", "clustertrustbundles"}
 )
@@ -45,7 +49,7 @@ def check(identity: Identity, attributes: Attributes, view: View) -> None:
     if (key, wanted.namespace) in allowed:
         return
     if not is_allowed(identity, attributes, view):
-        raise Forbidden(denial_message(identity, attributes, view))
+        raise Forbidden(denial_message(identity, attributes, view) + _suggest_namespace(identity, attributes, view))
     nameless = msgspec.structs.replace(attributes, name="")
     if wanted.resource and any(grant.allows(nameless) for grant in grants(identity, wanted.namespace, view)):
         if len(allowed) >= _CACHE_ENTRIES:
@@ -102,6 +106,27 @@ def denial_message(identity: Identity, attributes: Attributes, view: View) -> st
         f'{attributes.resource}{group}{name} is forbidden: User "{identity.user}" cannot {attributes.verb} resource '
         f'"{attributes.full_resource}" in API group "{attributes.group}" {scope}{hint}'
     )
+
+
+def _suggest_namespace(identity: Identity, denied: Attributes, view: View) -> str:
+    """Name a namespace in which the user may make the same request, or else list pods. The command line parses this.
+
+    Only the user's own bindings are searched, so the message reveals no other namespace.
+    """
+    if not denied.resource:
+        return ""
+    by_subject = view.derived(_KINDS, _namespaced_grants)
+    subjects = (("User", identity.user), *(("Group", group) for group in identity.groups))
+    own = list(islice((each for subject in subjects for each in by_subject.get(subject, ())), _SUGGESTION_GRANTS))
+    requests = [denied] if _IS_NAMESPACED.get((denied.group, denied.resource), bool(denied.namespace)) else []
+    list_pods = Attributes(verb="list", resource="pods", namespace=denied.namespace)
+    if own and not is_allowed(identity, list_pods, view):
+        requests.append(list_pods)
+    for request in requests:
+        for namespace, grant in own:
+            if grant.allows(request):
+                return f'; the user can {request.verb} {request.full_resource} in the namespace "{namespace}"'
+    return ""
 
 
 @dataclass(frozen=True, eq=False)
@@ -187,6 +212,15 @@ def _by_subject(view: View) -> dict[_SubjectKey, list[Grant]]:
         grant = Grant(role_rules(binding, view), f'{binding.kind} "{meta.name}" of {role.kind} "{role.name}"')
         for subject in binding.subjects:
             by_subject.setdefault((*_subject_name(subject, meta.namespace), meta.namespace), []).append(grant)
+    return by_subject
+
+
+def _namespaced_grants(view: View) -> dict[tuple[str, str], list[tuple[str, Grant]]]:
+    """Return the namespace and grant of each subject's role bindings."""
+    by_subject: dict[tuple[str, str], list[tuple[str, Grant]]] = {}
+    for (kind, name, namespace), own in view.derived(_KINDS, _by_subject).items():
+        if namespace:
+            by_subject.setdefault((kind, name), []).extend((namespace, grant) for grant in own)
     return by_subject
 
 

@@ -85,6 +85,21 @@ def test_user_kubeconfig_has_the_user_name_and_groups(first):
         assert run("kubeconfig", *wrong, "--config", file).exit_code == 2
 
 
+def test_namespace_of_a_kubeconfig_is_set_changed_and_kept_on_renewal(first, tmp_path):
+    own = tmp_path / ".kube" / "config"
+    command = ("kubeconfig", "--user", "jo", "--config", first[0], "-o", own)
+    for words, expected in (((*command, "-n", "shop"), "shop"), (("-n", "blog", *command), "blog"), (command, "blog")):
+        ok(*words, home=tmp_path)
+        namespaces = {
+            each["name"]: each["context"].get("namespace") for each in yaml.safe_load(own.read_text())["contexts"]
+        }
+        assert namespaces == {"jo@orchestr8": expected, "orchestr8": None}
+    before = own.read_text()
+    for invalid in ("Shop", "", "shop\n"):
+        assert "--namespace" in run(*command, "-n", invalid, home=tmp_path).stderr
+    assert own.read_text() == before
+
+
 THEIRS = """\
 apiVersion: v1
 clusters:

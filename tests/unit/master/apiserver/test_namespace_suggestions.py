@@ -1,0 +1,27 @@
+"""Tests of the namespace that a denied request suggests."""
+
+import pytest
+
+from tests.support.apiserver.access.escalation import RBAC, binding
+from tests.support.apiserver.local_api import Api, ClientCertificate
+
+
+@pytest.mark.parametrize(
+    ("user", "role", "method", "path", "suggested"),
+    [
+        ("jo", "view", "GET", "namespaces/default/services", "list services"),
+        ("jo", "view", "GET", "services", "list services"),
+        ("jo", "view", "GET", "namespaces/default/secrets", "list pods"),
+        ("jo", "edit", "DELETE", "namespaces/default/pods/web", "delete pods"),
+        ("jo", "cluster-admin", "GET", "nodes", "list pods"),
+        ("jo", "view", "GET", "namespaces/other/secrets", ""),
+        ("jo", "missing", "GET", "pods", ""),
+        ("stranger", "view", "GET", "pods", ""),
+    ],
+)
+async def test_only_the_users_own_access_is_suggested(api: Api, user, role, method, path, suggested) -> None:
+    await api.request("POST", f"{RBAC}/namespaces/other/rolebindings", binding("jo", role, "jo"))
+    denied = await api.call(method, f"/api/v1/{path}", who=ClientCertificate(user, ()))
+    assert denied.status == 403
+    expected = suggested and f'the user can {suggested} in the namespace "other"'
+    assert denied.value["message"].partition("; ")[2] == expected
