@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 
 import click
 
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, Failure, failure, file_failure
 from orchestr8.cli.options import CLUSTER_OPTIONS, option_value, with_cluster_options
 from orchestr8.cli.transport.http import ApiClient, StaleAnswer
@@ -32,6 +33,7 @@ from orchestr8.util.names import host_port
 
 _DISCOVERY_SECONDS = 600
 _LAST_SERVER_SECONDS = 60
+_LOCALHOST = "127.0.0.1"
 _PAGE_SIZE = 500
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
@@ -104,10 +106,22 @@ class Cluster:
             servers.insert(0, answered)
         return ApiClient(self.access, servers, self._print_stale_heading if self._reads_stale else None)
 
+    def external_server(self) -> str:
+        """Return the URL of a master for links, which are usually opened on another machine.
+
+        A master's own kubeconfig lists localhost before the real addresses, which may have changed since it was
+        written. A kubeconfig with only localhost is for a tunnel, which the browser needs too.
+        """
+        listed = [each for each in self.access.servers if urlsplit(each).hostname != _LOCALHOST]
+        if urlsplit(self.api.server).hostname != _LOCALHOST or not listed:
+            return self.api.server
+        current = [each for each in self._cached_servers().get("servers", ()) if urlsplit(each).hostname != _LOCALHOST]
+        return next((each for each in listed if each in current), (current or listed)[0])
+
     def _print_stale_heading(self, response: StaleAnswer) -> None:
         if response.answered_by not in self._stale_from:
             self._stale_from.add(response.answered_by)
-            click.echo(stale_heading(response), err=True)
+            echo(stale_heading(response), err=True)
 
     def find(self, name: str) -> Resource:
         return self._query_catalogue(lambda catalogue: catalogue.find(name))
@@ -264,9 +278,11 @@ def print_page_address(cluster: Cluster) -> None:
 
         context = click.get_current_context()
         applied = [(each.resource, each.namespace, each.name) for each in cluster.applied]
-        address = dashboard_pages.address_of(context, cluster.api.server, cluster.namespace, cluster.find, applied)
+        address = dashboard_pages.address_of(
+            context, cluster.external_server(), cluster.namespace, cluster.find, applied
+        )
         if address and dashboard_pages.is_human_readable(context):
-            click.echo(f"\nIn the dashboard: {address}")
+            echo(f"\nIn the dashboard: {address}")
 
 
 def with_cluster_opener(command: F) -> F:

@@ -8,12 +8,11 @@ from collections.abc import Callable, Sequence
 from typing import Any
 from urllib.parse import quote
 
-import click
-
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.errors import Conflict, DeadlineExceeded, Orchestr8Error, OutcomeUnknown, Unavailable
@@ -75,10 +74,10 @@ def reboot_and_wait(cluster: Cluster, item: ResourceRef, timeout_seconds: float)
     if master is not None and master["role"] == "leader":
         with contextlib.suppress(Conflict):  # no other voter can take over
             leader = cluster.api.request("POST", f"{MASTERS_PATH}/transfer-leadership", {}).json()["leader"]
-            click.echo(f"master {leader} is now the leader")
+            echo(f"master {leader} is now the leader")
     boot_id = cluster.get(item)["status"]["nodeInfo"]["bootID"]
     _annotate(cluster, item, boot_id)
-    click.echo(f"{item.text} is rebooting and will be uncordoned when it is Ready")
+    echo(f"{item.text} is rebooting and will be uncordoned when it is Ready")
     try:
         request_host_action(cluster, item.name, "reboot", boot_id=boot_id)
     except OutcomeUnknown:

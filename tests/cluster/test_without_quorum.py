@@ -70,7 +70,7 @@ def survivor(cluster: Cluster, here: Space) -> Survivor:
 def test_status_and_stale_reads_answer_with_their_age(survivor: Survivor) -> None:
     result = survivor.run(ORCHESTR8, "status")
     assert re.match(rf"Cluster without a quorum: as seen by {survivor.name}, last contact with other", result.stdout)
-    assert "warning: no quorum" in result.stderr and "orchestr8 master recover" in result.stderr
+    assert "failure: no quorum" in result.stderr and "orchestr8 master recover" in result.stderr
     status = json.loads(survivor.run(ORCHESTR8, "status", "-o", "json").stdout)
     assert status["ageSeconds"] is not None and not status["quorum"]
     survivor.run(ORCHESTR8, "status", "--check", code=6)

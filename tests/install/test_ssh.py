@@ -11,6 +11,7 @@ from tests.install import dist, readme
 from tests.install.conftest import FILE
 from tests.install.looks import members, traces
 from tests.install.machine import Machine, addresses, machines
+from tests.support.cli.screen import screen_rows
 
 Hosts = dict[str, Machine]
 
@@ -20,6 +21,7 @@ masters = ["m1", "m2", "m3"]
 workers = ["w1", "admin@w2", "m3"]
 """
 CLOUD_GREETING = r"echo 'Please login as the user \"debian\" rather than the user \"root\".'; echo"
+READ_KEY = "cat /var/lib/orchestr8/master/pki/recovery.key"
 PASSWORD = "it's a $ecret \\n"
 
 
@@ -64,7 +66,16 @@ def test_error_includes_the_message_of_a_restricted_login(hosts: Hosts, forced: 
 def test_one_command_creates_a_cluster_that_the_laptop_can_use(hosts: Hosts) -> None:
     ((name, line),) = readme.counted("cluster by ssh")
     assert readme.blocks("Several hosts") == [[line]]
-    assert "m1:   O8R-" in hosts[name].type(line), "the recovery key is shown"
+    rows = screen_rows(hosts[name].type_at_terminal(f"cd; stty rows 24 cols 80; {line}", []))
+    print(*rows, sep="\n")  # run with -s to look at the screen
+    assert rows[-1].strip() == hosts["m3"].type(READ_KEY)
+    assert "the cluster has masters m1, m2, m3 and nodes w1, w2" in rows[-8:]
+    assert len([row for row in rows if row.startswith((*MASTERS, *WORKERS))]) == 10, "one row for each step"
+    warnings = [row for row in rows if row.startswith("warning: ")]
+    assert len(set(warnings)) == len(warnings)
+    status = screen_rows(hosts["m2"].type_at_terminal("stty rows 24 cols 80; orchestr8 status", []))
+    print(*status, sep="\n")
+    assert status[-1] == f"In the dashboard: https://{hosts['m2'].address}:6443/ui/#/problems"
     assert members(hosts["m2"]) == ("m1 m2 m3", "w1 w2")
     assert hosts[name].type("./orchestr8 get nodes -o name").split() == ["node/w1", "node/w2"]
     assert "No tokens found" in hosts[name].type("./orchestr8 token list 2>&1")
@@ -80,6 +91,8 @@ def test_create_from_a_cluster_file_is_incremental_and_idempotent(hosts: Hosts) 
     output = laptop.type("./orchestr8 cluster create")
     assert "w2: start its worker" in output and "m3: node m3 is ready" in output and "install orchestr8" not in output
     laptop.wait_for("all members are ready", lambda: members(hosts["m1"]) == ("m1 m2 m3", "m3 w1 w2"))
+    roles = [row.split()[2] for row in laptop.type("./orchestr8 kubectl get nodes --no-headers").splitlines()]
+    assert roles == ["control-plane,worker", "worker", "worker"]
     assert laptop.type("./orchestr8 cluster create --dry-run") == "nothing to do"
     assert [hosts[name].main_pid("orchestr8-master") for name in MASTERS] == masters
 
@@ -106,6 +119,7 @@ def test_sudo_passwords_are_asked_for_and_a_failed_creation_resumes(hosts: Hosts
     answers = [("sudo password for jo@m1: ", PASSWORD), ("for jo@w1 (Enter for the previous one): ", "")]
     shown = laptop.type_at_terminal(f"! {create}", [("sudo password for jo@m1: ", "wrong"), *answers])
     assert "sudo did not accept the password" in shown and "orchestr8-master.service failed to start" in shown
+    assert first.type(READ_KEY) in shown, "a failure must not hide the recovery key"
     first.type(f"rm {fault}; systemctl daemon-reload")
     shown += laptop.type_at_terminal(create, answers)
     assert "m1: resume creating the cluster" in shown

@@ -17,11 +17,13 @@ from typing import Any
 import click
 
 from orchestr8.cli.display.problem_list import print_problem
-from orchestr8.cli.display.wrapping import DEFAULT_WIDTH, echo, terminal_width, truncate
-from orchestr8.util.terminal_text import WIPED_LINE, sanitized, styled
+from orchestr8.cli.display.wrapping import DEFAULT_WIDTH, echo, terminal_width, truncate, wrap, wrap_words
+from orchestr8.util.terminal_text import WIPED_LINE, sanitized, styled, visible_length
 
 _GAP = "   "
+_NARROW_GAP = "  "
 _MIN_WIDTH = 3
+_MIN_WRAPPED_WIDTH = 30
 _GOOD = {"Running", "Ready", "Active", "Completed", "Succeeded", "True", "Bound"}
 _WAITING = {"Pending", "ContainerCreating", "Terminating", "PodInitializing", "SchedulingDisabled", "Unknown"}
 _ESCAPED = r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069]"  # json.dumps already escapes characters below U+0020
@@ -31,41 +33,70 @@ _UNITS = (("day", 86_400), ("hour", 3600), ("minute", 60), ("second", 1))
 
 
 class TextTable:
-    """A table with a header. Later rows keep the earlier column widths, so that a watch stays aligned."""
+    """A table with a header. Later rows keep the earlier column widths, so that a watch stays aligned.
 
-    def __init__(self, columns: Sequence[str], *, header: bool = True, as_written: bool = False) -> None:
-        """Set the columns. ``as_written`` keeps their case, for names that the user chose."""
+    If it is too wide for the terminal, its last column is wrapped, or its widest columns move below each row.
+    """
+
+    def __init__(
+        self, columns: Sequence[str], *, header: bool = True, as_written: bool = False, fit: bool = True
+    ) -> None:
+        """Set the columns. ``as_written`` keeps their case. Without ``fit``, a row is one line, as in kubectl."""
+        self._titles = columns
         self._columns = list(columns) if as_written else [column.upper() for column in columns]
         self._header = header
+        self._limit = (terminal_width() if fit else None) or sys.maxsize
         self._widths: list[int] = []
+        self._gap = _GAP
+        self._inline = list(range(len(columns)))
 
     def show(self, rows: Iterable[Sequence[Any]]) -> None:
         cells = [[_cell(value) for value in row] for row in rows]
         first = not self._widths
-        printed = [self._columns, *cells] if first and self._header else cells
+        headers = [self._columns] if first and self._header else []
         self._widths = [
-            max([width, *(len(row[index]) for row in printed)])
+            max([width, *(len(row[index]) for row in (*headers, *cells))])
             for index, width in enumerate(self._widths or [_MIN_WIDTH] * len(self._columns))
         ]
+        if first and self._room_for_last_column() < self._widths[-1]:
+            self._narrow(cells)
         color = sys.stdout.isatty()
-        out = []
-        for number, row in enumerate(printed):
-            is_header = first and self._header and number == 0
-            out.append(self._line(row, is_header, color))
+        out = [self._line(row, True, color) for row in headers]
+        for row in cells:
+            out += [self._line(row, False, color), *self._lines_below(row)]
         if out:
             click.echo("\n".join(out))
 
+    def _room_for_last_column(self) -> int:
+        return self._limit - sum(self._widths[index] + len(self._gap) for index in self._inline[:-1])
+
+    def _narrow(self, cells: list[list[str]]) -> None:
+        self._gap = _NARROW_GAP
+        while len(self._inline) > 1:
+            last = self._inline[-1]
+            wrapped_width = max([_MIN_WRAPPED_WIDTH, *(len(word) for row in cells for word in row[last].split())])
+            if min(self._widths[last], wrapped_width) <= self._room_for_last_column():
+                return
+            self._inline.remove(max(reversed(self._inline[1:]), key=self._widths.__getitem__))
+
     def _line(self, row: list[str], is_header: bool, color: bool) -> str:
-        last = len(row) - 1
-        padded = [
-            text if index == last else text.ljust(width)
-            for index, (text, width) in enumerate(zip(row, self._widths, strict=True))
-        ]
+        last, room = row[self._inline[-1]], self._room_for_last_column()
+        if visible_length(last) > room >= _MIN_WRAPPED_WIDTH:
+            last = ("\n" + " " * (self._limit - room)).join(wrap_words(last, room))
+        padded = [*(row[index].ljust(self._widths[index]) for index in self._inline[:-1]), last]
         if color and is_header:
             padded = [styled(text, "bold") for text in padded]
         elif color:
             padded = [_colored(text) for text in padded]
-        return _GAP.join(padded).rstrip()
+        return self._gap.join(padded).rstrip()
+
+    def _lines_below(self, row: list[str]) -> list[str]:
+        if len(self._inline) == len(row):
+            return []
+        moved = [
+            f"{self._titles[index]}: {text}" for index, text in enumerate(row) if text and index not in self._inline
+        ]
+        return [wrap("  " + "; ".join(moved), self._limit)] if moved else []
 
 
 def table_rows(table: dict[str, Any], *, wide: bool, with_namespace: bool) -> tuple[list[str], list[list[Any]]]:
@@ -178,7 +209,8 @@ class ProgressLine:
         """Print a permanent line above the progress line."""
         echo(text, err=err)
 
-    def update(self, text: str) -> None:
+    def update(self, text: str, reason: str = "") -> None:
+        """Show the progress and the reason for a delay. If both do not fit, the reason gets most of the line."""
         waited = time.monotonic() - self._since
         if waited < self._DELAY_SECONDS:
             return
@@ -186,12 +218,14 @@ class ProgressLine:
             # Only one row can be erased, so the line must not wrap. Some terminals wrap at the last column.
             clock = f"  {int(waited)} s"
             room = (terminal_width(err=True) or DEFAULT_WIDTH) - len(clock) - 1
-            line = truncate("  " + " ".join(sanitized(text).split()), room)
-            click.echo(f"{WIPED_LINE}{line}{clock}", err=True, nl=False)
+            text, reason = (" ".join(sanitized(each).split()) for each in (text, reason))
+            if reason:
+                text = f"{truncate(text, max(room // 3, room - visible_length(reason) - 4))}; {reason}"
+            click.echo(f"{WIPED_LINE}{truncate(f'  {text}', room)}{clock}", err=True, nl=False)
             self._shown = text
-        elif text != self._shown:
-            click.echo(f"  {text}", err=True)
-            self._shown = text
+        elif (line := f"{text}; {reason}" if reason else text) != self._shown:
+            click.echo(f"  {line}", err=True)
+            self._shown = line
 
 
 def _cell(value: Any) -> str:

@@ -50,7 +50,7 @@ class OutputFormat(NamedTuple):
         elif self.name == "custom-columns":
             columns = [_parse_column(text) for text in self.template.split(",")]
             items = document.get("items", [document])
-            table = output.TextTable([name for name, _ in columns], header=header, as_written=True)
+            table = output.TextTable([name for name, _ in columns], header=header, as_written=True, fit=False)
             table.show([[",".join(map(_cell, path.find(item))) or None for _, path in columns] for item in items])
         elif self.name == "jsonpath-as-json":
             click.echo(json.dumps(list(_values_at(self.template, document)), indent=4, ensure_ascii=False))

@@ -23,12 +23,13 @@ _MAX_LINE_LENGTH = 10_000  # the text is untrusted, and some of the patterns bel
 _PROGRAMS = (
     r"[\w./~-]*orchestr8|[\w./-]*python[\d.]*|sudo|kubectl|helm|systemctl|journalctl|timedatectl|sysctl|apt|apt-get"
     r"|podman|nft|ip6?tables[\w-]*|ufw|firewall-cmd|modprobe|curl|ssh|scp|echo|df|ip|ss|rm|mv|cp|chmod|chown|mkdir"
+    r"|printf|docker|eval|export(?= \w+=)"
 )
 _COMMAND = rf"(?:{_PROGRAMS}) (?!(?:is|was|has|does|did|cannot|can|will|and|on|to|from|failed|needs|runs)\b|\d+\.)"
 _QUOTED = r"""'[^']*'|"(?:[^"\\]|\\.)*\""""
 _SHELL_WORD = rf"(?:{_QUOTED}|\\.|\S)+"
 # The command runs to the end of the line, or to its remark. A comma or full stop means that the sentence goes on.
-_FINAL_COMMAND = rf"(?:^ *|(?<=:) +)({_COMMAND}(?:{_QUOTED}|(?![,.] |  # ).)*+)(?=  # |$)"
+_FINAL_COMMAND = rf"(?:^ *|(?<=:) +)({_COMMAND}(?:{_QUOTED}|(?![,.] |  # ).)*)"
 _PROSE_WORD = rf"(?:`[^`]*`|\({_COMMAND}[^()]*\)|(?<=: ){_COMMAND}(?:{_QUOTED}|(?![,.;] ).)*|\S)+"
 
 
@@ -47,6 +48,12 @@ def echo(text: str = "", *, err: bool = False, label: str = "") -> None:
     click.echo(wrap(text, width, label=label) if width else label + text, err=err)
 
 
+def confirm(question: str, *, default: bool = False, err: bool = False) -> None:
+    """Ask a yes-or-no question, wrapped on a terminal. Raises click.Abort unless the answer is yes."""
+    width = terminal_width(err=err)
+    click.confirm(wrap(question, width - len(" [y/N]: yes")) if width else question, default, abort=True, err=err)
+
+
 def wrap(text: str, width: int, *, label: str = "") -> str:
     """Wrap each line that is too long. ``label``, such as ``error: ``, precedes the first line."""
     lines = enumerate(text.split("\n"))
@@ -56,7 +63,7 @@ def wrap(text: str, width: int, *, label: str = "") -> str:
 def wrap_words(text: str, width: int, first: str = "", later: str = "") -> list[str]:
     """Wrap prose. ``first`` and ``later`` are the prefixes of the first line and of the other lines."""
     room = width - len(later)
-    words = []
+    words: list[str] = []
     for word in re.findall(_PROSE_WORD, text) if len(text) <= _MAX_LINE_LENGTH else [text]:
         words += _split_command(word, room) if visible_length(word) > room else [word]
     return _fill(words, width, first, later)
@@ -75,14 +82,21 @@ def truncate(text: str, width: int) -> str:
 def _wrap_line(label: str, line: str, width: int) -> list[str]:
     if len(line) > _MAX_LINE_LENGTH or visible_length(label + line) <= width:
         return [label + line]
+    if line.lstrip().count("    (") == 1:  # an alternative, which is not part of the command before it
+        command, _, alternative = line.rpartition("    (")
+        return [*_wrap_line(label, command, width), *wrap_words(f"({alternative}", width, _INDENT, _INDENT)]
     margin = " " * (len(label + line) - len((label + line).lstrip(" ")))
     first, later = label or margin, margin + _INDENT
-    if found := re.search(_FINAL_COMMAND, line):
+    if not label and line.startswith(f"{margin}# "):
+        return _wrap_remark(line.removeprefix(f"{margin}# "), width, f"{margin}# ")
+    commands = re.finditer(_FINAL_COMMAND, line)
+    found = next((each for each in commands if line[each.end() :][:4] in ("", "  # ")), None)
+    if found and "  # " not in line[: found.start()]:
         prose, command, remark = line[: found.start()], found[1], line[found.end() :].removeprefix("  # ")
-    elif "  # " in line:
+    elif "  # " in line.partition("`")[0]:  # only a command has a remark, even if its program is unknown
         before, _, remark = line.partition("  # ")
-        prose, colon, command = before.rpartition(": ")
-        prose += colon
+        end = re.split("['\"]", before)[0].rfind(": ") + 1
+        prose, command = before[:end], before[end:]
     else:
         return wrap_words(line, width, first, later)
     indent = later if prose or label else margin

@@ -12,10 +12,10 @@ import signal
 from pathlib import Path
 from typing import Any
 
-import click
 import msgspec
 
 from orchestr8 import config
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.host import units
 from orchestr8.master.state import lock
@@ -49,7 +49,7 @@ def keep_settings() -> None:
             kept = read_file(path) if path.exists() else {}
             sections = kept | {name: kept.get(name, {}) | values for name, values in changed.items()}
             files.write_private(path, as_toml("Settings that `orchestr8 up` ran with.", sections).encode(), mode=0o644)
-            click.echo(f"settings of `orchestr8 up` written to {path}")
+            echo(f"settings of `orchestr8 up` written to {path}")
 
 
 def changed_settings(saved: _Sections, current: _Sections) -> _Sections:
@@ -82,7 +82,7 @@ def stop_up() -> None:
         if not pid or pid == units.main_pid("worker"):
             hint = "stop it with Ctrl-C (its pods keep running), then repeat this command"
             raise Failure(f"a master that systemd did not start is running on {data_dir}", hint, 4)
-        click.echo(f"stopping `orchestr8 up` (process {pid}); its pods keep running")
+        echo(f"stopping `orchestr8 up` (process {pid}); its pods keep running")
         _terminate(pid)
     for role in reversed(units.ROLES):
         (config.STATE_DIR / role / config.UP_FILE).unlink(missing_ok=True)

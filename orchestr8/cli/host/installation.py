@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Collection
 from pathlib import Path
 
-import click
-
 from orchestr8.cli.cluster import reporting_errors
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure, require_root
 from orchestr8.cli.host import packages, preflight, units
 from orchestr8.cli.shell import installed_files
@@ -29,17 +29,18 @@ def install_binary() -> None:
         before = installed.current()
         installed.switch(version)
     if before != version:
-        click.echo(f"installed orchestr8 {version} as {installed.command}")
+        echo(f"installed orchestr8 {version} as {installed.command}")
 
 
 def install_support_files() -> None:
     """Install this version's shell completion, man pages and systemd units."""
     with reporting_errors(api_hints=False):
         installed_files.place()
-    click.echo("wrote completion for bash, zsh and fish, and manual pages")
+    echo("wrote completion for bash, zsh and fish, and manual pages")
     if units.has_systemd():
-        for path in units.install_units():
-            click.echo(f"wrote {path}")
+        paths = units.install_units()
+        for written in [f"the systemd units in {units.UNIT_DIR}"] if sys.stdout.isatty() else map(str, paths):
+            echo(f"wrote {written}")
 
 
 def will_start(requested: bool | None, *, has_custom_paths: bool) -> bool:

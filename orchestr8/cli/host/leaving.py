@@ -9,7 +9,6 @@ import contextlib
 import os
 from pathlib import Path
 
-import click
 import trio
 
 from orchestr8 import config
@@ -18,6 +17,7 @@ from orchestr8.cli import node_control
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_count
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, sudo_user, units
 from orchestr8.cli.host.local_master import local_master_settings
@@ -76,17 +76,17 @@ def announce_own_data(settings: WorkerSettings, fate: str) -> None:
     """Name the volumes on this host, with their last backups if this host is a master and can look them up."""
     directory = Path(settings.worker.data_dir) / _CLAIMS
     if trashed := len(list(directory.glob(".trash/[!.]*"))):
-        click.echo(f"note: the trash of deleted volume data ({format_count(trashed, 'item')}) {fate}", err=True)
+        echo(f"note: the trash of deleted volume data ({format_count(trashed, 'item')}) {fate}", err=True)
     if not (names := _volume_names(directory)):
         return
-    click.echo(f"note: the data in {directory} ({', '.join(names)}) {fate}", err=True)
+    echo(f"note: the data in {directory} ({', '.join(names)}) {fate}", err=True)
     with contextlib.suppress(Orchestr8Error, Failure, OSError):
         if (master := own_roles()[0]) is not None:
             with access.as_administrator(master) as cluster:
                 node = cluster.get(ResourceRef(cluster.find("nodes"), settings.worker.name))
                 announce_node_data(cluster, hostname_of(node), fate)
                 return
-    click.echo("note: this host cannot tell whether backups exist; on a master: orchestr8 volume list", err=True)
+    echo("note: this host cannot tell whether backups exist; on a master: orchestr8 volume list", err=True)
 
 
 def _volume_names(directory: Path) -> list[str]:
@@ -128,7 +128,7 @@ def _leave_as_worker(cluster: Cluster, settings: WorkerSettings, force: bool, se
     leftovers = removal.podman_leftovers(settings)
     removal.remove_from_podman(removal.PodmanLeftovers(leftovers.pods, []))
     trio.run(removal.leave_cluster, settings)
-    click.echo(f"node {name} has left the cluster")
+    echo(f"node {name} has left the cluster")
     remove_worker_from_kernel(settings)
     for path in sorted(directory.iterdir(), key=lambda path: path.name == "pki"):
         if path.name not in _KEPT:
@@ -171,7 +171,7 @@ def _leave_as_master(cluster: Cluster, settings: MasterSettings, *, is_member: b
     name, directory = settings.master.name, Path(settings.master.data_dir)
     if is_member:
         output.print_warnings(node_control.remove_master(cluster, name).get("warnings") or ())
-    click.echo(f"master {name} has left the cluster")
+    echo(f"master {name} has left the cluster")
     units.disable("master")
     with exclusive_state(directory):
         remove_admin_context(directory)
@@ -188,7 +188,7 @@ def _remove_settings(role: str) -> None:
     if sections.keys() == {"master", "members"} and sections["master"].keys() <= {"name", "address", "data_dir"}:
         file.unlink()
     elif "members" in sections:
-        click.echo(f"not removed: [members] in {file}; delete it before this host joins as a master again")
+        echo(f"not removed: [members] in {file}; delete it before this host joins as a master again")
 
 
 def remove_admin_context(master_dir: Path) -> None:
@@ -214,8 +214,8 @@ def _remove_context(path: Path, ca_pem: bytes) -> None:
     except Orchestr8Error:  # the file is not a kubeconfig, so it has no context of ours
         return
     if context:
-        click.echo(f"not removed: context {context} in {path}; to remove it: kubectl config delete-context {context}")
+        echo(f"not removed: context {context} in {path}; to remove it: kubectl config delete-context {context}")
     elif existed and not path.exists():
-        click.echo(f"removed {path}")
+        echo(f"removed {path}")
         with contextlib.suppress(OSError):  # the directory is not empty
             path.parent.rmdir()

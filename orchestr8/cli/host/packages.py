@@ -9,9 +9,8 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
-import click
-
 from orchestr8.cli.display import output, suggested_commands
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import file_failure
 from orchestr8.doctor.model import PACKAGES
 
@@ -48,14 +47,14 @@ def install_packages(wanted: Sequence[str]) -> bool:
     ]
     if not missing:
         return True
-    click.echo(f"installing Debian packages: {' '.join(missing)}")
+    echo(f"installing Debian packages: {' '.join(missing)}")
     deadline = time.monotonic() + _LOCK_SECONDS
     run_when_unlocked(deadline, *_APT, "update")  # ignore failures: the other sources still work if one is down
     install = (*_APT, "install", "--yes", "--no-install-recommends", "--no-remove", *missing)
     with _haproxy_service_disabled():
         result = run_when_unlocked(deadline, *install)
         if _INTERRUPTED in result.stderr:
-            click.echo("completing an interrupted package installation: dpkg --configure -a")
+            echo("completing an interrupted package installation: dpkg --configure -a")
             run_when_unlocked(deadline, *_ENVIRONMENT, "dpkg", "--force-confold", "--configure", "-a")
             result = run_when_unlocked(deadline, *install)
     if result.returncode != 0:
@@ -91,7 +90,7 @@ def run_when_unlocked(deadline: float, *words: str) -> subprocess.CompletedProce
         if not result.returncode or not any(text in result.stderr for text in _LOCKED) or time.monotonic() >= deadline:
             return result
         if not is_announced:
-            click.echo(f"waiting for another apt to finish, for up to {_LOCK_SECONDS // 60} minutes")
+            echo(f"waiting for another apt to finish, for up to {_LOCK_SECONDS // 60} minutes")
             is_announced = True
         time.sleep(_RETRY_SECONDS)
 

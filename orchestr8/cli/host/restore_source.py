@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-import click
 import trio
 
 from orchestr8.api.storage.backup_status import read_backup_status
@@ -19,6 +18,7 @@ from orchestr8.backup.cluster_repository import cluster_repository, require_cred
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic import address as addresses
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.files import read_text
 from orchestr8.errors import BadRequest
 from orchestr8.master.backups import recovery
@@ -58,7 +58,7 @@ class RestoreSource:
         repository, now = cluster_repository(self._source, self._credentials, keys[0]), dt.datetime.now(dt.UTC)
         with tempfile.TemporaryDirectory() as directory:
             file = trio.run(recovery.fetch_newest, repository, keys, Path(directory), now, _warn)
-            click.echo("fetched the cluster state from the target")
+            echo("fetched the cluster state from the target")
             yield file
 
     def adjust(self, state: State) -> None:
@@ -75,13 +75,13 @@ class RestoreSource:
         if not self._volumes:
             return
         if not self._with_volumes:
-            click.echo(
+            echo(
                 "\nThe data of volumes was not restored. If their nodes are lost, repeat this command with --force "
                 "--with-volumes before\nyou start the master, or later run for each claim:\n"
                 "  orchestr8 volume restore CLAIM --from latest --to NODE"
             )
             return
-        click.echo(
+        echo(
             "\nAs soon as a node is ready, each volume is restored from the target, unless its node still has the "
             "data.\nAdd a node:  orchestr8 token create    Watch:  orchestr8 volume list -A; orchestr8 status"
         )

@@ -6,11 +6,11 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
-import click
-
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.cli import node_control
 from orchestr8.cli.display import output
+from orchestr8.cli.display.problem_list import print_reported_problems
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import access, starting
 from orchestr8.config import MasterSettings, WorkerSettings
@@ -36,10 +36,10 @@ def start_master(settings: MasterSettings, *, must_vote: bool = True, restart: b
 
         _wait_until_ready("master", pending)
     if response["quorum"]:
-        click.echo(f"master {name} is ready")
-        output.print_warnings(response.get("warnings") or ())
+        echo(f"master {name} is ready")
+        print_reported_problems(response)
     else:
-        click.echo(
+        echo(
             f"master {name} is running; the cluster will have a quorum once these start: "
             f"{', '.join(_disconnected_voters(response))}"
         )
@@ -95,6 +95,6 @@ def start_worker(settings: WorkerSettings, *, restart: bool = True) -> None:
 
         _wait_until_ready("worker", pending)
     if is_ready:
-        click.echo(f"node {name} is ready")
+        echo(f"node {name} is ready")
     else:
         output.print_warnings([f"worker {name} is running, but {cluster.api.server} cannot confirm that it is Ready"])

@@ -11,12 +11,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-import click
-
 from orchestr8.api.machinery.conditions import document_has_finished
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.client.resources import Resource
@@ -263,7 +262,7 @@ def drain_for_removal(
 
 def print_dry_run(pods: Iterable[Pod]) -> None:
     for pod in pods:
-        click.echo(f"evicting pod {_name(pod)} (dry run)")
+        echo(f"evicting pod {_name(pod)} (dry run)")
 
 
 def print_forecast(cluster: Cluster, nodes: Sequence[str], pods: Sequence[Pod], earlier: Sequence[Pod] = ()) -> None:
@@ -281,4 +280,4 @@ def print_forecast(cluster: Cluster, nodes: Sequence[str], pods: Sequence[Pod], 
             nowhere = "stays" if pod["fate"] == "stays" else "nowhere"
             where = ": ".join(filter(None, (pod["node"] or nowhere, pod["reason"])))
             waits = f"; waits for {pod['waitsFor']}" if pod["waitsFor"] else ""
-            click.echo(f"  {name} -> {where}{waits}", err=True)
+            echo(f"  {name} -> {where}{waits}", err=True)

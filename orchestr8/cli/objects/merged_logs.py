@@ -7,10 +7,9 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-import click
-
 from orchestr8 import errors
 from orchestr8.cli.cluster import Cluster, split_lines
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure, failure
 from orchestr8.client.resources import with_query
 from orchestr8.util.terminal_text import program_output
@@ -57,7 +56,7 @@ def print_merged(
             failed.append(failure(errors.from_code(event["code"], event["message"])))
             failed[-1].show()
         elif event["type"] == "note":
-            click.echo(event["message"], err=True)
+            echo(event["message"], err=True)
     if not (first_source or failed or read_older_node):
         message = "no pod with logs was found; --deleted includes pods deleted in the last 24 hours"
         failed.append(Failure(message, exit_code=NOT_FOUND))

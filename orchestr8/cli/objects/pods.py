@@ -10,6 +10,7 @@ import click
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.well_known import DEFAULT_CONTAINER
 from orchestr8.cli.cluster import Cluster, F, ResourceRef, duration_seconds
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.errors import BadRequest, DeadlineExceeded, NotFound
 
 Pod = dict[str, Any]
@@ -116,7 +117,7 @@ def container_named(pod: Pod, name: str | None) -> dict[str, Any]:
             f"pod {pod['metadata']['name']} has no container {name}; available containers: {_names(containers)}"
         )
     if container is None and len(spec["containers"]) > 1:
-        click.echo(f'Defaulted container "{containers[0]["name"]}" out of: {_names(containers)}', err=True)
+        echo(f'Defaulted container "{containers[0]["name"]}" out of: {_names(containers)}', err=True)
     default: dict[str, Any] = container or spec["containers"][0]
     return default
 
@@ -150,7 +151,7 @@ def wait_started(cluster: Cluster, pod: str, container: str, wait_seconds: float
         waiting = state.get("waiting") or {}
         reason = f"{waiting.get('reason', 'ContainerCreating')}: {waiting.get('message', '')}".strip(": ")
         if reason != last_reason:
-            click.echo(f"waiting for the container to start: {reason}", err=True)
+            echo(f"waiting for the container to start: {reason}", err=True)
             last_reason = reason
         if time.monotonic() > deadline:
             raise DeadlineExceeded(f"container {container} did not start within {wait_seconds:.0f} s: {reason}")

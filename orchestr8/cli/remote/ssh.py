@@ -20,7 +20,7 @@ import sys
 import tempfile
 import threading
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -28,6 +28,7 @@ from typing import BinaryIO
 
 import click
 
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import DENIED, FAILED, TIMED_OUT, UNREACHABLE, Failure
 from orchestr8.cli.remote.cluster_file import Login, SshSection
 from orchestr8.util.names import host_name
@@ -88,8 +89,10 @@ class Ssh:
             raise _failure(login, result.returncode, _error_text(result))
         return printed
 
-    def run(self, login: Login, script: str, *arguments: str, stdin: bytes | Path = b"") -> None:
-        """Run a script and print its output, prefixing each line with the host name."""
+    def run(
+        self, login: Login, script: str, *arguments: str, on_line: Callable[[str], None], stdin: bytes | Path = b""
+    ) -> None:
+        """Run a script and pass each line of its output to ``on_line``."""
         command, last_lines = self.command(login, script, arguments), deque[str](maxlen=1)
         with _input_pipe(self._password_input(login), stdin) as source:
             process = subprocess.Popen(command, stdin=source, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -102,7 +105,7 @@ class Ssh:
                 text = line.decode(errors="replace").rstrip()
                 if text and not text.startswith("Next"):  # the host's next-step hints do not apply here
                     last_lines.append(text)
-                    click.echo(f"{login.host}: {text}")
+                    on_line(text)
         limit.cancel()
         if process.returncode != 0:
             is_ours = process.returncode in (_SSH_FAILED, _NO_SUDO)
@@ -130,7 +133,7 @@ class Ssh:
                     return
                 if not _WRONG_PASSWORD.search(_error_text(result)):
                     break
-                click.echo(f"{login}: sudo did not accept the password", err=True)
+                echo(f"{login}: sudo did not accept the password", err=True)
         if result.returncode == _SSH_FAILED:
             raise _failure(login, result.returncode, _error_text(result))
         raise Failure(f"{login}: {_error_text(result)}", "log in as root, or as a user who may use sudo", DENIED)

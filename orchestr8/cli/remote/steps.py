@@ -5,17 +5,18 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
+import json
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
-import click
-
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import DENIED, TIMED_OUT, Failure
 from orchestr8.cli.remote import observed
-from orchestr8.cli.remote.cluster_file import WantedHost
+from orchestr8.cli.remote.cluster_file import Login, WantedHost
+from orchestr8.cli.remote.host_output import HostOutput
 from orchestr8.cli.remote.observed import ClusterState, ObservedHost
 from orchestr8.cli.remote.plan import SshStep, masters_among, without_duplicates
 from orchestr8.cli.remote.ssh import Ssh, can_prompt, is_this_host
@@ -65,9 +66,11 @@ systemctl daemon-reload; {_RESTART}; rm {_BACKUP_PATH}"""
 class Hosts:
     """The hosts of one command. ``program`` is the binary to install on them. The methods raise Failure."""
 
-    def __init__(self, ssh: Ssh, program: Path | None) -> None:
+    def __init__(self, ssh: Ssh, program: Path | None, output: HostOutput) -> None:
         self.all: list[ObservedHost] = []
+        self.master_list: dict[str, Any] = {}  # the latest output of `master list`
         self._ssh = ssh
+        self._output = output
         self._program = program
         self._master: ObservedHost | None = None
         self._kubeconfig = ""
@@ -113,8 +116,8 @@ class Hosts:
                 _run_all(execute_step, list(group), 1 if is_sequential else _CONCURRENCY)
 
     def _execute_step(self, step: SshStep, join_address: str) -> None:
-        click.echo(str(step))
-        host, run = step.host, self._ssh.run
+        echo(str(step))
+        host, run = step.host, self._run
         login, name = host.wanted.login, host.name_as(step.role)
         match step.action:
             case "install":
@@ -143,27 +146,31 @@ class Hosts:
                 everything = ["--all", "--force"] if host.file_version else ["--purge", "--pods"]
                 run(login, _ORCHESTR8, "uninstall", "--yes", *everything)
 
+    def _run(self, login: Login, script: str, *arguments: str, stdin: bytes | Path = b"") -> None:
+        with self._output.of_command(login.host) as on_line:
+            self._ssh.run(login, script, *arguments, on_line=on_line, stdin=stdin)
+
     def _install(self, host: ObservedHost, roles: Sequence[str]) -> None:
         options = [f"--role={role}" for role in roles]
-        self._ssh.run(host.wanted.login, _RUN_FILE, "install", *options, stdin=self._binary())
+        self._run(host.wanted.login, _RUN_FILE, "install", *options, stdin=self._binary())
 
     def _replace(self, host: ObservedHost) -> None:
         """Install the binary and restart the host's roles. Roll back if they do not become healthy."""
         login, version = host.wanted.login, read_manifest(self._binary()).version
-        self._ssh.run(login, _BACK_UP)
+        self._run(login, _BACK_UP)
         try:
             self._install(host, list(host.roles))
-            self._ssh.run(login, _RESTART, *host.roles)
+            self._run(login, _RESTART, *host.roles)
             self._wait_until_healthy(host, version)
         except Failure as error:
-            self._ssh.run(login, _ROLL_BACK, *host.roles)
+            self._run(login, _ROLL_BACK, *host.roles)
             raise Failure(
                 f"{error.message}; {host} was rolled back, and the remaining hosts were not changed",
                 "on that host, check: journalctl -u orchestr8-master -u orchestr8-worker; then repeat this command",
                 error.exit_code,
             ) from error
-        self._ssh.run(login, f"rm {_BACKUP_PATH}")
-        click.echo(f"{host}: runs {version}")
+        self._run(login, f"rm {_BACKUP_PATH}")
+        echo(f"{host}: runs {version}")
 
     def _wait_until_healthy(self, host: ObservedHost, version: str) -> None:
         if "master" in host.roles:  # 0.1.0 masters do not report each other's versions
@@ -182,6 +189,7 @@ class Hosts:
     def _cluster(self) -> ClusterState:
         masters = _extract_json(self._as_administrator("master", "list", "--output=json"))
         without_nodes = observed.parse_cluster(masters, "{}")
+        self.master_list = json.loads(masters)
         if not without_nodes.leader:
             return without_nodes
         return observed.parse_cluster(masters, _extract_json(self._as_administrator("get", "nodes", "--output=json")))

@@ -11,9 +11,8 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-import click
-
 from orchestr8.cli.cluster import Cluster, split_lines
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Expired, Unavailable
 
@@ -44,7 +43,7 @@ def follow(
         except Expired:
             revision = ""
         except Unavailable as error:
-            click.echo(f"{error.message}; trying another master", err=True)
+            echo(f"{error.message}; trying another master", err=True)
             cluster.api.next_server()
             time.sleep(_RETRY_SECONDS)
 

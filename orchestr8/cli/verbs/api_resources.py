@@ -76,7 +76,7 @@ def api_resources(
     for each in resources:
         row = [each.plural, ",".join(each.short_names), each.api_version, str(each.namespaced).lower(), each.kind]
         rows.append([*row, ",".join(sorted(each.verbs)), ",".join(each.categories)] if output_format else row)
-    output.TextTable(columns, header=not no_headers).show(rows)
+    output.TextTable(columns, header=not no_headers, fit=False).show(rows)
 
 
 @click.command(

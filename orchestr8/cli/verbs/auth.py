@@ -9,6 +9,7 @@ import click
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.errors import BadRequest
 
 _REVIEWS = "authorization.k8s.io/v1"
@@ -73,7 +74,7 @@ def can_i(
     status = _create_review(cluster, "SelfSubjectAccessReview", spec)["status"]
     if not quiet:
         reason = f" - {status['reason']}" if status.get("reason") and not status["allowed"] else ""
-        click.echo(("yes" if status["allowed"] else "no") + reason)
+        echo(("yes" if status["allowed"] else "no") + reason)
     raise SystemExit(0 if status["allowed"] else 1)
 
 

@@ -17,6 +17,7 @@ import click
 from orchestr8.cli.backup_operations import run_operation
 from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.node_control import MASTERS_PATH
 from orchestr8.cli.objects.files import read_text
@@ -65,7 +66,7 @@ backup.add_command(backup_target.restic)
 def create(cluster: Cluster, reason: str) -> None:
     """Create a backup on the connected master."""
     created = run_operation(cluster, _PATH, {"reason": reason})
-    click.echo(f"{created['name']} created on {created['header']['master']} ({_size(created['bytes'])})")
+    echo(f"{created['name']} created on {created['header']['master']} ({_size(created['bytes'])})")
 
 
 @backup.command("list")
@@ -86,7 +87,7 @@ def list_(cluster: Cluster, output_format: str | None) -> None:
     if rows:
         output.TextTable(["Name", "On", "Size", "Age", "Reason"]).show(sorted(rows, reverse=True))
     else:
-        click.echo("No backups found. Create one with `orchestr8 backup create`.", err=True)
+        echo("No backups found. Create one with `orchestr8 backup create`.", err=True)
     output.print_warnings(master["problem"] for master in response["masters"] if master.get("problem"))
 
 
@@ -147,7 +148,7 @@ def get(cluster: Cluster, name: str, where: Path) -> None:
         temporary.rename(path)
     finally:
         temporary.unlink(missing_ok=True)
-    click.echo(f"wrote {path}")
+    echo(f"wrote {path}")
 
 
 @backup.command()
@@ -173,18 +174,15 @@ def restore(cluster: Cluster, what: str, key_text: str | None, yes: bool) -> Non
     path = f"{_PATH}/{what}" if file is None else _upload(cluster, file)
     output.print_warnings(_volume_changes(cluster, path, body))
     if not yes:
-        click.confirm(
+        confirm(
             f"This replaces all objects in the cluster with those in {what}. Later changes will be lost. Continue?",
-            abort=True,
         )
     try:
         done = run_operation(cluster, f"{path}/restore", body)
     except Conflict as error:
         raise Failure(error.message, "nothing was changed", 4) from error
-    click.echo(f"restored to {done['madeAt']}: {done['objects']} objects, revision {done['revision']}")
-    click.echo(
-        f"the previous state was saved; to undo the restore: orchestr8 backup restore {done['before']}", err=True
-    )
+    echo(f"restored to {done['madeAt']}: {done['objects']} objects, revision {done['revision']}")
+    echo(f"the previous state was saved; to undo the restore: orchestr8 backup restore {done['before']}", err=True)
 
 
 def _volume_changes(cluster: Cluster, path: str, body: dict[str, str]) -> list[str]:
@@ -264,7 +262,7 @@ def _verify_locally(file: Path, key_text: str | None) -> dict[str, Any]:
 
 def _show_verified(what: str, verified: dict[str, Any]) -> None:
     header = verified["header"]
-    click.echo(
+    echo(
         f"{what} is valid: {verified['objects']} objects at revision {header['revision']}, created at "
         f"{header['made_at']} by {header['master']}"
     )

@@ -15,6 +15,7 @@ import click
 from orchestr8.cli.backup_operations import run_operation
 from orchestr8.cli.cluster import Cluster, reporting_errors, with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.objects.files import read_text
 from orchestr8.cli.options import option_value
@@ -58,13 +59,13 @@ def set_(cluster: Cluster, address: str, secret: str) -> None:
         )
     except NotFound as error:
         raise Failure(_TOO_OLD, "run `orchestr8 upgrade`") from error
-    click.echo(f"backup target set to {address}")
+    echo(f"backup target set to {address}")
     if done["copiedTo"]:
-        click.echo(
+        echo(
             f'The Secret "{secret}" was copied to kube-system/{done["copiedTo"]}. Repeat this command to update it.',
             err=True,
         )
-    click.echo(
+    echo(
         "Keep the recovery key, this address and the target's keys outside the cluster: you need them if every host "
         "is lost.\nThe recovery key is in /var/lib/orchestr8/master/pki/recovery.key on each master.",
         err=True,
@@ -98,7 +99,7 @@ def show(cluster: Cluster, output_format: str | None) -> None:
 def remove(cluster: Cluster) -> None:
     """Stop backing up to the target. Nothing in it is deleted."""
     removed = _request(cluster, "POST", f"{_PATH}/remove")
-    click.echo(f"backup target removed; the backups in {removed['address']} were kept, and no new ones are created")
+    echo(f"backup target removed; the backups in {removed['address']} were kept, and no new ones are created")
 
 
 @click.command("restic-env")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,15 +14,20 @@ import msgspec
 
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import suggested_commands
+from orchestr8.cli.display.problem_list import print_reported_problems
+from orchestr8.cli.display.recovery_key import print_recovery_key
+from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.host.local_master import kubeconfig_hints, kubeconfig_option, kubeconfig_path
 from orchestr8.cli.remote import cluster_file, plan, ssh
 from orchestr8.cli.remote.cluster_file import ClusterFile, WantedHost
+from orchestr8.cli.remote.host_output import HostOutput, SetupOutput
 from orchestr8.cli.remote.observed import ClusterState
 from orchestr8.cli.remote.steps import Hosts
 from orchestr8.client.access import default_kubeconfig
-from orchestr8.config import CONFIG_DIR
+from orchestr8.config import CONFIG_DIR, STATE_DIR
 from orchestr8.release import file, keys, tree
+from orchestr8.release.manifest import ReleaseManifest
 from orchestr8.util.names import host_name
 
 _DEFAULT_FILE = Path("cluster.toml")
@@ -67,7 +73,7 @@ def _with_hosts(command: Callable[..., None]) -> Callable[..., None]:
         with reporting_errors(api_hints=False):
             if path is None and not (masters or workers or options.get("via")) and _DEFAULT_FILE.is_file():
                 path = _DEFAULT_FILE
-                click.echo(f"reading hosts from {path}", err=True)
+                echo(f"reading hosts from {path}", err=True)
             described = cluster_file.read(path) if path else ClusterFile()
             described = msgspec.structs.replace(
                 described,
@@ -119,27 +125,40 @@ def create(request: _Request, program: Path | None, kubeconfig: str | None) -> N
 
     A cluster that was started with `orchestr8 up` is adopted.
     """
+    if not request.described.masters:
+        raise click.UsageError("specify the hosts with --masters and --workers, or in cluster.toml")
+    output = SetupOutput()
+    try:
+        hosts, state = _set_up_hosts(request, program, output)
+        if state is None:
+            return
+        _finish_creation(hosts, state, kubeconfig)
+    finally:
+        # After a failure too, because repeating the command does not set up the first master again.
+        if output.recovery_key:
+            print_recovery_key(output.recovery_key, output.first_master)
+    if not output.recovery_key:
+        echo(f"Each master has the recovery key in {STATE_DIR}/master/pki/recovery.key")
+
+
+def _finish_creation(hosts: Hosts, state: ClusterState, kubeconfig: str | None) -> None:
+    """Add the cluster to the user's kubeconfig and print the next step."""
     import yaml
 
     from orchestr8.cli.host import sudo_user
     from orchestr8.pki.kubeconfig_file import find_in_file, merge_into_file
 
-    if not request.described.masters:
-        raise click.UsageError("specify the hosts with --masters and --workers, or in cluster.toml")
-    hosts, state = _set_up_hosts(request, request.wanted, program)
-    if state is None:
-        return
     if others := plan.unlisted(hosts.all, state):
-        click.echo(f"not listed, and left unchanged: {', '.join(others)}; to remove one: orchestr8 node remove")
+        echo(f"not listed, and left unchanged: {', '.join(others)}; to remove one: orchestr8 node remove")
     path = kubeconfig_path(kubeconfig)
     is_on_master = any(ssh.is_this_host(host.wanted.login) for host in plan.masters_among(hosts.all))
     is_written = is_on_master and path.exists() and path == default_kubeconfig()
     document = yaml.safe_load(hosts.kubeconfig())
     added = (find_in_file(path, document) if is_written else None) or merge_into_file(path, document)
-    click.echo("\n".join(kubeconfig_hints(added, default_kubeconfig())))
+    echo("\n".join(kubeconfig_hints(added, default_kubeconfig())))
     for line in sudo_user.share_kubeconfig(document, path):
-        click.echo(line)
-    click.echo(f"Next:  {suggested_commands.program()} status")
+        echo(line)
+    echo(f"Next:  {suggested_commands.program()} status")
 
 
 @cluster.command(
@@ -157,11 +176,11 @@ def add(request: _Request, via: str | None, program: Path | None) -> None:
     """Install orchestr8 on hosts and join them to a cluster."""
     if not request.wanted:
         raise click.UsageError("specify the new hosts with --masters and --workers")
-    _set_up_hosts(request, request.wanted, program, via=request.master_at(via))
+    _set_up_hosts(request, program, SetupOutput(), via=request.master_at(via))
 
 
 def _set_up_hosts(
-    request: _Request, wanted: list[WantedHost], program: Path | None, via: list[WantedHost] | None = None
+    request: _Request, program: Path | None, output: SetupOutput, via: list[WantedHost] | None = None
 ) -> tuple[Hosts, ClusterState | None]:
     """Set up the hosts in their roles. Return them and the cluster state, which is None in a dry run.
 
@@ -169,20 +188,35 @@ def _set_up_hosts(
     """
     program = program or tree.running_file()
     manifest = file.read_manifest(program) if program else None
-    hosts = Hosts(request.ssh, program)
+    hosts = Hosts(request.ssh, program, output)
+    try:
+        state = _execute_plans(request, hosts, manifest, via)
+    finally:
+        output.print_warnings()
+    if state is not None:
+        print_reported_problems(hosts.master_list)
+        nodes = f"nodes {', '.join(state.nodes)}" if state.nodes else "no nodes"
+        if sys.stdout.isatty():
+            echo()
+        echo(f"the cluster has masters {', '.join(state.masters)} and {nodes}")
+    return hosts, state
+
+
+def _execute_plans(
+    request: _Request, hosts: Hosts, manifest: ReleaseManifest | None, via: list[WantedHost] | None
+) -> ClusterState | None:
+    """Inspect the hosts and execute the missing steps, until none are left."""
     for _ in range(_MAX_ROUNDS):
-        hosts.inspect_hosts([*(via or ()), *wanted])
+        hosts.inspect_hosts([*(via or ()), *request.wanted])
         if via is not None and not plan.masters_among(hosts.all):
             raise _no_master_error()
         state = hosts.cluster()
         steps = plan.plan_growth(hosts.all, state, manifest)
         if request.dry_run:
             _print_plan(steps)
-            return hosts, None
+            return None
         if not steps and state is not None:
-            click.echo(f"the cluster has masters {', '.join(state.masters)}", nl=False)
-            click.echo(f" and nodes {', '.join(state.nodes)}" if state.nodes else " and no nodes")
-            return hosts, state
+            return state
         hosts.execute(steps)
     raise Failure(
         f"this step ran but did not take effect: {steps[0]}", "on that host, run: orchestr8 doctor", TIMED_OUT
@@ -212,7 +246,7 @@ def upgrade(request: _Request, via: str | None, program: Path | None) -> None:
         raise click.UsageError("specify the binary of the new version as FILE")
     with program.open("rb") as content:
         manifest = file.verify(content, keys.trusted_keys(), str(program))
-    hosts = Hosts(request.ssh, program)
+    hosts = Hosts(request.ssh, program, HostOutput())
     _find_hosts(request, hosts, via)
     state = hosts.cluster()
     if state is None:
@@ -222,7 +256,7 @@ def upgrade(request: _Request, via: str | None, program: Path | None) -> None:
         _print_plan(steps)
         return
     hosts.execute(steps)
-    click.echo(f"all hosts are running {manifest.version}")
+    echo(f"all hosts are running {manifest.version}")
 
 
 @cluster.command(
@@ -240,7 +274,7 @@ def destroy(request: _Request, via: str | None, yes: bool) -> None:
 
     This also deletes their pods, volume data and backups.
     """
-    hosts = Hosts(request.ssh, None)
+    hosts = Hosts(request.ssh, None, HostOutput())
     _find_hosts(request, hosts, via)
     steps = plan.plan_destruction(hosts.all)
     if request.dry_run or not steps:
@@ -248,9 +282,9 @@ def destroy(request: _Request, via: str | None, yes: bool) -> None:
         return
     if not yes:
         names = ", ".join(f"{step.host.host_name} ({step.host.wanted.login})" for step in steps)
-        click.confirm(f"This permanently deletes all pods, volume data and backups on {names}. Continue?", abort=True)
+        confirm(f"This permanently deletes all pods, volume data and backups on {names}. Continue?")
     hosts.execute(steps)
-    click.echo("orchestr8 was removed from these hosts")
+    echo("orchestr8 was removed from these hosts")
 
 
 def _find_hosts(request: _Request, hosts: Hosts, via: str | None) -> None:
@@ -273,4 +307,4 @@ def _no_master_error() -> Failure:
 
 
 def _print_plan(steps: Sequence[plan.SshStep]) -> None:
-    click.echo("\n".join(map(str, steps)) or "nothing to do")
+    echo("\n".join(map(str, steps)) or "nothing to do")

@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.transport.websocket import STATUS, STDERR, STDIN, STDOUT, Channels
 from orchestr8.cli.verbs.exec import exec_path, exit_code
@@ -131,12 +132,12 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str, targe
     directory = target if inside else target.parent
     member.name = str(PurePosixPath(*inside)) if inside else target.name
     if not inside and (member.issym() or member.islnk()):
-        click.echo(f"skipping link: {name}", err=True)
+        echo(f"skipping link: {name}", err=True)
         return
     try:
         archive.extract(member, directory, filter="data")
     except tarfile.FilterError as error:
-        click.echo(f"skipping a file that would be written outside {target}: {error}", err=True)
+        echo(f"skipping a file that would be written outside {target}: {error}", err=True)
 
 
 class CommandFailed(Orchestr8Error):

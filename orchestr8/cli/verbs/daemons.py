@@ -22,6 +22,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, reporting_errors
 from orchestr8.cli.display import suggested_commands
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure, require_root
 from orchestr8.cli.host.local_master import (
     kubeconfig_document,
@@ -128,7 +129,7 @@ def up(kubeconfig: str | None, name: str | None, data_dir: Path | None, **option
         async def role(lifetime: Lifetime) -> None:
             await run_up(master, worker, path, lifetime, functools.partial(_on_ready, notes=notes), before_start)
 
-        click.echo("starting a single-host cluster ...", err=True)
+        echo("starting a single-host cluster ...", err=True)
         _run_daemon(role, load, master.master.stop_grace_seconds, role="up", node=host)
 
 
@@ -161,7 +162,7 @@ def _print_first_steps(added: MergedKubeconfig, dashboard_line: str, notes: list
         "Ctrl-C stops orchestr8; its pods keep running.",
         "",
     ]
-    click.echo("\n".join(lines), err=True)
+    echo("\n".join(lines), err=True)
 
 
 @click.group(
@@ -370,4 +371,4 @@ def stop(shutdown: bool, timeout_seconds: int, config: Path | None) -> None:
         signal.pidfd_send_signal(process, signal.SIGTERM)
         if not select.select([process], [], [], timeout_seconds)[0]:
             raise Failure(f"the worker (pid {pid}) did not exit within {timeout_seconds} s", "check its log", TIMED_OUT)
-        click.echo("worker stopped" + (", and so did its pods" if shutdown else "; its pods keep running"))
+        echo("worker stopped" + (", and so did its pods" if shutdown else "; its pods keep running"))

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from urllib.parse import urlsplit
-
 import click
 
 from orchestr8 import limits
 from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.util.dashboard_urls import object_page, page_address
 
@@ -35,7 +34,7 @@ def dashboard(cluster: Cluster, words: tuple[str, ...]) -> None:
             raise BadRequest("specify at most one object, such as deploy/web")
         page = object_page(item.resource.kind, cluster.namespace if item.resource.namespaced else "", item.name)
     click.echo(login_link(cluster, *page))
-    click.echo(f"The link works once, expires after {_MINUTES} minutes and grants your permissions.", err=True)
+    echo(f"The link works once, expires after {_MINUTES} minutes and grants your permissions.", err=True)
 
 
 def login_link(cluster: Cluster, *page: str) -> str:
@@ -48,11 +47,7 @@ def login_link(cluster: Cluster, *page: str) -> str:
         raise NotFound(
             f"{cluster.api.server} runs an older version without the dashboard: orchestr8 upgrade FILE"
         ) from error
-    # On a master, the kubeconfig lists localhost first, but the browser usually runs on another machine.
-    server = cluster.api.server
-    if urlsplit(server).hostname == "127.0.0.1":
-        server = next((each for each in cluster.access.servers if urlsplit(each).hostname != "127.0.0.1"), server)
-    return page_address(server, *page, login_code=code)
+    return page_address(cluster.external_server(), *page, login_code=code)
 
 
 def link_line(cluster: Cluster, *page: str) -> str:

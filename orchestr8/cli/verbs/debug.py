@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.pods import Pod, wait_started
 from orchestr8.cli.options import parse_pairs
 from orchestr8.cli.transport.http import STRATEGIC
@@ -118,11 +119,11 @@ def debug(
     except Forbidden as error:
         if profile or "PodSecurity" not in error.message:
             raise
-        click.echo("this namespace forbids tracing processes: continuing with --profile=baseline", err=True)
+        echo("this namespace forbids tracing processes: continuing with --profile=baseline", err=True)
         del container["securityContext"]
         pod = add()
     if not quiet:
-        click.echo(f"container {container['name']} in pod {pod['metadata']['name']}", err=True)
+        echo(f"container {container['name']} in pod {pod['metadata']['name']}", err=True)
     if with_stdin:
         name = str(pod["metadata"]["name"])
         pod, terminated = wait_started(cluster, name, container["name"], _WAIT_SECONDS)

@@ -16,6 +16,7 @@ from typing import Any
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.pods import Pod, container_named, find_pod, with_pod_timeout_option
 from orchestr8.cli.transport.websocket import RESIZE, STATUS, STDERR, STDIN, STDOUT, Channels
 from orchestr8.cli.verbs.completion import complete_names
@@ -60,7 +61,7 @@ def exec_(
     name = pod["metadata"]["name"]
     container = container_named(pod, container)["name"]
     if tty and not sys.stdin.isatty():
-        click.echo("standard input is not a terminal: continuing without -t", err=True)
+        echo("standard input is not a terminal: continuing without -t", err=True)
         tty = False
     path = exec_path(cluster.path(ResourceRef(cluster.find("pods"), name), "exec"), command, container, with_stdin, tty)
     raise SystemExit(attach_terminal(Channels(cluster.api, path), with_stdin, tty))
@@ -185,11 +186,11 @@ def attach_to(cluster: Cluster, pod: Pod, name: str | None, *, with_stdin: bool,
     """Attach until the container exits. Warn about and ignore options that the container does not support."""
     container = container_named(pod, name)
     if with_stdin and not container.get("stdin"):
-        click.echo(f"container {container['name']} was started without stdin: continuing without -i", err=True)
+        echo(f"container {container['name']} was started without stdin: continuing without -i", err=True)
         with_stdin = False
     if tty and not (container.get("tty") and sys.stdin.isatty()):
         where = "standard input" if container.get("tty") else f"container {container['name']}"
-        click.echo(f"{where} has no terminal: continuing without -t", err=True)
+        echo(f"{where} has no terminal: continuing without -t", err=True)
         tty = False
     path = cluster.path(ResourceRef(cluster.find("pods"), pod["metadata"]["name"]), "attach")
     query = {
@@ -200,5 +201,5 @@ def attach_to(cluster: Cluster, pod: Pod, name: str | None, *, with_stdin: bool,
         "tty": bool(container.get("tty")),
     }
     if tty:
-        click.echo("If you don't see a command prompt, try pressing enter.", err=True)
+        echo("If you don't see a command prompt, try pressing enter.", err=True)
     return attach_terminal(Channels(cluster.api, with_query(path, query)), with_stdin, tty)

@@ -192,7 +192,7 @@ class ResourceTable:
             row += [labels.get(label, "") for label in self._query.label_columns]
             row += [",".join(f"{key}={labels[key]}" for key in sorted(labels))] if self._query.show_labels else []
         if self._table is None:
-            self._table = output.TextTable(columns, header=self._query.header)
+            self._table = output.TextTable(columns, header=self._query.header, fit=False)
         self._table.show(rows)
 
 

@@ -9,6 +9,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, F, ResourceRef, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.history import (
     Document,
@@ -118,13 +119,13 @@ def _fetch_entries(
     entries, page = newest_entries(cluster, f"history/{route}", item, limit, **query)
     warn_if_incomplete(page)
     if page["next"] is not None:
-        click.echo(f"Showing the newest {limit} entries; use --limit for more.", err=True)
+        echo(f"Showing the newest {limit} entries; use --limit for more.", err=True)
     if output_format is not None:
         output.show_object({"entries": entries}, output_format)
         return []
     if not entries:
         about = f"for {item.text} " if item is not None else f"in namespace {namespace} " if namespace else ""
-        click.echo(f"No entries {about}in the last {page['keptDays']} days.", err=True)
+        echo(f"No entries {about}in the last {page['keptDays']} days.", err=True)
     return entries
 
 
@@ -182,9 +183,9 @@ def revert(
     for step in plan["steps"]:
         _print_difference(step)
     for note in plan["notes"]:
-        click.echo(sanitized(note))
+        echo(sanitized(note))
     if not plan["steps"]:
-        click.echo(f"{item.text} unchanged")
+        echo(f"{item.text} unchanged")
         return
     rejected = [f"{_name(step)}: {step['problem']}" for step in plan["steps"] if step["problem"]]
     if plan["steps"][0]["problem"]:
@@ -193,11 +194,11 @@ def revert(
     if dry_run:
         return
     if not yes:
-        click.confirm(f"This changes {output.format_count(len(plan['steps']), 'object')}. Continue?", abort=True)
+        confirm(f"This changes {output.format_count(len(plan['steps']), 'object')}. Continue?")
     steps = request_history(cluster, "history/revert", item, method="POST", plan=plan["plan"], **choice)["steps"]
     for step in steps:
         if not step["problem"]:
-            click.echo(f"{_name(step)} {'restored' if step['action'] == 'create' else 'reverted'}")
+            echo(f"{_name(step)} {'restored' if step['action'] == 'create' else 'reverted'}")
     if failed := [f"{_name(step)}: {step['problem']}" for step in steps if step["problem"]]:
         raise Failure("\n".join(failed), "fix the cause and run revert again; only the remaining objects are written")
 

@@ -22,6 +22,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects import files
 from orchestr8.cli.verbs.apply import apply_manifest, wait_until_served
@@ -69,7 +70,7 @@ def import_(cluster: Cluster, file: str, dry_run: bool) -> None:
         count = output.format_count(len(failures), "object")
         raise Failure(f"{count} of {len(manifests)} would be rejected", "nothing was changed", failures[0].exit_code)
     if dry_run:
-        click.echo(f"{output.format_count(len(manifests), 'object')} checked, nothing changed (dry run)")
+        echo(f"{output.format_count(len(manifests), 'object')} checked, nothing changed (dry run)")
         return
     done: Counter[str] = Counter()
     rejected = _apply(cluster, manifests, done)
@@ -77,7 +78,7 @@ def import_(cluster: Cluster, file: str, dry_run: bool) -> None:
     rejected = _apply(cluster, [manifest for manifest, _ in rejected], done)
     for _, failure in rejected:
         failure.show()
-    click.echo(", ".join(f"{done[verb]} {verb}" for verb in ("created", "configured", "unchanged")))
+    echo(", ".join(f"{done[verb]} {verb}" for verb in ("created", "configured", "unchanged")))
     if rejected:
         count = output.format_count(len(rejected), "object")
         raise Failure(f"{count} could not be applied", "fix the cause and import again", rejected[0][1].exit_code)
@@ -125,7 +126,7 @@ def _apply(cluster: Cluster, manifests: list[Manifest], done: Counter[str]) -> l
             continue
         output.print_warnings(result.warnings)
         done[result.verb] += 1
-        click.echo(f"{placed.item.text} {result.verb}" + (f" in {placed.namespace}" if placed.namespace else ""))
+        echo(f"{placed.item.text} {result.verb}" + (f" in {placed.namespace}" if placed.namespace else ""))
     return rejected
 
 

@@ -14,6 +14,8 @@ import click
 
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import suggested_commands
+from orchestr8.cli.display.recovery_key import print_recovery_key
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure, require_root, require_writable
 from orchestr8.cli.host.local_master import kubeconfig_option, kubeconfig_path
 from orchestr8.cli.objects.files import read_text
@@ -162,32 +164,36 @@ def init(
             installation.prepare_for(["master", "worker"] if also_worker else ["master"], "master init", host, data_dir)
         own = address or _detect_address(earlier.address)
         if earlier.is_from_up:
-            click.echo("adopting the cluster of `orchestr8 up` with its pods and volumes")
+            echo("adopting the cluster of `orchestr8 up` with its pods and volumes")
             adoption.keep_settings()
             existing = configuration.load_master()
         elif earlier.has_ca:
-            click.echo(f"resuming the setup of master {host}")
+            echo(f"resuming the setup of master {host}")
         text = _master_toml(host, own, {host: host_port(own, existing.master.rpc_port), **others}, data_dir)
         _check_settings(file, text)
         setup_marker.begin(directory, setup_marker.INIT_WITH_WORKER if also_worker else setup_marker.INIT)
         if earlier.is_from_up:
             _write_adopted_worker_settings(host, host_port(own, existing.master.rpc_port), address)
         settings, is_changed = _write_settings(file, text)
-        _create_keys(directory, has_ca=earlier.has_ca, settings=settings, kubeconfig=kubeconfig_path(kubeconfig))
-        for member in others:
-            click.echo(
-                f"\nOn {member} (valid once, for one hour, while this master is running):\n  "
-                f"{member_line(member, None, file)}"
-            )
-        if starts:
-            if earlier.has_worker:
-                adoption.stop_up()
-            with_tokens = not (no_tokens or others)
-            _start(settings, address, also_worker=also_worker, with_tokens=with_tokens, restart=is_changed)
-        else:
-            foreground = suggested_commands.as_root(f"{suggested_commands.program()} master")
-            click.echo(f"\nRun it:         {start_advice('master')}    (or: {foreground})")
-            click.echo(f"Add a worker:   orchestr8 token create --address {settings.members[host]}")
+        key = _create_keys(directory, has_ca=earlier.has_ca)
+        try:
+            write_own_kubeconfig(settings, kubeconfig_path(kubeconfig))
+            for member in others:
+                echo(
+                    f"\nOn {member} (valid once, for one hour, while this master is running):\n  "
+                    f"{member_line(member, None, file)}"
+                )
+            if starts:
+                if earlier.has_worker:
+                    adoption.stop_up()
+                with_tokens = not (no_tokens or others)
+                _start(settings, address, also_worker=also_worker, with_tokens=with_tokens, restart=is_changed)
+            else:
+                foreground = suggested_commands.as_root(f"{suggested_commands.program()} master")
+                echo(f"\nRun it:         {start_advice('master')}    (or: {foreground})")
+                echo(f"Add a worker:   orchestr8 token create --address {settings.members[host]}")
+        finally:
+            print_recovery_key(key.text())
         setup_marker.finish(directory)
 
 
@@ -208,24 +214,19 @@ def _require_resumable(earlier: EarlierSetup, directory: Path, *, starts: bool, 
     raise Failure(f"this master is already set up: {directory}/pki contains a CA", hint, 4)
 
 
-def _create_keys(directory: Path, *, has_ca: bool, settings: MasterSettings, kubeconfig: Path) -> None:
-    """Create the CA, the recovery key and the kubeconfig. Existing keys are kept."""
+def _create_keys(directory: Path, *, has_ca: bool) -> RecoveryKey:
+    """Create the CA and the recovery key, and return the latter. Existing keys are kept."""
     from orchestr8.backup import recovery_keys
     from orchestr8.pki import ca, files
 
     if not has_ca:
         files.save_authority(directory / "pki", ca.create(dt.datetime.now(dt.UTC)))
-        click.echo(f"created the cluster CA in {directory}/pki")
+        echo(f"created the cluster CA in {directory}/pki")
     keys = recovery_keys.load(directory / "pki")
     if not keys:
         keys = (recovery_keys.new(random.SystemRandom()),)
         recovery_keys.save(directory / "pki", keys)
-    write_own_kubeconfig(settings, kubeconfig)
-    click.echo(
-        "\nRecovery key (shown once). Store it outside the cluster; you need it to restore a backup if all "
-        "masters are lost:"
-    )
-    click.echo(f"  {keys[0].text()}")
+    return keys[0]
 
 
 def _write_adopted_worker_settings(master_name: str, master_address: str, chosen_address: str | None) -> None:
@@ -262,11 +263,10 @@ def _start(
     from orchestr8.cli.host import access, roles
     from orchestr8.cli.verbs.token import create_token
 
-    click.echo()
     roles.start_master(settings, restart=restart)
     if also_worker:
         add_worker_to_master(settings.master.name, chosen_address, restart=restart)
-        click.echo("\nDeploy an example application:\n  orchestr8 example | orchestr8 apply -f - --wait")
+        echo("\nDeploy an example application:\n  orchestr8 example | orchestr8 apply -f - --wait")
     if not with_tokens:
         return
     join = suggested_commands.as_root(
@@ -276,10 +276,11 @@ def _start(
     with access.as_administrator(settings) as cluster:
         for_masters, _ = create_token(cluster, "master", uses=_ADDITIONAL_MASTERS, ttl="1h")
         for_workers, _ = create_token(cluster, "worker", uses=_FIRST_WORKERS, ttl="1h")
-    click.echo(f"\nOn each additional master, one at a time (up to {_ADDITIONAL_MASTERS}, within an hour):")
+    echo(f"\nOn each additional master, one at a time (up to {_ADDITIONAL_MASTERS}, within an hour):")
     click.echo(f"  {join} {for_masters.text()} {as_master}{start}")
-    click.echo(f"On each worker (up to {_FIRST_WORKERS}, within an hour):\n  {join} {for_workers.text()}{start}")
-    click.echo("Later:  orchestr8 token create [--role master]    To revoke a token:  orchestr8 token delete TOKEN")
+    echo(f"On each worker (up to {_FIRST_WORKERS}, within an hour):")
+    click.echo(f"  {join} {for_workers.text()}{start}")
+    echo("Later:  orchestr8 token create [--role master]\nTo revoke a token:  orchestr8 token delete TOKEN")
 
 
 def _parse_members(pairs: tuple[str, ...]) -> dict[str, str]:
@@ -321,7 +322,7 @@ def _write_settings(file: Path, text: str) -> tuple[MasterSettings, bool]:
     if is_changed:
         target = drop_in if file.exists() else file
         files.write_private(target, text.encode(), mode=0o644)
-        click.echo(f"settings written to {target}")
+        echo(f"settings written to {target}")
     return config.load_master(file), is_changed
 
 
@@ -365,25 +366,25 @@ def print_restored(done: NewCluster, name: str, config_file: Path) -> None:
 
     verified = done.verified
     made_at = verified.header.made_at
-    click.echo(
+    echo(
         f"restored to {made_at:%Y-%m-%d %H:%M:%S} UTC: {verified.objects} objects and the cluster CA. Later changes "
         "are lost."
     )
     if done.aside is not None:
-        click.echo(f"the previous data was moved to {done.aside}; delete it once the cluster works")
-    click.echo(
+        echo(f"the previous data was moved to {done.aside}; delete it once the cluster works")
+    echo(
         f"\nRun it:  {start_advice('master')}    "
         f"(or: {suggested_commands.as_root(f'{suggested_commands.program()} master')})"
     )
     for other in done.members:
         if other != name:
-            click.echo(
+            echo(
                 f"\nOn {other}: if it still has its data, start it and it rejoins automatically. Otherwise run "
                 f"(valid once, for one hour):\n  {member_line(other, None, config_file)}"
             )
-    click.echo("\nWorkers reconnect automatically if a master kept its address. Otherwise run on each worker:")
-    click.echo(f"  printf '[worker]\\nmasters = [\"%s\"]\\n' {done.members[name]} > {_WORKERS_MASTERS}")
-    click.echo("  systemctl restart orchestr8-worker    (its pods keep running)")
+    echo("\nWorkers reconnect automatically if a master kept its address. Otherwise run on each worker:")
+    echo(f"  printf '[worker]\\nmasters = [\"%s\"]\\n' {done.members[name]} > {_WORKERS_MASTERS}")
+    echo("  systemctl restart orchestr8-worker  # its pods keep running")
 
 
 def _recovery_keys(text: str | None, directory: Path) -> tuple[RecoveryKey, ...]:
@@ -414,4 +415,4 @@ def _write_restored_settings(config_file: Path, name: str, done: NewCluster, dir
     lines += [f"{key} = {json.dumps(value)}" for key, value in done.verified.contents.network.items()]
     for target in targets:
         files.write_private(target, ("\n".join(lines) + "\n").encode(), mode=0o644)
-        click.echo(f"settings written to {target}")
+        echo(f"settings written to {target}")

@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from orchestr8.cli.display import output, suggested_commands
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure, require_root
 from orchestr8.cli.host import installation, packages, preflight, units
 from orchestr8.upgrade.systemd import unit_of
@@ -40,7 +41,7 @@ def install(roles: tuple[str, ...], unit_dir: Path, haproxy_only: bool) -> None:
     """Install orchestr8, its dependencies and its systemd units."""
     if unit_dir != units.UNIT_DIR:
         for path in units.install_units(unit_dir):
-            click.echo(f"wrote {path}")
+            echo(f"wrote {path}")
         return
     require_root("install")
     if haproxy_only:
@@ -57,7 +58,7 @@ def install(roles: tuple[str, ...], unit_dir: Path, haproxy_only: bool) -> None:
         output.print_warnings([f"{failure.message}: {failure.hint} for the role that this host will have"])
     installation.install_binary()
     installation.install_support_files()
-    click.echo(_next_steps())
+    echo(_next_steps())
 
 
 def _next_steps() -> str:

@@ -16,6 +16,7 @@ import click
 
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import output, suggested_commands
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import UNREACHABLE, Failure, require_root, require_writable
 from orchestr8.cli.host.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
 from orchestr8.cli.objects.files import read_text
@@ -121,10 +122,10 @@ def join(
             saved_address = chosen_address if role == "master" else own_address
             setup_marker.begin(directory.parent, setup_marker.JOIN)
             _save(joined, directory, drop_in, _settings_toml(role, host, saved_address, joined, data_dir))
-            click.echo(f"joined as {role} {host}; identity in {directory}, settings in {drop_in}")
+            echo(f"joined as {role} {host}; identity in {directory}, settings in {drop_in}")
         else:
             host = _resumed_name(role, drop_in, name, own_address)
-            click.echo(f"resuming the setup of {role} {host}, which has already joined")
+            echo(f"resuming the setup of {role} {host}, which has already joined")
         if starts:
             _start(roles, host, own_address, must_vote=not learner, restart=identity is None)
         setup_marker.finish(directory.parent)
@@ -133,7 +134,7 @@ def join(
     if role == "worker":
         _warn_about_requirements()
     foreground = suggested_commands.as_root(f"{suggested_commands.program()} {role}")
-    click.echo(f"start it:  {start_advice(role)}    (or, in the foreground: {foreground})")
+    echo(f"start it:  {start_advice(role)}    (or, in the foreground: {foreground})")
 
 
 def start_advice(role: str) -> str:
@@ -204,14 +205,14 @@ def _start(wanted: list[str], name: str, own_address: str | None, *, must_vote: 
 
     if "master" not in wanted:
         roles.start_worker(config.load_worker(), restart=restart)
-        click.echo("Next, on a master:  orchestr8 status")
+        echo("Next, on a master:  orchestr8 status")
         return
     settings = config.load_master()
     roles.start_master(settings, must_vote=must_vote, restart=restart)
     write_own_kubeconfig(settings, default_kubeconfig())
     if "worker" in wanted:
         add_worker_to_master(name, own_address, restart=restart)
-    click.echo("Next:  orchestr8 status")
+    echo("Next:  orchestr8 status")
 
 
 def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
@@ -227,7 +228,7 @@ def write_own_kubeconfig(settings: MasterSettings, path: Path) -> None:
         output.print_warnings([f"{error.message}; write a new one with: orchestr8 kubeconfig -o FILE"])
         lines = []
     for line in (*lines, *sudo_user.share_kubeconfig(document, path, lineage)):
-        click.echo(line)
+        echo(line)
 
 
 def _save(joined: JoinResult, directory: Path, drop_in: Path, settings: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from orchestr8.cli.cluster import duration_seconds, reporting_errors
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import require_root
 
 
@@ -31,9 +32,9 @@ def leave(force: bool, timeout: str) -> None:
 
         master, worker = leaving.own_roles()
         if master is None and worker is None:
-            click.echo("this host is not part of a cluster")
+            echo("this host is not part of a cluster")
             return
         if worker is not None:
             leaving.announce_own_data(worker, "stays on this host, out of the cluster's reach once the host has left")
         leaving.leave(master, worker, force=force, seconds=seconds)
-    click.echo("Next:  join another cluster, or remove orchestr8: orchestr8 uninstall --all")
+    echo("Next:  join another cluster, or remove orchestr8: orchestr8 uninstall --all")

@@ -13,6 +13,7 @@ import click
 from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.well_known import DEFAULT_CONTAINER
 from orchestr8.cli.cluster import Cluster, duration_seconds, split_lines, with_cluster, with_stale_option
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure, failure
 from orchestr8.cli.objects.merged_logs import open_merged, print_merged
 from orchestr8.cli.objects.pods import Pod, find_pods, selector_of, with_pod_timeout_option
@@ -186,7 +187,7 @@ def _print_merged_stream(
     threads: list[threading.Thread] = []
 
     def read_older_node(node: str) -> None:
-        click.echo(f"node {node} runs an older version, so its lines may be out of order", err=True)
+        echo(f"node {node} runs an older version, so its lines may be out of order", err=True)
         named = [(pod["metadata"]["name"], name) for pod, name in sources or () if pod["spec"].get("nodeName") == node]
         threads.extend(_start_printing(cluster, named, query, failed, marked=marked))
 
@@ -212,9 +213,7 @@ def _containers(pod: dict[str, Any], chosen: str | None, all_containers: bool) -
         return [chosen]
     default = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
     if len(names) > 1 and default not in names:
-        click.echo(
-            f"{pod['metadata']['name']}: showing {names[0]} of {', '.join(names + init)}; choose with -c", err=True
-        )
+        echo(f"{pod['metadata']['name']}: showing {names[0]} of {', '.join(names + init)}; choose with -c", err=True)
     return [str(default) if default in names else names[0]]
 
 

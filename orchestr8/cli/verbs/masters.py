@@ -15,6 +15,8 @@ import click
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_duration
+from orchestr8.cli.display.problem_list import print_reported_problems
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.node_control import MASTERS_PATH, remove_master
 from orchestr8.cli.verbs.completion import complete_masters
 from orchestr8.util.names import with_port
@@ -39,7 +41,7 @@ def list_(cluster: Cluster, output_format: str | None) -> None:
         output.show_object(response, output_format)
         return
     print_masters(response["masters"])
-    output.print_warnings(response.get("warnings") or ())
+    print_reported_problems(response)
 
 
 @click.command(
@@ -69,7 +71,7 @@ def add(cluster: Cluster, name: str, address: str, learner: bool, quiet: bool) -
     # Use the leader's address, because the new host must reach it and the leader is known to be up.
     leader_address = next((each["address"] for each in response["masters"] if each["role"] == "leader"), None)
     flag = " --learner" if learner else ""
-    click.echo(
+    echo(
         f"{name} can join now and will vote once it has caught up. Run this command as root on its host; it is valid "
         f"once, for {format_duration(lifetime.total_seconds())}:",
         err=True,
@@ -96,10 +98,8 @@ def remove(cluster: Cluster, name: str, force: bool) -> None:
     A leader transfers its leadership first.
     """
     response = remove_master(cluster, name, force=force)
-    click.echo(f"master {name} removed")
-    click.echo(
-        "its host still has the cluster's keys; to delete them, run there: orchestr8 uninstall --purge", err=True
-    )
+    echo(f"master {name} removed")
+    echo("its host still has the cluster's keys; to delete them, run there: orchestr8 uninstall --purge", err=True)
     _print_result(response)
 
 
@@ -155,7 +155,7 @@ Examples:
 def transfer_leadership(cluster: Cluster, to: str) -> None:
     """Transfer the leadership to another master."""
     response = _post(cluster, "transfer-leadership", {"to": to})
-    click.echo(f"{response.get('leader')} is the leader in term {response.get('term')}")
+    echo(f"{response.get('leader')} is the leader in term {response.get('term')}")
 
 
 COMMANDS = (list_, add, remove, promote, demote, move, transfer_leadership)
@@ -194,5 +194,5 @@ def _quoted_name(name: str) -> str:
 
 def _print_result(response: dict[str, Any], done: str = "") -> None:
     if done:
-        click.echo(done)
-    output.print_warnings(response.get("warnings") or ())
+        echo(done)
+    print_reported_problems(response)

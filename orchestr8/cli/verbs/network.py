@@ -9,6 +9,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, Failure
 from orchestr8.cli.objects.pods import find_pod
 from orchestr8.cli.transport.http import MERGE
@@ -38,7 +39,7 @@ def show(cluster: Cluster, output_format: str | None) -> None:
     if output_format:
         output.show_object({**status, "nodes": nodes}, output_format)
         return
-    click.echo(f"Network: {status['line']}\n")
+    echo(f"Network: {status['line']}\n")
     output.TextTable(["Node", "Mode", "WireGuard", "Keys", "MTU", "Encrypted"]).show(
         [
             each["name"],
@@ -84,9 +85,9 @@ def rotate_keys(cluster: Cluster, timeout: str, wait: bool) -> None:
     cluster.api.request("PATCH", SETTINGS, body, content_type=MERGE)
     if wait:
         wait_rotated(cluster, wait_seconds, lambda status: _nodes_behind(status, generation), "orchestr8 network show")
-        click.echo(f"all nodes now use keys of generation {generation}")
+        echo(f"all nodes now use keys of generation {generation}")
     else:
-        click.echo(f"generation {generation} was requested: see `orchestr8 network show`")
+        echo(f"generation {generation} was requested: see `orchestr8 network show`")
 
 
 def _nodes_behind(status: dict[str, Any], generation: int) -> str:
@@ -120,7 +121,7 @@ def reach(cluster: Cluster, what: str, output_format: str | None) -> None:
     if output_format:
         output.show_object(response, output_format)
         return
-    click.echo(f"Policies of pod {name}: {', '.join(response['policies']) or 'none'}")
+    echo(f"Policies of pod {name}: {', '.join(response['policies']) or 'none'}")
     for heading, direction in (("From", response["ingress"]), ("To", response["egress"])):
         rows = [
             [each["workload"], each["pods"], ", ".join(each["ports"]) or f"blocked by {each['closedBy']}"]
@@ -130,7 +131,7 @@ def reach(cluster: Cluster, what: str, output_format: str | None) -> None:
             [", ".join(each["networks"]) or "any external address", "-", ", ".join(each["ports"])]
             for each in direction["outside"]
         ]
-        click.echo()
+        echo()
         output.TextTable([heading, "Pods", "Ports"]).show(rows)
     if not response["allNamespaces"]:
-        click.echo("\nShowing only namespaces whose pods and policies you are allowed to list.")
+        echo("\nShowing only namespaces whose pods and policies you are allowed to list.")

@@ -18,6 +18,8 @@ from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.cli import node_control
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.problem_list import print_reported_problems
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.evictions import drain_for_removal
 from orchestr8.cli.transport.http import MERGE
@@ -73,8 +75,8 @@ def promote(cluster: Cluster, name: str, timeout: str) -> None:
             raise Failure(f"cannot promote node {name}: {error.message}", hint, 4) from error
     hint = f"on its host: journalctl -u orchestr8-master; if it is a learner: orchestr8 master promote {name}"
     node_control.wait_while(lambda: node_control.master_wait_reason(cluster, name, must_vote=True), seconds, hint)
-    click.echo(f"master {name} is a voter")
-    output.print_warnings(cluster.api.get(node_control.MASTERS_PATH).get("warnings") or ())
+    echo(f"master {name} is a voter")
+    print_reported_problems(cluster.api.get(node_control.MASTERS_PATH))
 
 
 @node.command(epilog="\b\nExample:\n  orchestr8 node demote m3\n")
@@ -96,7 +98,7 @@ def demote(cluster: Cluster, name: str) -> None:
         raise Conflict(f"node {name} is not Ready; to remove only its master: orchestr8 master remove {name}")
     master = node_control.master_on(document, masters)
     if master is None:
-        click.echo(f"node {name} is not a master")
+        echo(f"node {name} is not a master")
         return
     _remove_master(cluster, master, document)
 
@@ -130,7 +132,7 @@ def remove(cluster: Cluster, name: str, force: bool, timeout: str) -> None:
         _remove_master(cluster, master, document if document is not None and document_is_ready(document) else None)
     if document is not None:
         _remove_worker(cluster, document, seconds)
-    click.echo("to clean up its host, run there: orchestr8 uninstall --purge --pods", err=True)
+    echo("to clean up its host, run there: orchestr8 uninstall --purge --pods", err=True)
 
 
 def _find_node(cluster: Cluster, name: str, masters: list[node_control.Document]) -> node_control.Document | None:
@@ -182,8 +184,8 @@ def _remove_master(cluster: Cluster, master: node_control.Document, ready_node: 
     """Remove a master from the membership, and instruct the worker on its host to stop it."""
     name = master["name"]
     response = node_control.remove_master(cluster, name)
-    click.echo(f"master {name} removed")
-    output.print_warnings(response.get("warnings") or ())
+    echo(f"master {name} removed")
+    print_reported_problems(response)
     cluster.use_masters(response["masters"])
     if ready_node is None:
         return
@@ -230,7 +232,7 @@ def _remove_worker(cluster: Cluster, document: node_control.Document, timeout_se
         output.print_warnings([f"its certificate remains valid: {error.message}"])
     output.print_warnings([f"{still_running}; {manual_steps}"] if still_running else [])
     cluster.api.request("DELETE", cluster.path(item))
-    click.echo(f"node {item.name} removed")
+    echo(f"node {item.name} removed")
 
 
 @node.command(
@@ -251,7 +253,7 @@ def fence(cluster: Cluster, name: str) -> None:
     if document_is_ready(document):
         raise BadRequest(f"node {name} is Ready: power it off first, or move its pods with: orchestr8 drain {name}")
     _replace_taint(cluster, item, [TAINT])
-    click.echo(f"node {name} fenced: its pods are being replaced; when it is back: orchestr8 node unfence {name}")
+    echo(f"node {name} fenced: its pods are being replaced; when it is back: orchestr8 node unfence {name}")
 
 
 @node.command()
@@ -260,7 +262,7 @@ def fence(cluster: Cluster, name: str) -> None:
 def unfence(cluster: Cluster, name: str) -> None:
     """Allow pods on a fenced node again."""
     _replace_taint(cluster, ResourceRef(cluster.find("nodes"), name), [])
-    click.echo(f"node {name} unfenced")
+    echo(f"node {name} unfenced")
 
 
 def _replace_taint(cluster: Cluster, item: ResourceRef, taints: list[dict[str, str]]) -> None:

@@ -19,6 +19,7 @@ import click
 
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host.local_master import local_master_settings
 from orchestr8.errors import ConfigError
@@ -73,15 +74,15 @@ def recover(lost: str | None, yes: bool, force: bool, data_dir: Path | None, con
                 raise ConfigError(f"{directory}/raft contains no log: this host has no copy of the cluster state")
             copy = _read_local_copy(directory, settings)
             others = sorted(copy.members.members.keys() - {copy.me})
-            click.echo("\n".join(describe_recovery(copy, written_at, dt.datetime.now(dt.UTC))))
+            echo("\n".join(describe_recovery(copy, written_at, dt.datetime.now(dt.UTC))))
             lost_names = _names(lost) if lost is not None else others if yes else _prompt_for_names(others)
             check_lost(copy, lost_names)
             if not force:
                 _require_unreachable({name: copy.members.addresses[name] for name in lost_names})
             backup = _back_up(settings, own, copy)
             members = _become_only_voter(directory, settings, copy, lost_names)
-    click.echo(f"backup of the previous state: {backup}")
-    click.echo("\n".join(recovery_next_steps(copy.me, members, lost_names)))
+    echo(f"backup of the previous state: {backup}")
+    echo("\n".join(recovery_next_steps(copy.me, members, lost_names)))
 
 
 # -- messages (pure) ---------------------------------------------------------------------------------------------
@@ -127,7 +128,7 @@ def _names(text: str) -> list[str]:
 def _prompt_for_names(others: list[str]) -> list[str]:
     if not others:
         return []
-    click.echo()
+    echo()
     return _names(click.prompt("Enter the names of the permanently lost masters, separated by commas", err=True))
 
 

@@ -13,6 +13,7 @@ from orchestr8.api.workloads.revision_list import Revision, revision_by_number, 
 from orchestr8.cli import revision_picker
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects.rollouts import KINDS, PodProblemFinder, revisions_of, rollout_progress
 from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
@@ -61,7 +62,7 @@ def status(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions,
         if watch:
             wait_rolled_out(cluster, item, item.namespace, wait_seconds)
         else:
-            click.echo(rollout_progress(cluster.get(item))[1])
+            echo(rollout_progress(cluster.get(item))[1])
 
 
 @rollout.command()
@@ -176,7 +177,7 @@ def undo_rollouts(
         to_revision = revision_picker.prompt_for_revision(items[0], rows)
         _print_diff(cluster, items[0], to_revision)
         if not with_data:
-            click.confirm(f"Roll back {items[0].text} to revision {to_revision}?", default=True, abort=True)
+            confirm(f"Roll back {items[0].text} to revision {to_revision}?", default=True)
     for item in items:
         if with_data:
             roll_back_with_data(cluster, item, to_revision, dry_run=dry_run, yes=yes)
@@ -202,7 +203,7 @@ def _roll_back(cluster: Cluster, item: ResourceRef, number: int) -> None:
     patch_type, patch = rollback_patch(workload, revision)
     content_type = JSON_PATCH if patch_type == "json" else STRATEGIC
     cluster.api.request("PATCH", cluster.path(item), patch, content_type=content_type)
-    click.echo(f"{item.text} rolled back to revision {revision.number}")
+    echo(f"{item.text} rolled back to revision {revision.number}")
 
 
 def _find_revision(cluster: Cluster, item: ResourceRef, workload: dict[str, Any], number: int) -> Revision:
@@ -236,9 +237,9 @@ def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_se
             if timed_out or finder.is_persistent:
                 hint = f"for details: orchestr8 describe {item.text} -n {namespace}"
                 raise _with_problem(Failure(text, hint, TIMED_OUT if timed_out else FAILED), finder.problem)
-            progress.update(text + (f"; {finder.problem['cause']}" if finder.problem else ""))
+            progress.update(text, finder.problem["cause"] if finder.problem else "")
             time.sleep(_POLL_SECONDS)
-    click.echo(text)
+    echo(text)
 
 
 def _with_problem(failure: Failure, problem: dict[str, Any] | None) -> Failure:
@@ -299,4 +300,4 @@ def _patch(
 ) -> None:
     for item in selected_workloads(cluster, what, selection, kinds):
         cluster.api.request("PATCH", cluster.path(item), change, content_type=STRATEGIC)
-        click.echo(f"{item.text} {verb}")
+        echo(f"{item.text} {verb}")

@@ -9,6 +9,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display.dashboard_pages import is_human_readable
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import create_object, with_overrides
 from orchestr8.cli.objects.pods import wait_exit_code, wait_started
@@ -112,7 +113,7 @@ def run(
         create_object(cluster, sender, service)
     if not should_attach:
         if sys.stdout.isatty() and not quiet and is_human_readable(click.get_current_context()):
-            click.echo(f"\n{link_line(cluster, *object_page('Pod', cluster.namespace, pod['metadata']['name']))}")
+            echo(f"\n{link_line(cluster, *object_page('Pod', cluster.namespace, pod['metadata']['name']))}")
         return
     item = ResourceRef(cluster.find("pods"), pod["metadata"]["name"])
     try:
@@ -123,7 +124,7 @@ def run(
         if is_removed:
             cluster.api.request("DELETE", cluster.path(item))
             if not quiet:
-                click.echo(f'pod "{item.name}" deleted from {cluster.namespace} namespace')
+                echo(f'pod "{item.name}" deleted from {cluster.namespace} namespace')
     raise SystemExit(code)
 
 

@@ -10,6 +10,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, TIMED_OUT, Failure
 from orchestr8.cli.transport.http import MERGE
 
@@ -46,9 +47,9 @@ def rotate_key(cluster: Cluster, timeout: str, wait: bool) -> None:
     cluster.api.request("PATCH", SETTINGS, body, content_type=MERGE)
     if wait:
         wait_rotated(cluster, wait_seconds, lambda status: _masters_behind(status, generation), "orchestr8 status")
-        click.echo(f"all masters now encrypt their state with key {generation}")
+        echo(f"all masters now encrypt their state with key {generation}")
     else:
-        click.echo(f"key {generation} was requested: check the progress with `orchestr8 status`")
+        echo(f"key {generation} was requested: check the progress with `orchestr8 status`")
 
 
 def _masters_behind(status: dict[str, Any], generation: int) -> str:

@@ -11,6 +11,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.util.terminal_text import sanitized
 
@@ -87,8 +88,8 @@ def add(
     optional = {"tag": tag, "values": values, "decryptionSecret": decryption_secret}
     spec |= {field: value for field, value in optional.items() if value}  # an older master rejects these fields
     added = cluster.api.request("PUT", f"{_path(cluster, name)}?replace={replace}", spec).json()
-    click.echo(f"source/{name} added")
-    click.echo(f"Webhook URL to trigger a sync (shown only once): {cluster.api.server}{added['webhook']}")
+    echo(f"source/{name} added")
+    echo(f"Webhook URL to trigger a sync (shown only once): {cluster.external_server()}{added['webhook']}")
     _wait_for_sync(cluster, added, wait_seconds)
 
 
@@ -103,7 +104,7 @@ def list_(cluster: Cluster, all_namespaces: bool, output_format: str | None) -> 
         output.show_object(response, output_format)
         return
     if not response["items"]:
-        click.echo("No sources found. Add one with `orchestr8 source add URL`.", err=True)
+        echo("No sources found. Add one with `orchestr8 source add URL`.", err=True)
         return
     skipped = 0 if all_namespaces else 1
     columns = ("namespace", "name", "state", "commit", "applied", "objects", "drift", "owner", "repository")
@@ -111,12 +112,12 @@ def list_(cluster: Cluster, all_namespaces: bool, output_format: str | None) -> 
     for each in response["items"]:
         status = each["status"]
         if status["error"]:
-            click.echo(sanitized(f"{each['name']}: {status['error']}. Next: {status['remedy']}"))
+            echo(sanitized(f"{each['name']}: {status['error']}. Next: {status['remedy']}"))
         for skipped_item in status.get("skipped", ()):
-            click.echo(sanitized(f"{each['name']}: skipped {skipped_item['reason']}"))
+            echo(sanitized(f"{each['name']}: skipped {skipped_item['reason']}"))
         for drift in status["drift"]:
             what = f"{drift['kind'].lower()}/{drift['name']}: {drift['change']}"
-            click.echo(sanitized(f"{each['name']}: {what}; reverted {output.age_of(drift['at'])} ago"))
+            echo(sanitized(f"{each['name']}: {what}; reverted {output.age_of(drift['at'])} ago"))
 
 
 @source.command()
@@ -135,7 +136,7 @@ def sync(cluster: Cluster, name: str, timeout: str) -> None:
 def remove(cluster: Cluster, name: str) -> None:
     """Stop syncing a repository and keep its objects."""
     removed = cluster.api.request("DELETE", _path(cluster, name)).json()
-    click.echo(f"source/{name} removed; kept {_object_count(removed)}")
+    echo(f"source/{name} removed; kept {_object_count(removed)}")
 
 
 def _wait_for_sync(cluster: Cluster, requested: Source, wait_seconds: float) -> None:
@@ -152,10 +153,10 @@ def _wait_for_sync(cluster: Cluster, requested: Source, wait_seconds: float) -> 
             current = next((each for each in cluster.api.get(_path(cluster))["items"] if each["name"] == name), current)
     status = current["status"]
     for each in status.get("skipped", ()):
-        click.echo(sanitized(f"skipped {each['reason']}"), err=True)
+        echo(sanitized(f"skipped {each['reason']}"), err=True)
     if status["error"]:
         raise Failure(f"source {name} failed and will be retried: {status['error']}", status["remedy"])
-    click.echo(sanitized(f"source/{name} is at {status['commit'][:7]} ({status['subject']}): {_object_count(current)}"))
+    echo(sanitized(f"source/{name} is at {status['commit'][:7]} ({status['subject']}): {_object_count(current)}"))
 
 
 def _row(item: Source) -> tuple[Any, ...]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import datetime as dt
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote
@@ -14,7 +13,9 @@ from orchestr8 import __version__
 from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener, with_stale_option
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_count
+from orchestr8.cli.display.problem_list import print_reported_problems
 from orchestr8.cli.display.redraw import redraw_forever
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.masters import print_masters
@@ -78,14 +79,9 @@ def _is_partial(response: dict[str, Any]) -> bool:
 
 
 def _show_visible_problems(response: dict[str, Any]) -> None:
-    import msgspec  # imported late: the full status does not need these
-
-    from orchestr8.cli.display.problem_list import print_problems
-    from orchestr8.problems import Problem, shown
-
     found = format_count(response["total"], "problem") if response["total"] else "no problems"
-    click.echo(f"Found {found} among the objects that you can read. The full status requires viewer permissions.")
-    print_problems(shown(msgspec.convert(response["problems"], list[Problem])), dt.datetime.now(dt.UTC))
+    echo(f"Found {found} among the objects that you can read. The full status requires viewer permissions.")
+    print_reported_problems(response)
 
 
 def _refresh(cluster: Cluster) -> None:
@@ -93,7 +89,7 @@ def _refresh(cluster: Cluster) -> None:
     try:
         _show(_fetch_status(cluster))
     except Unavailable as error:
-        click.echo(f"Cluster {styled('unreachable', 'red')}: {error.message}")
+        echo(f"Cluster {styled('unreachable', 'red')}: {error.message}")
 
 
 def _usage_cell(node: dict[str, Any], name: str, format_amount: Callable[[int], str]) -> str:
@@ -111,7 +107,7 @@ def _show(response: dict[str, Any]) -> None:
         state = styled("healthy", "green") if not warnings else styled("working", "yellow")
         if alarms:
             state = styled("damaged", "red")
-        click.echo(
+        echo(
             f"Cluster {state}: {response.get('leader')} is the leader in term {response.get('term')}, revision "
             f"{response.get('revision')}"
         )
@@ -120,12 +116,12 @@ def _show(response: dict[str, Any]) -> None:
         contact = ", which has had no contact with other masters since it started"
         if age is not None:
             contact = f", last contact with other masters {f'{age} s' if age < 120 else output.format_age(age)} ago"
-        click.echo(f"Cluster {styled('without a quorum', 'red')}: as seen by {response.get('answeredBy')}{contact}")
-    click.echo()
+        echo(f"Cluster {styled('without a quorum', 'red')}: as seen by {response.get('answeredBy')}{contact}")
+    echo()
     print_masters(response.get("masters", ()))
     nodes = response.get("nodes", ())
     if nodes:
-        click.echo()
+        echo()
         output.TextTable(["Node", "Status", "Pod addresses", "CPU", "Memory", "Version"]).show(
             [
                 each["name"],
@@ -138,29 +134,29 @@ def _show(response: dict[str, Any]) -> None:
             for each in nodes
         )
     pods = response.get("pods") or {}
-    click.echo()
+    echo()
     pods_with_problems = sum(each.get("pods", 0) for each in response.get("problems") or ())
-    click.echo(
+    echo(
         "Pods: "
         + (", ".join(f"{count} {phase}" for phase, count in pods.items()) or "none")
         + (f"; {format_count(pods_with_problems, 'pod')} with a problem, see below" if pods_with_problems else "")
     )
     if nodes and (network := response.get("network")):
-        click.echo(f"Network: {network['line']}")
+        echo(f"Network: {network['line']}")
     if encryption := response.get("encryption"):
-        click.echo(f"State on disk: {encryption['line']}")
+        echo(f"State on disk: {encryption['line']}")
     upgrade = response.get("upgrade")
     if upgrade and any(step["state"] != "Done" for step in upgrade["steps"]):
-        click.echo(f"Upgrade {upgrade['line']}")
+        echo(f"Upgrade {upgrade['line']}")
     backup = response.get("backup")
     if backup and backup["count"]:
-        click.echo(
+        echo(
             f"Backups: {backup['count']} of the cluster state on {response['answeredBy']}, the newest is "
             f"{output.format_age(backup['ageSeconds'])} old"
         )
     if volumes := response.get("volumeBackups"):
-        click.echo(f"Volume backups: {volumes['line']}")
-    output.print_warnings([*alarms, *warnings])
+        echo(f"Volume backups: {volumes['line']}")
+    print_reported_problems(response)
 
 
 @click.command(
@@ -188,7 +184,7 @@ def why(cluster: Cluster, pod: str, output_format: str | None) -> None:
     if output_format:
         output.show_object(response, output_format)
     else:
-        click.echo(response["text"].rstrip())
+        echo(response["text"].rstrip())
 
 
 def _explain_claim(cluster: Cluster, name: str) -> Any:
@@ -226,11 +222,11 @@ def version(open_cluster: Callable[[], Cluster], only_client: bool, output_forma
         output.show_object({**versions, "hosts": builds} if builds else versions, output_format)
     else:
         for name, text in versions.items():
-            click.echo(f"{name}: {text}")
+            echo(f"{name}: {text}")
         for build, hosts in builds.items():
-            click.echo(f"{', '.join(hosts)}: {'unknown' if build == _NO_VERSION else build}")
+            echo(f"{', '.join(hosts)}: {'unknown' if build == _NO_VERSION else build}")
     if problem:
-        click.echo(f"server: unreachable ({problem})", err=True)
+        echo(f"server: unreachable ({problem})", err=True)
 
 
 def _hosts_by_version(status: dict[str, Any]) -> dict[str, list[str]]:

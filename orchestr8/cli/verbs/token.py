@@ -20,6 +20,7 @@ from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET
 from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_duration
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.host.local_master import local_master_settings
 from orchestr8.errors import BadRequest, ConfigError, NotFound
 
@@ -61,9 +62,7 @@ def create(cluster: Cluster, role: str, uses: int, ttl: str | None, address: str
     master = " --master --name NAME" if role == "master" else ""
     click.echo(f"orchestr8 join {address or rpc_address(cluster)} {join_token.text()}{master}")
     where = "the new host" if uses == 1 else f"up to {uses} new hosts"
-    click.echo(
-        f"Run this command as root on {where}. It is valid for {format_duration(lifetime.total_seconds())}.", err=True
-    )
+    echo(f"Run this command as root on {where}. It is valid for {format_duration(lifetime.total_seconds())}.", err=True)
 
 
 def create_token(
@@ -152,7 +151,7 @@ def list_(cluster: Cluster) -> None:
     if rows:
         output.TextTable(["Id", "Role", "Uses left", "Until"]).show(rows)
     else:
-        click.echo("No tokens found. Create one with `orchestr8 token create`.", err=True)
+        echo("No tokens found. Create one with `orchestr8 token create`.", err=True)
 
 
 @token.command()
@@ -167,7 +166,7 @@ def delete(cluster: Cluster, ids: tuple[str, ...]) -> None:
             cluster.api.request("DELETE", secrets.path("kube-system", f"bootstrap-token-{token_id}"))
         except NotFound as error:
             raise NotFound(f"token {token_id} does not exist or was used up: see `orchestr8 token list`") from error
-        click.echo(f"token {token_id} removed")
+        echo(f"token {token_id} removed")
 
 
 def _field(secret: dict[str, Any], name: str) -> str:

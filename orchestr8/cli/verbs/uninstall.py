@@ -15,6 +15,7 @@ import click
 
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display.output import format_count
+from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure, failure, require_root
 from orchestr8.cli.host import units
 from orchestr8.errors import Orchestr8Error
@@ -57,11 +58,11 @@ def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_p
         remaining = [str(directory) for directory in _DIRECTORIES if directory.exists()] + (
             [f"the user {units.USER}"] if units.has_user() else []
         )
-        click.echo(
+        echo(
             f"not removed: {', '.join(remaining) or 'nothing'}"
             + ("; to remove them: uninstall --purge" if remaining else "")
         )
-        click.echo("Pods keep running. A later `orchestr8 install` reuses the existing state.")
+        echo("Pods keep running. A later `orchestr8 install` reuses the existing state.")
         return
     require_root("uninstall")
     with reporting_errors(api_hints=False):
@@ -69,9 +70,7 @@ def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_p
         _require_no_mounts(settings)
         _announce_data_loss(settings)
         if not yes:
-            click.confirm(
-                "This permanently deletes orchestr8's state on this host, including volume data. Continue?", abort=True
-            )
+            confirm("This permanently deletes orchestr8's state on this host, including volume data. Continue?")
         if everything and not force:
             _leave()
             settings = _settings()
@@ -80,11 +79,11 @@ def uninstall(everything: bool, force: bool, unit_dir: Path, purge: bool, with_p
             _remove_program()
     if tree.running_tree() is None:
         if sys.prefix != sys.base_prefix:
-            click.echo(f"not removed: this program; to remove it: rm -r {sys.prefix}")
+            echo(f"not removed: this program; to remove it: rm -r {sys.prefix}")
     elif not everything:
-        click.echo("not removed: this program; to remove it: orchestr8 uninstall --all")
+        echo("not removed: this program; to remove it: orchestr8 uninstall --all")
     elif _FROM_PACKAGE.exists():
-        click.echo("not removed: Debian's package; to remove it: apt remove orchestr8")
+        echo("not removed: Debian's package; to remove it: apt remove orchestr8")
 
 
 def _announce_data_loss(settings: WorkerSettings) -> None:
@@ -128,10 +127,10 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
     ):
         _remove(directory)
     if installed_files.remove():
-        click.echo("removed completion and manual pages")
+        echo("removed completion and manual pages")
     if units.has_user():
         units.call("userdel", units.USER)
-        click.echo(f"removed the system user {units.USER}")
+        echo(f"removed the system user {units.USER}")
     _print_leftovers(leftovers)
 
 
@@ -157,15 +156,13 @@ def _leave_cluster(settings: WorkerSettings, leftovers: PodmanLeftovers) -> None
         return
     hint = f"from another host: orchestr8 delete node {name}"
     if leftovers.pods:
-        click.echo(
-            f"node {name} stays in the cluster because its pods are still running; once they stop, {hint}", err=True
-        )
+        echo(f"node {name} stays in the cluster because its pods are still running; once they stop, {hint}", err=True)
         return
     try:
         trio.run(removal.leave_cluster, settings)
-        click.echo(f"node {name} has left the cluster")
+        echo(f"node {name} has left the cluster")
     except Orchestr8Error as error:
-        click.echo(f"could not remove node {name} ({error.message}); if the cluster still exists, {hint}", err=True)
+        echo(f"could not remove node {name} ({error.message}); if the cluster still exists, {hint}", err=True)
 
 
 def _settings() -> WorkerSettings:
@@ -176,7 +173,7 @@ def _settings() -> WorkerSettings:
     try:
         return load_worker(None)
     except ConfigError as error:
-        click.echo(f"warning: {error.message}; using the default directories", err=True)
+        echo(f"warning: {error.message}; using the default directories", err=True)
         return WorkerSettings()
 
 
@@ -189,7 +186,7 @@ def _require_no_mounts(settings: WorkerSettings) -> None:
 
 def _remove_units(unit_dir: Path) -> None:
     for path in units.remove_units(unit_dir):
-        click.echo(f"removed {path}")
+        echo(f"removed {path}")
 
 
 def _print_leftovers(leftovers: PodmanLeftovers) -> None:
@@ -199,14 +196,14 @@ def _print_leftovers(leftovers: PodmanLeftovers) -> None:
         if names
     ]
     if parts:
-        click.echo(f"left in Podman: {' and '.join(parts)}")
+        echo(f"left in Podman: {' and '.join(parts)}")
         for name in (*leftovers.pods, *leftovers.images):
-            click.echo(f"  {name}")
+            echo(f"  {name}")
     if leftovers.pods:
-        click.echo("  these pods have lost their network and volumes; to remove them:")
-        click.echo("  podman pod rm -f -t 0 $(podman pod ls -q --filter label=io.orchestr8.pod.uid)")
+        echo("  these pods have lost their network and volumes; to remove them:")
+        echo("  podman pod rm -f -t 0 $(podman pod ls -q --filter label=io.orchestr8.pod.uid)")
     if leftovers.images:
-        click.echo("  to remove an image: podman rmi NAME")
+        echo("  to remove an image: podman rmi NAME")
 
 
 def _remove(path: Path) -> None:
@@ -216,4 +213,4 @@ def _remove(path: Path) -> None:
         remove_tree(path)
     except OSError as error:
         raise Failure(f"{path}: {error.strerror}", "run it as root") from error
-    click.echo(f"removed {path}")
+    echo(f"removed {path}")

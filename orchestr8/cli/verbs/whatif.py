@@ -10,6 +10,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.evictions import WHATIF
@@ -119,7 +120,7 @@ def _show(outcome: Document) -> None:
     if rows:
         table = output.TextTable(("pod", "fate", "from", "to"))
         table.show([(f"{name} ({n})" if n > 1 else name, *rest) for (name, *rest), n in rows.items()])
-        click.echo()
+        echo()
     reasons = Counter((each["owner"], each["reason"], *each["remedies"]) for each in pods if each["reason"])
     for (owner, reason, *remedies), count in reasons.items():
         _print(f"{owner} ({output.format_count(count, 'pod')}): {reason}")
@@ -149,4 +150,4 @@ def _name(item: Document) -> str:
 
 
 def _print(text: str) -> None:
-    click.echo(sanitized(text))
+    echo(sanitized(text))

@@ -11,6 +11,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, format_size, run_with_progress
@@ -39,7 +40,7 @@ def backup(cluster: Cluster, claim: str, where: Path | None) -> None:
         _save_to_file(cluster, claim, where or Path(f"{claim}.tar"))
         return
     made = run_with_progress(cluster, claim_path(cluster, claim, "backups"), {}, "read")
-    click.echo(f"backed up {claim} as {made['id']}, {format_size(made['sizeBytes'])} ({_source(made)})")
+    echo(f"backed up {claim} as {made['id']}, {format_size(made['sizeBytes'])} ({_source(made)})")
 
 
 @click.command()
@@ -63,7 +64,7 @@ def backups(cluster: Cluster, claim: str, output_format: str | None) -> None:
     elif found["result"]:
         output.TextTable(["ID", "Time", "Age", "Size", "Source", "Trigger", "Volume"]).show(map(_row, found["result"]))
     else:
-        click.echo(f"No backups of {claim} found in namespace {cluster.namespace}.", err=True)
+        echo(f"No backups of {claim} found in namespace {cluster.namespace}.", err=True)
 
 
 def _has_target(cluster: Cluster) -> bool:
@@ -98,7 +99,7 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
         temporary.rename(path)
     finally:
         temporary.unlink(missing_ok=True)
-    click.echo(f"wrote {path}, {format_size(length_bytes)}")
+    echo(f"wrote {path}, {format_size(length_bytes)}")
 
 
 def _row(entry: dict[str, Any]) -> list[str]:

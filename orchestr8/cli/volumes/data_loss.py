@@ -9,8 +9,6 @@ import datetime as dt
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
-import click
-
 from orchestr8.api.encoding import codec
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_status import read_backup_status
@@ -18,6 +16,7 @@ from orchestr8.api.storage.layout import TRASH_FEATURE
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.errors import Orchestr8Error
 from orchestr8.util.terminal_text import sanitized
 
@@ -143,4 +142,4 @@ def _backup_of(volume: PersistentVolume) -> str:
 
 
 def _say(text: str) -> None:
-    click.echo(sanitized(f"note: {text}"), err=True)
+    echo(sanitized(f"note: {text}"), err=True)

@@ -10,6 +10,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, VOLUMES_PATH, format_size
 from orchestr8.cli.volumes.trash import show_deleted
 
@@ -35,7 +36,7 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
         titles = ["Namespace", "Claim", "Node", "Size", "Used", "Status", "Class", "Policy", "Backup", "Pods", "Volume"]
         output.TextTable(titles).show(sorted(rows))
     else:
-        click.echo("No volumes found. A claim gets its volume when its first pod is scheduled.", err=True)
+        echo("No volumes found. A claim gets its volume when its first pod is scheduled.", err=True)
     nodes = [
         [
             node["node"],
@@ -46,7 +47,7 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
         for node in response["nodes"]
     ]
     if nodes:
-        click.echo()
+        echo()
         output.TextTable(["Node", "Disk", "Promised", "Free"]).show(nodes)
     output.print_warnings(
         f"node {node['node']}: {node['problem']}" for node in response["nodes"] if node.get("problem")

@@ -7,10 +7,9 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote
 
-import click
-
 from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.volumes.common import run_with_progress
 from orchestr8.errors import NotFound, OutcomeUnknown, Unavailable
@@ -28,7 +27,7 @@ def roll_back_with_data(cluster: Cluster, item: ResourceRef, revision: int, *, d
             raise
         raise Failure("this master is too old for --with-data", "upgrade the cluster: orchestr8 upgrade") from error
     for line in _describe_plan(item.text, plan):
-        click.echo(sanitized(line))
+        echo(sanitized(line))
     if dry_run:
         return
     if not yes:
@@ -39,14 +38,14 @@ def roll_back_with_data(cluster: Cluster, item: ResourceRef, revision: int, *, d
                 f"{command}{chosen} --yes",
                 exit_code=2,
             )
-        click.confirm("Discard these writes and roll back?", abort=True)
+        confirm("Discard these writes and roll back?")
     try:
         result = run_with_progress(cluster, path, {"revision": revision, "token": plan["token"]}, "restored")
     except (OutcomeUnknown, Unavailable) as error:
         raise Failure(error.message, f"see whether the rollback is unfinished: {command} --dry-run") from error
-    click.echo(f"{item.text} and its data rolled back to revision {result['revision']}")
+    echo(f"{item.text} and its data rolled back to revision {result['revision']}")
     if result["undoRevision"]:
-        click.echo(f"To undo this rollback: {command} --to-revision {result['undoRevision']}")
+        echo(f"To undo this rollback: {command} --to-revision {result['undoRevision']}")
 
 
 def _describe_plan(workload: str, plan: dict[str, Any]) -> Iterator[str]:

@@ -13,6 +13,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, format_size, run_with_progress
@@ -56,11 +57,9 @@ def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None,
     if plan["isOfEarlierVolume"]:
         described += " (from an earlier claim of this name)"
     if not yes:
-        click.confirm(
-            f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?", abort=True
-        )
+        confirm(f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?")
     done = run_with_progress(cluster, path, {"source": plan["source"], "node": plan["node"]}, "restored")
-    click.echo(f"restored {claim} on {done['node']} from {described}")
+    echo(f"restored {claim} on {done['node']} from {described}")
 
 
 def _consequences(plan: dict[str, Any]) -> str:
@@ -91,9 +90,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
         if node:
             raise
     if not yes:
-        click.confirm(
-            f"This replaces the data of {claim} with the contents of {file}. {consequences} Continue?", abort=True
-        )
+        confirm(f"This replaces the data of {claim} with the contents of {file}. {consequences} Continue?")
     path += f"?{urlencode({'node': node, 'stopPods': 'true'})}"
     statuses: list[bytes] = []
     size, sent = file.stat().st_size, 0
@@ -118,7 +115,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
     status = json.loads(statuses[0])
     if status.get("status") != "Success":
         raise from_status(status)
-    click.echo(f"restored {claim} from {file}")
+    echo(f"restored {claim} from {file}")
 
 
 @click.command(
@@ -148,7 +145,7 @@ def move(cluster: Cluster, claim: str, node: str | None, storage_class: str | No
     path = claim_path(cluster, claim, "move")
     result = run_with_progress(cluster, path, body, "copied", silent_seconds=IDLE_TIMEOUT_SECONDS)
     in_class = f" in class {storage_class}" if storage_class else ""
-    click.echo(f"moved {claim} to {node or result['node']}{in_class}, {format_size(result['bytes'])}")
+    echo(f"moved {claim} to {node or result['node']}{in_class}, {format_size(result['bytes'])}")
 
 
 def _read_chunks(file: Path) -> Iterator[bytes]:

@@ -13,6 +13,7 @@ import msgspec
 from orchestr8.api.storage.trash_messages import TrashItem
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, format_size
 from orchestr8.cli.volumes.data_loss import describe_backup
@@ -31,7 +32,7 @@ def show_deleted(cluster: Cluster, output_format: str | None) -> None:
         titles = ["ID", "Namespace", "Claim", "Node", "Reason", "Age", "Used", "Expires", "Backup"]
         output.TextTable(titles).show([_row(item) for item in items])
     else:
-        click.echo("No deleted volume data found.", err=True)
+        echo("No deleted volume data found.", err=True)
     output.print_warnings(
         f"node {node} has no trash and deletes volume data at once: upgrade it"
         for node in response["nodesWithoutTrash"]
@@ -64,14 +65,14 @@ def purge(cluster: Cluster, names: tuple[str, ...], everything: bool, node: str 
     if names:
         items = select_items(items, names, cluster.namespace)
     for item in items:
-        click.echo(sanitized(_describe(item)), err=True)
+        echo(sanitized(_describe(item)), err=True)
     if not items:
-        click.echo("No deleted volume data found.", err=True)
+        echo("No deleted volume data found.", err=True)
     elif not yes:
-        click.confirm("This permanently deletes the data listed above. Continue?", abort=True)
+        confirm("This permanently deletes the data listed above. Continue?")
     for item in items:
         cluster.api.request("DELETE", f"{_PATH}/{quote(item.node, safe='')}/{quote(item.entry.id, safe='')}")
-        click.echo(sanitized(f"purged {item.entry.id}"))
+        echo(sanitized(f"purged {item.entry.id}"))
     if everything and (skipped := [each for each in response["problems"] if node in (None, each)]):
         raise Unavailable(f"the trash of {', '.join(skipped)} was not purged: try again when the node responds")
 

@@ -139,7 +139,7 @@ def test_status_works_and_writes_fail_without_quorum(cluster: Cluster, cli: Prog
     result = cli("status")
     assert result.stdout.startswith(f"Cluster without a quorum: as seen by {last}")
     assert re.findall(r"^(m\d) .* no +\S+$", result.stdout, re.MULTILINE) == sorted([leader, other])
-    assert "warning: no quorum" in result.stderr
+    assert "failure: no quorum" in result.stderr
     status = json.loads(cli.out("status", "-o", "json"))
     assert (status["quorum"], status["leader"], status["answeredBy"]) == (False, None, last)
     cli("version")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pty
 import sys
+import termios
 import threading
 import tty
 from contextlib import contextmanager
@@ -12,8 +13,10 @@ from contextlib import contextmanager
 import pytest
 
 from orchestr8.cli import main
+from orchestr8.util.terminal_text import guard_terminals
 from tests.support.cli import api_server
 from tests.support.cli.fixtures import write_kubeconfig
+from tests.support.cli.screen import COLUMNS, screen_rows
 
 # Sequences that set the title, clear the screen, make the terminal type a reply, set a colour and reorder text.
 HOSTILE = "\x1b]0;title\x07\x1b[2J\x9b5n\x1b[35mred\rover\u202eend\x08"
@@ -43,6 +46,15 @@ def terminal(monkeypatch):
         sys.stderr.flush()
     reader.join(10)
     os.close(ours)
+
+
+def on_screen(show, monkeypatch):
+    """Call ``show`` on an 80x24 terminal and return the rows that it leaves. Fail if any line does not fit."""
+    with terminal(monkeypatch) as got:
+        termios.tcsetwinsize(sys.stdout, (24, COLUMNS))
+        guard_terminals()
+        show()
+    return screen_rows(b"".join(got).decode())
 
 
 class Hostile(api_server.ApiServer):

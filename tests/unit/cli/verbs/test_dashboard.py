@@ -4,11 +4,12 @@ import threading
 
 import pytest
 
+from orchestr8.cli.main import main
 from orchestr8.cli.verbs import daemons
 from orchestr8.pki.kubeconfig_file import MergedKubeconfig
 from tests.support.cli import api_server
 from tests.support.cli.fixtures import write_kubeconfig
-from tests.support.cli.terminal import terminal
+from tests.support.cli.terminal import on_screen, terminal
 
 
 class WithLinks(api_server.ApiServer):
@@ -31,6 +32,14 @@ def test_link_opens_the_object_at_an_externally_reachable_address(cli):
     assert link == "https://127.0.0.2:6443/ui/#/workloads/shop/deployment/web?login=CODE\n"
     assert "specify at most one object" in cli("dashboard pods").stderr
     assert "login=" not in cli.ok("run web --image=nginx")
+
+
+def test_page_link_uses_the_masters_address_instead_of_localhost(cli, monkeypatch):
+    write_kubeconfig(cli.kubeconfig, [cli.ok("dashboard").partition("/ui/")[0], "https://127.0.0.2:6443"])
+    monkeypatch.setenv("HOME", str(cli.home))
+    command = ["create", "namespace", "shop", f"--kubeconfig={cli.kubeconfig}"]
+    rows = on_screen(lambda: main(command, "orchestr8", standalone_mode=False), monkeypatch)
+    assert rows[-1].startswith("In the dashboard: https://127.0.0.2:6443/ui/")
 
 
 def test_older_master_is_reported(cli):

@@ -29,7 +29,8 @@ def test_failed_init_resumes_and_a_finished_one_is_rejected(tmp_path: Path) -> N
     file, pki, kubeconfig = tmp_path / "master.toml", tmp_path / "state" / "pki", tmp_path / "kube" / "admin"
     places = [f"--config={file}", f"--data-dir={pki.parent}", f"--kubeconfig={kubeconfig}"]
     kubeconfig.parent.write_text("a file where the directory should be")
-    assert CliRunner().invoke(init, [*places, "--name=m1", "--address=10.0.0.1"]).exit_code == 1
+    failed = CliRunner().invoke(init, [*places, "--name=m1", "--address=10.0.0.1"])
+    assert (failed.exit_code, failed.stdout.split()[-1]) == (1, recovery_keys.load(pki)[0].text())
     ca_key = (pki / "ca.key").read_bytes()
     kubeconfig.parent.unlink()
 
@@ -38,7 +39,7 @@ def test_failed_init_resumes_and_a_finished_one_is_rejected(tmp_path: Path) -> N
     resumed = CliRunner().invoke(init, [*places, "--address=10.0.0.2"])
     assert resumed.exit_code == 0, resumed.output
     assert (pki / "ca.key").read_bytes() == ca_key
-    assert recovery_keys.load(pki)[0].text() in resumed.stdout
+    assert recovery_keys.load(pki)[0].text() == resumed.stdout.split()[-1]
     assert config.load_master(file).members == {"m1": "10.0.0.2:7443"}
     assert "https://10.0.0.2:6443" in kubeconfig.read_text()
     assert CliRunner().invoke(init, [*places, "--address=10.0.0.2"]).exit_code == 4
