@@ -10,8 +10,11 @@ from typing import Any, NoReturn
 import click
 
 from orchestr8 import __version__
+from orchestr8.cli.display.help_text import ExampleFormatter
 from orchestr8.cli.options import normalize_arguments, with_cluster_options
 from orchestr8.util.terminal_text import guard_terminals
+
+click.Context.formatter_class = ExampleFormatter  # every command creates its own context
 
 _INTERRUPTED = 130
 _PIPE_CLOSED = 141  # the reader of our output has exited (`| head`)
