@@ -31,7 +31,7 @@ export function backupButtons(volume, refresh) {
   if (volume.backup.state === "NoTarget") return null;
   const backUp = action("Back up", {
     need: ADMINISTRATOR,
-    done: `${volume.claim} was backed up.`,
+    done: `Claim ${volume.claim} was backed up.`,
     async run() {
       const report = (text) => announce(`Backing up ${volume.claim}: ${text}`, "busy");
       report("starting");
@@ -55,7 +55,7 @@ export function restoreButton(target, listSources, refresh) {
     refresh();
     return isRestored;
   };
-  return action("Restore", { need: ADMINISTRATOR, run, done: `${target.claim} was restored.` });
+  return action("Restore", { need: ADMINISTRATOR, run, done: `Claim ${target.claim} was restored.` });
 }
 
 async function askAndRestore(target, listSources) {
@@ -83,7 +83,7 @@ async function askAndRestore(target, listSources) {
 
   async function run() {
     if (!plan) throw new Error("Choose a backup, and wait until it has been checked.");
-    if (typed.value.trim() !== claim) throw new Error(`Nothing was changed. Type ${claim} to confirm.`);
+    if (typed.value.trim() !== claim) throw new Error(`Nothing was changed. Type "${claim}" to confirm.`);
     const report = (text) => fill(progress, notice("busy", `Restoring: ${text}. Keep this dialog open.`));
     choice.disabled = true;
     report("starting");
@@ -106,7 +106,7 @@ async function askAndRestore(target, listSources) {
   }
 
   listSources(signal).then(offer, (error) => fill(preview, failure(error)));
-  const body = [field("Restore from", choice), preview, field(`Type ${claim} to confirm`, typed), progress];
+  const body = [field("Restore from", choice), preview, field(`Type "${claim}" to confirm`, typed), progress];
   const isRestored = await dialog({
     title: `Restore ${namespace}/${claim}`,
     body,
@@ -120,7 +120,7 @@ async function askAndRestore(target, listSources) {
 
 function consequences(claim, { node, previousNode, pods, keepsData }) {
   const sentences = [
-    `All data in ${claim} will be replaced.`,
+    `All data in claim ${claim} will be replaced.`,
     previousNode && (keepsData ? "The current data will be moved to the trash." : "The current data will be lost."),
     previousNode && previousNode !== node && `The volume will move from node ${previousNode} to ${node}.`,
     pods.length > 0 && `These pods will restart: ${pods.join(", ")}.`,

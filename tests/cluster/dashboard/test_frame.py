@@ -32,7 +32,7 @@ PLANT_FAULTS = """async () => {
   const { h } = await import("/ui/lib/ui.js");
   const refused = new Promise((done) => addEventListener("securitypolicyviolation", () => setTimeout(done)));
   const wide = h("p", { style: { color: "black", width: "400px" } }, "dark on dark");
-  const table = h("div", { class: "scroller" }, h("table", { style: { width: "2000px" } }));
+  const table = h("div", { class: "scroller" }, h("table", { style: { width: "2000px" } }, "wide"));
   document.querySelector("main").append(h("input"), wide, table, h("style", "p {}"));
   await refused;
 }"""

@@ -30,7 +30,7 @@ def _open_restore_dialog(tab, table_row):
 
 def _confirm_restore(dialog):
     parsed(dialog.locator(".command code").inner_text())
-    dialog.get_by_label("Type books to confirm").fill("books")
+    dialog.get_by_label('Type "books" to confirm').fill("books")
     button(dialog, "Replace data").click()
     expect(dialog).to_have_count(0, timeout=180_000)
 
@@ -45,7 +45,7 @@ def _back_up_and_restore(cluster, here, tab):
 
     dialog = _open_restore_dialog(tab, volume)
     button(dialog, "Replace data").click()
-    expect(dialog.get_by_role("alert")).to_have_text("Nothing was changed. Type books to confirm.")
+    expect(dialog.get_by_role("alert")).to_have_text('Nothing was changed. Type "books" to confirm.')
     tab.check_accessibility()
     tab.screenshot("restore")
     assert _run_in_books(cluster, here, "cat /data/total") == "damaged"
