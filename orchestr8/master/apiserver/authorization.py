@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Iterator
 from dataclasses import dataclass
-from functools import lru_cache
 from itertools import islice
 
 import msgspec
 
+from orchestr8 import limits
 from orchestr8.api import kinds
 from orchestr8.api.access.rbac import ClusterRoleBinding, PolicyRule, Role, RoleBinding, Subject
 from orchestr8.api.access.rules import ALL, Attributes, RuleIndex, allows
@@ -30,8 +30,10 @@ from orchestr8.pki.signers import NODE
 from orchestr8.rpc.service import NODES
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
+from orchestr8.util.sized_cache import cached_by_size
 
 _CACHE_ENTRIES, _CACHE_ENTRY_CHARS = 2_048, 512  # cache of allowed requests: number of entries, and size of each
+_INDEX_CACHE_BYTES, _INDEX_ENTRY_BYTES = 2 * limits.STORE_BYTES, 100  # room for all current roles
 _SCANNED_RULES = 32  # up to this many rules, a linear scan is faster than an index
 _SUGGESTION_GRANTS = 32  # bindings searched for a namespace to suggest, so that a denial stays cheap
 _IS_NAMESPACED = {(kind.group, kind.plural): kind.namespaced for kind in kinds.KINDS}
@@ -163,7 +165,14 @@ class _Rules:
         return isinstance(other, _Rules) and self.rules is other.rules
 
 
-@lru_cache(256)
+def _index_bytes(_: RuleIndex, key: _Rules) -> int:
+    lists = (
+        (rule.verbs, rule.api_groups, rule.resources, rule.resource_names, rule.non_resource_urls) for rule in key.rules
+    )
+    return sum(_INDEX_ENTRY_BYTES + len(value) for of_rule in lists for values in of_rule for value in values)
+
+
+@cached_by_size(256, _INDEX_CACHE_BYTES, _index_bytes)
 def _index(key: _Rules) -> RuleIndex:
     """Index the rules of one role.
 
