@@ -71,7 +71,7 @@ def test_one_command_creates_a_cluster_that_the_laptop_can_use(hosts: Hosts) -> 
     assert rows[-1].strip() == hosts["m3"].type(READ_KEY)
     assert "the cluster has masters m1, m2, m3 and nodes w1, w2" in rows[-8:]
     assert len([row for row in rows if row.startswith((*MASTERS, *WORKERS))]) == 10, "one row for each step"
-    warnings = [row for row in rows if row.startswith("warning: ")]
+    warnings = [row.split(": ", 2)[-1] for row in rows if row.startswith("warning: ")]
     assert len(set(warnings)) == len(warnings)
     status = screen_rows(hosts["m2"].type_at_terminal("stty rows 24 cols 80; orchestr8 status", []))
     print(*status, sep="\n")

@@ -104,7 +104,8 @@ def _wrap_line(label: str, line: str, width: int) -> list[str]:
         lines = [one_line]
     else:
         lines = wrap_words(prose, width, first, later) if prose or label else []
-        lines += [indent + part for part in _split_command(command.strip(), width - len(indent))]
+        for part in _split_command(command.strip(), width - len(indent)):
+            lines.append(indent + part if visible_length(indent + part) <= width else _INDENT + part.lstrip())
     return lines + (_wrap_remark(remark, width, f"{indent}# ") if remark else [])
 
 

@@ -35,6 +35,7 @@ from orchestr8.util.sized_cache import cached_by_size
 _CACHE_ENTRIES, _CACHE_ENTRY_CHARS = 2_048, 512  # cache of allowed requests: number of entries, and size of each
 _INDEX_CACHE_BYTES, _INDEX_ENTRY_BYTES = 2 * limits.STORE_BYTES, 100  # room for all current roles
 _SCANNED_RULES = 32  # up to this many rules, a linear scan is faster than an index
+SUGGESTION_PREFIX = "; the user can "
 _SUGGESTION_GRANTS = 32  # bindings searched for a namespace to suggest, so that a denial stays cheap
 _IS_NAMESPACED = {(kind.group, kind.plural): kind.namespaced for kind in kinds.KINDS}
 _PUBLIC_RESOURCES = frozenset(
@@ -127,7 +128,7 @@ def _suggest_namespace(identity: Identity, denied: Attributes, view: View) -> st
     for request in requests:
         for namespace, grant in own:
             if grant.allows(request):
-                return f'; the user can {request.verb} {request.full_resource} in the namespace "{namespace}"'
+                return f'{SUGGESTION_PREFIX}{request.verb} {request.full_resource} in the namespace "{namespace}"'
     return ""
 
 

@@ -14,6 +14,7 @@ from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.errors import BadRequest, Cause
 from orchestr8.manifests.manifest_text import Manifest
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.authorization import SUGGESTION_PREFIX
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Query, Request, Response
@@ -30,7 +31,9 @@ class RequestRejected(HttpError):
 
     def __init__(self, response: Response) -> None:
         status = msgspec.json.decode(response.body)
-        super().__init__(response.status, status.get("reason", ""), status.get("message", ""))
+        # Other users may read this message, as in a source's status, so it must not name the user's namespaces.
+        message = status.get("message", "").partition(SUGGESTION_PREFIX)[0]
+        super().__init__(response.status, status.get("reason", ""), message)
         causes = (status.get("details") or {}).get("causes") or ()
         self.causes = tuple(Cause(each.get("field", ""), each.get("message", "")) for each in causes)
 
