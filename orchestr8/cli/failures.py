@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import io
 import os
 import re
 from pathlib import Path
@@ -75,6 +76,15 @@ class Failure(click.ClickException):
         echo(self.message, err=True, label=styled("error: ", "red", "bold"))
         if self.hint:
             echo(self.hint, err=True, label=styled("next:  ", "cyan"))
+
+
+def show_error(error: click.ClickException) -> None:
+    """Print the error that ended a command. click does not wrap its own errors."""
+    if isinstance(error, Failure):
+        error.show()
+    else:
+        error.show(text := io.StringIO())
+        echo(text.getvalue().removesuffix("\n"), err=True)
 
 
 def failure(error: Orchestr8Error, *, where: str = "", api_hints: bool = True) -> Failure:

@@ -62,8 +62,13 @@ class TextTable:
             self._narrow(cells)
         color = sys.stdout.isatty()
         out = [self._line(row, True, color) for row in headers]
+        moved = [index for index in range(len(self._columns)) if index not in self._inline]
+        shared = [index for index in moved if len(cells) > 1 and len({row[index] for row in cells}) == 1]
+        separate = [index for index in moved if index not in shared]
         for row in cells:
-            out += [self._line(row, False, color), *self._lines_below(row)]
+            out += [self._line(row, False, color), *self._lines_below(row, separate)]
+        if shared:
+            out += self._lines_below(cells[0], shared, " (all rows)")
         if out:
             click.echo("\n".join(out))
 
@@ -90,12 +95,8 @@ class TextTable:
             padded = [_colored(text) for text in padded]
         return self._gap.join(padded).rstrip()
 
-    def _lines_below(self, row: list[str]) -> list[str]:
-        if len(self._inline) == len(row):
-            return []
-        moved = [
-            f"{self._titles[index]}: {text}" for index, text in enumerate(row) if text and index not in self._inline
-        ]
+    def _lines_below(self, row: list[str], indexes: list[int], note: str = "") -> list[str]:
+        moved = [f"{self._titles[index]}{note}: {row[index]}" for index in indexes if row[index]]
         return [wrap("  " + "; ".join(moved), self._limit)] if moved else []
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from orchestr8 import limits
 from orchestr8.cli.cluster import Cluster, duration_seconds
+from orchestr8.cli.display.wrapping import terminal_width
 from orchestr8.cli.failures import Failure
 from orchestr8.client.resources import with_query
 from orchestr8.errors import NotFound, OlderMasters
@@ -15,6 +16,7 @@ from orchestr8.errors import NotFound, OlderMasters
 _BARS = "▁▂▃▄▅▆▇█"
 _UNKNOWN = "·"
 _WIDTH = 24
+_WIDE_TERMINAL = 120  # fits three sparklines of the full width
 
 
 def fetch_history(cluster: Cluster, path: str, since: str, selector: str | None) -> list[Mapping[str, Any]]:
@@ -24,7 +26,8 @@ def fetch_history(cluster: Cluster, path: str, since: str, selector: str | None)
         raise Failure(
             f"--since {since}: must be between 1m and 24h, because nodes keep 24 hours of history", exit_code=2
         )
-    query = {"minutes": minutes, "step": math.ceil(minutes / _WIDTH), "labelSelector": selector}
+    points = _WIDTH if (terminal_width() or _WIDE_TERMINAL) >= _WIDE_TERMINAL else _WIDTH // 2
+    query = {"minutes": minutes, "step": math.ceil(minutes / points), "labelSelector": selector}
     try:
         return list(cluster.api.get(with_query(f"/orchestr8/v1/usage/{path}", query))["items"])
     except NotFound as error:

@@ -105,7 +105,7 @@ def _wrap_line(label: str, line: str, width: int) -> list[str]:
     else:
         lines = wrap_words(prose, width, first, later) if prose or label else []
         for part in _split_command(command.strip(), width - len(indent)):
-            lines.append(indent + part if visible_length(indent + part) <= width else _INDENT + part.lstrip())
+            lines.append(indent + part if visible_length(indent + part) <= width else part.lstrip())
     return lines + (_wrap_remark(remark, width, f"{indent}# ") if remark else [])
 
 

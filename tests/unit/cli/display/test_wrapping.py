@@ -7,7 +7,7 @@ import pytest
 
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo, wrap
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.failures import Failure, show_error
 from tests.support.cli.terminal import on_screen
 
 PROSE = "the disk of this host is slow, so every write to the cluster takes much longer than it should"
@@ -75,3 +75,14 @@ def test_wide_table_wraps_its_last_column_or_moves_the_widest_below(monkeypatch,
     ]
     show()
     assert capsys.readouterr().out.splitlines()[1::2] == [f"web    {PROSE}", f"web    {'i' * 70}   5d"]
+
+
+def test_moved_column_with_one_value_is_printed_once(monkeypatch):
+    rows = [[name * 30, "v" * 50] for name in "ab"]
+    shown = on_screen(lambda: output.TextTable(["Node", "Version"]).show(rows), monkeypatch)
+    assert shown == ["NODE", "a" * 30, "b" * 30, f"  Version (all rows): {'v' * 50}"]
+
+
+def test_usage_error_is_wrapped(monkeypatch):
+    shown = on_screen(lambda: show_error(click.UsageError(PROSE)), monkeypatch)
+    assert " ".join(shown).split() == ["Error:", *PROSE.split()]
