@@ -104,7 +104,7 @@ def test_admin_searches_the_audit_log_and_restores_a_namespace(cluster, shop, vi
     page.get_by_role("button", name="Search older").click()
     expect(rows).to_have_count(51)
     for host in cluster.masters:
-        expect(rows.filter(has_text=f"at {host.name}")).to_have_count(17)
+        expect(rows.filter(has_text=f"via {host.name}")).to_have_count(17)
 
     rows.first.get_by_role("link").click()
     until(
