@@ -31,7 +31,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "exec": ("exec", "Run a command in a container"),
         "delete": ("delete", "Delete objects by name, label or file"),
         "status": ("status", "Show the cluster's masters, nodes and problems"),
-        "why": ("status", "Explain why a pod is not running or a claim is unavailable"),
+        "why": ("why", "Explain why an application is not working"),
         "dashboard": ("dashboard", "Print a login link for the web dashboard"),
     },
     "Deploy applications": {
@@ -233,7 +233,9 @@ def _run_command() -> int:
             code = exit_request.code
         sys.stdout.flush()
     except click.ClickException as error:
-        error.show()
+        from orchestr8.cli.failures import show_error
+
+        show_error(error)
         return error.exit_code
     except click.Abort:
         return _INTERRUPTED
