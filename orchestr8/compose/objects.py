@@ -17,6 +17,7 @@ SHARED_BY = "compose.orchestr8.io/services"  # on a pod with several services: t
 API_VERSIONS = {
     **dict.fromkeys(("Namespace", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service"), "v1"),
     "NetworkPolicy": "networking.k8s.io/v1",
+    "Ingress": "networking.k8s.io/v1",
     "Deployment": "apps/v1",
     "DaemonSet": "apps/v1",
     "Job": "batch/v1",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import posixpath
 import re
 from typing import Any
@@ -20,6 +21,8 @@ APPLICATION_LABEL = "orchestr8.io/application"  # on every generated object; it 
 INGRESS_CLASS = "orchestr8"
 REDIRECT_TO_HTTPS = "ingress.orchestr8.io/redirect-to-https"  # Ingress annotation, enabled by "true"
 USE_CLUSTER_CA = "ingress.orchestr8.io/cluster-ca"  # Ingress annotation, enabled by "true"
+REUSE_CONNECTIONS = "ingress.orchestr8.io/reuse-connections"  # Ingress annotation, disabled by "false"
+ROLLING_UPDATE: Document = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "100%", "maxUnavailable": 0}}
 PORT_NAME = "main"
 VOLUME_NAME = "data"
 _DEFAULT_VOLUME_SIZE = "1Gi"
@@ -135,7 +138,8 @@ def https_ingress(service: str, namespace: str, host: str, port: int | str, labe
             "name": service,
             "namespace": namespace,
             "labels": labels,
-            "annotations": {REDIRECT_TO_HTTPS: "true", USE_CLUSTER_CA: "true"},
+            # A reused connection would keep sending requests to an old pod until that pod exits.
+            "annotations": {REDIRECT_TO_HTTPS: "true", USE_CLUSTER_CA: "true", REUSE_CONNECTIONS: "false"},
         },
         "spec": {
             "ingressClassName": INGRESS_CLASS,
@@ -180,7 +184,7 @@ def _deployment(app: Application) -> Document:
     metadata: Document = {"labels": _labels(app)}
     # Service links would set variables such as SHOP_PORT, which applications mistake for their own settings.
     pod: Document = {"containers": [_container(app)], "enableServiceLinks": False}
-    strategy: Document = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "100%", "maxUnavailable": 0}}
+    strategy = ROLLING_UPDATE
     if app.volume:
         strategy = {"type": "Recreate"}  # the old pod must release the volume first
         metadata["annotations"] = {FILL_FROM_IMAGE: VOLUME_NAME}
@@ -205,15 +209,16 @@ def _container(app: Application) -> Document:
         container["envFrom"] = [{"secretRef": {"name": name}} for name in app.env_secrets]
     if app.port is not None:
         container["ports"] = [{"name": PORT_NAME, "containerPort": app.port}]
-        # The frequent startup probe finishes a rollout quickly, without probing every second afterwards.
-        container["startupProbe"] = {**_probe(app), "periodSeconds": 1, "failureThreshold": _STARTUP_SECONDS}
-        container["readinessProbe"] = {**_probe(app), "periodSeconds": 5}
+        container |= readiness_probes(PORT_NAME, app.health_path)
     if app.volume:
         container["volumeMounts"] = [{"name": VOLUME_NAME, "mountPath": app.volume.path}]
     return container
 
 
-def _probe(app: Application) -> Document:
-    if app.health_path:
-        return {"httpGet": {"path": app.health_path, "port": PORT_NAME}, "timeoutSeconds": 5}
-    return {"tcpSocket": {"port": PORT_NAME}, "timeoutSeconds": 5}
+def readiness_probes(port: int | str, path: str = "") -> Document:
+    """Return a container's probes. The frequent startup probe speeds up a rollout, and stops afterwards."""
+    handler = {"httpGet": {"path": path, "port": port}} if path else {"tcpSocket": {"port": port}}
+    return {
+        "startupProbe": {**handler, "timeoutSeconds": 5, "periodSeconds": 1, "failureThreshold": _STARTUP_SECONDS},
+        "readinessProbe": {**copy.deepcopy(handler), "timeoutSeconds": 5, "periodSeconds": 5},
+    }

@@ -29,6 +29,7 @@ class ChangeSender:
     def __init__(self, output_format: OutputFormat | None, dry_run: str) -> None:
         self._format = output_format or OutputFormat()
         self._shown = 0
+        self.has_format = self._format.name == "name" or self._format.is_whole  # stdout is then for objects only
         self.is_local = dry_run == "client"
         self.is_server_dry_run = dry_run == "server"
         self.is_dry = dry_run != "none"

@@ -26,7 +26,7 @@ from orchestr8.errors import AlreadyExists, Forbidden, NotFound
 WORKLOADS = ("Deployment", "DaemonSet", "Job")
 CLAIM = "PersistentVolumeClaim"
 # In deletion order, so that a pod keeps its network policy and files until it has terminated.
-KINDS = (*WORKLOADS, "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
+KINDS = (*WORKLOADS, "Ingress", "Service", "NetworkPolicy", "ConfigMap", "Secret", CLAIM)
 # these identify a node
 _IDS = {"bootID": Path("/proc/sys/kernel/random/boot_id"), "machineID": Path("/etc/machine-id")}
 _INSPECTION_LABEL = "compose.orchestr8.io/inspection"  # on an inspection pod, which belongs to no service
@@ -65,9 +65,17 @@ class ProjectObjects:
         return [
             each
             for kind in wanted
-            for each in self.cluster.list(self.resource(kind), self.cluster.namespace, labelSelector=self.selector)
+            for each in self._list(kind)
             if kind == "Pod" or not each["metadata"].get("ownerReferences")
         ]
+
+    def _list(self, kind: str) -> list[Object]:
+        try:
+            return list(self.cluster.list(self.resource(kind), self.cluster.namespace, labelSelector=self.selector))
+        except Forbidden:
+            if kind == "Ingress":  # only `deploy --host` creates one, so a role for `compose` need not include it
+                return []
+            raise
 
     def ensure_namespace(self, dry_run: bool) -> bool:
         """Create the namespace if it is missing, and return whether it exists."""

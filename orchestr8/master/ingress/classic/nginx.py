@@ -13,6 +13,7 @@ import re
 import msgspec
 
 from orchestr8.api.network.ingress import OLD_CLASS, Ingress
+from orchestr8.manifests.application import REUSE_CONNECTIONS
 from orchestr8.master.ingress.classic.annotation_reader import PREFIX, AnnotationReader
 from orchestr8.master.ingress.classic.canaries import read_canary
 from orchestr8.master.ingress.proxy import quoting
@@ -98,13 +99,17 @@ def annotated(view: View, ingress: Ingress) -> Annotated:
     reader = AnnotationReader(view, ingress)
     class_name = ingress.spec.ingress_class_name or ingress.metadata.annotations.get(OLD_CLASS, "")
     is_nginx, string_prefixes = class_name == _NGINX_CLASS, _NGINX_CLASS in class_name
+    reuses = ingress.metadata.annotations.get(REUSE_CONNECTIONS) != "false"
     if not reader.unread:
-        return Annotated(redirect_with_tls=is_nginx, string_prefixes=string_prefixes)
+        return Annotated(
+            rule=Rule(reuses_connections=reuses), redirect_with_tls=is_nginx, string_prefixes=string_prefixes
+        )
     idle_timeouts = [reader.number(f"proxy-{direction}-timeout", "s") for direction in ("read", "send")]
     rule = Rule(
         access=_access(reader),
         cors=_cors(reader),
         session=_session(reader),
+        reuses_connections=reuses,
         hash_by=_hash_by(reader),
         redirect=_redirect(reader),
         rewrite_host=_upstream_host(reader),

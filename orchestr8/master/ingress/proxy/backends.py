@@ -54,6 +54,8 @@ def http_lines(rule: Rule, match: Match, listener: Listener, files: Files) -> li
         lines.append(f"{REQUEST} set-header host {quoting.host(rule.rewrite_host)}")
     if rule.rewrite_path is not None:
         lines += filters.path_lines(rule.rewrite_path, match)
+    if not rule.reuses_connections:
+        lines.append("option http-server-close")
     if rule.session is not None:
         lines.append(_cookie(rule.session))
     if not any(backend.weight > 0 for backend in rule.backends):

@@ -213,6 +213,7 @@ class Rule(_Part, frozen=True, kw_only=True):
     cors: Cors | None = None
     access: AccessRules = AccessRules()
     session: SessionCookie | None = None
+    reuses_connections: bool = True
     hash_by: str = ""
     canary: Canary | None = None
     https_port: int | None = None

@@ -25,7 +25,6 @@ from orchestr8.util.names import system_name_generator
 from tests.support.ingress.acme.issuer import cluster_with
 from tests.support.ingress.classic.objects import AUTHORITY, NOW, ingress, tls
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 HOST = "shop.example.org"
 ACME = AcmeSettings(directory="https://ca.example.com/dir")
 
@@ -70,7 +69,7 @@ class World:
         return [each for each in certificate_orders.due_orders(self.store.view(), ACME, NOW) if each.secret == "site"]
 
 
-async def test_certificate_is_renewed_under_the_same_ca_and_follows_the_host() -> None:
+async def test_certificate_is_renewed_under_the_same_ca_and_follows_the_host(autojump_clock) -> None:
     world = World()
     first = await world.lead(site())
     root = world.report().ca.encode()
@@ -84,7 +83,7 @@ async def test_certificate_is_renewed_under_the_same_ca_and_follows_the_host() -
 
 
 @pytest.mark.parametrize("replaces_ours", [False, True])
-async def test_certificate_of_a_user_is_never_replaced(replaces_ours: bool) -> None:
+async def test_certificate_of_a_user_is_never_replaced(autojump_clock, replaces_ours: bool) -> None:
     world, own = World(), codec.from_builtins("Secret", tls("site"))
     if replaces_ours:  # `apply` keeps the annotations
         own = replace(await world.lead(site()), data=own.data)
@@ -93,7 +92,7 @@ async def test_certificate_of_a_user_is_never_replaced(replaces_ours: bool) -> N
     assert f"is not valid for {HOST}" in world.report().problems["site"][-1]
 
 
-async def test_acme_takes_over_and_its_certificate_is_kept_until_it_expires() -> None:
+async def test_acme_takes_over_and_its_certificate_is_kept_until_it_expires(autojump_clock) -> None:
     world = World()
     ours = await world.lead(site())
     (order,) = world.acme_orders()
@@ -103,7 +102,7 @@ async def test_acme_takes_over_and_its_certificate_is_kept_until_it_expires() ->
     assert certificate_orders.issuer_of(await world.lead(days=91)) == "cluster"
 
 
-async def test_another_namespace_gets_no_key_that_the_trusted_ca_accepts() -> None:
+async def test_another_namespace_gets_no_key_that_the_trusted_ca_accepts(autojump_clock) -> None:
     world = World()
     root = (await world.lead(site(), site(namespace="other", minute=1))).data["ca.crt"]
     assert world.secret("other") is None and world.report("other").taken and not world.report().taken
@@ -113,7 +112,7 @@ async def test_another_namespace_gets_no_key_that_the_trusted_ca_accepts() -> No
         assert is_trusted(data["tls.crt"], data["ca.crt"], host) and not is_trusted(data["tls.crt"], root, host)
 
 
-async def test_reported_ca_cannot_be_replaced_through_the_secret() -> None:
+async def test_reported_ca_cannot_be_replaced_through_the_secret(autojump_clock) -> None:
     world = World()
     secret = await world.lead(site())
     await world.lead(replace(secret, data={**secret.data, "ca.crt": AUTHORITY.certificate_pem}))
@@ -121,7 +120,7 @@ async def test_reported_ca_cannot_be_replaced_through_the_secret() -> None:
 
 
 @pytest.mark.parametrize(("host", "expected"), [(HOST, True), ("bank.example.com", False), ("example.org", False)])
-async def test_key_of_the_ca_cannot_sign_for_other_hosts(host: str, expected: bool) -> None:
+def test_key_of_the_ca_cannot_sign_for_other_hosts(host: str, expected: bool) -> None:
     authority = IngressCA(new_seed(), "shop", [HOST]).authority(NOW, b"")
     subject = certificates.CertificateSubject(host, "", serves=True, addresses=(host,))
     leaf = certificates.issue(authority, ca.new_key().public_key(), subject, NOW)
