@@ -10,7 +10,8 @@ import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display import output
-from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.failures import NOT_FOUND, TIMED_OUT, Failure
 from orchestr8.cli.host.local_master import CERTIFICATES, ROOT_USER, renew_own_kubeconfig
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.verbs.completion import complete_names
@@ -60,6 +61,29 @@ def deny(cluster: Cluster, names: tuple[str, ...], sender: ChangeSender) -> None
     _set_approval(cluster, names, sender, "Denied", "Approved")
 
 
+@certificate.command("ingress-ca", epilog="\b\nExample:\n  orchestr8 certificate ingress-ca shop.example.org > ca.crt")
+@click.argument("hosts", nargs=-1, required=True, metavar="HOSTNAME...")
+@with_cluster
+def ingress_ca(cluster: Cluster, hosts: tuple[str, ...]) -> None:
+    """Print the CA that signs a host's certificate without ACME.
+
+    The CA can sign only for these host names and their subdomains. It grants no access to the cluster.
+    """
+    from orchestr8.cli.deployment.site import Site, ca_command
+
+    sites = [Site(cluster, host) for host in hosts]
+    report = sites[0].report()
+    if not report["ca"]:
+        reason = {"acme": "its certificate comes from ACME", "user": "its Secret holds a user's own certificate"}.get(
+            report["issuer"], f"no Ingress in namespace {cluster.namespace} has a certificate from one"
+        )
+        raise Failure(f"the cluster has no CA for {sites[0].host}: {reason}", "orchestr8 get ingress -A", NOT_FOUND)
+    if others := set(report["caHosts"]) - {each.host for each in sites}:
+        hint = f"to trust it for all of its hosts: {ca_command(report, cluster.namespace)}"
+        raise Failure(f"the CA can also sign for {', '.join(sorted(others))}", hint)
+    click.echo(report["ca"], nl=False)
+
+
 def _set_approval(cluster: Cluster, names: tuple[str, ...], sender: ChangeSender, decision: str, opposite: str) -> None:
     for name in names:
         item = ResourceRef(cluster.find(_CSR_KIND), name.rpartition("/")[2])
@@ -96,7 +120,7 @@ def status(cluster: Cluster, output_format: str | None) -> None:
     rows += [["revoked", name, "", "", f"all issued until {_format_utc(at)}"] for name, at in report["revoked"].items()]
     output.TextTable(["Kind", "Name", "Issuer", "Ends", "Note"]).show(rows)
     if report["rotation"] is not None:
-        click.echo(f"\nRotation: {report['rotation']['line']}")
+        echo(f"\nRotation: {report['rotation']['line']}")
         if not report["rotation"]["finished"]:
             _print_affected(report)
 
@@ -130,15 +154,15 @@ def rotate_ca(
     before = _request(cluster, "GET")
     started_at = _request(cluster, "POST", "/rotate", body)["startedAt"]
     if not wait:
-        click.echo("The rotation continues in the background. Check its progress with `orchestr8 certificate status`.")
+        echo("The rotation continues in the background. Check its progress with `orchestr8 certificate status`.")
         return
     report = _wait_for_rotation(cluster, started_at, wait_seconds)
     if report is None:
-        click.echo("Rotation: the old CA is being dropped, so this kubeconfig is no longer valid")
+        echo("Rotation: the old CA is being dropped, so this kubeconfig is no longer valid")
         if before["rotation"] is None or before["rotation"]["step"] == "drop":
             before = {"rotation": None, "people": [{**each, "mustFetch": True} for each in before["people"]]}
     else:
-        click.echo(f"Rotation: {report['rotation']['line']}")
+        echo(f"Rotation: {report['rotation']['line']}")
     _print_affected(report or before)
 
 
@@ -153,20 +177,20 @@ def revoke(cluster: Cluster, name: str, force: bool) -> None:
     kubeconfig that you create later for the same name will work.
     """
     result = revoke_name(cluster, name, force=force)
-    click.echo(f"revoked all certificates issued to {name} so far")
+    echo(f"revoked all certificates issued to {name} so far")
     for binding in result["bindings"]:
-        click.echo(f"removed from {binding}")
+        echo(f"removed from {binding}")
     if not result["wasKnown"]:
-        click.echo(f"warning: no certificate or binding found for {name}: see `orchestr8 certificate status`", err=True)
+        echo(f"warning: no certificate or binding found for {name}: see `orchestr8 certificate status`", err=True)
     if result["notReached"]:
-        click.echo(
+        echo(
             f"warning: unreachable hosts will be updated when they reconnect: {', '.join(result['notReached'])}",
             err=True,
         )
     if name == ROOT_USER:
         if (path := renew_own_kubeconfig(cluster)) is not None:
-            click.echo(f"{path} has a new certificate")
-        click.echo(f"To get a new kubeconfig, run as root on any master:  {_OWN_KUBECONFIG}")
+            echo(f"{path} has a new certificate")
+        echo(f"To get a new kubeconfig, run as root on any master:  {_OWN_KUBECONFIG}")
 
 
 def revoke_name(cluster: Cluster, name: str, *, force: bool = False) -> Report:
@@ -243,10 +267,10 @@ def _print_affected(report: Report) -> None:
     }
     for title, names in lists.items():
         if names:
-            click.echo(f"{title}:\n  {', '.join(names)}")
-    click.echo(f"All other kubeconfigs of {ROOT_USER} must be recreated too. On a master:  {_OWN_KUBECONFIG}")
+            echo(f"{title}:\n  {', '.join(names)}")
+    echo(f"All other kubeconfigs of {ROOT_USER} must be recreated too. On a master:  {_OWN_KUBECONFIG}")
     if rotation.get("step") == "sign":
-        click.echo(_shut_out_line(rotation) or "To drop the old CA sooner:  orchestr8 certificate rotate-ca --finish")
+        echo(_shut_out_line(rotation) or "To drop the old CA sooner:  orchestr8 certificate rotate-ca --finish")
 
 
 def _authority_note(authority: Report) -> str:

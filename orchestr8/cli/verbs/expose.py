@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Mapping
 from typing import Any
 
 import click
 
-from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.deployment.site import Site
+from orchestr8.cli.deployment.writing import write_objects
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import create_object, number_or_name, with_overrides
 from orchestr8.cli.objects.pods import pod_spec_of, selector_labels
 from orchestr8.cli.objects.selection import SelectionOptions, with_file_selection
 from orchestr8.cli.options import parse_map
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.errors import BadRequest
+from orchestr8.errors import BadRequest, Conflict
+from orchestr8.manifests.application import APPLICATION_LABEL, USE_CLUSTER_CA, https_ingress
+from orchestr8.manifests.application_update import updated_ingress
 
 Document = dict[str, Any]
 Port = tuple[int, str]  # number and protocol
@@ -26,9 +32,12 @@ Examples:
   orchestr8 expose deploy/web  # Use the ports that the containers declare
   orchestr8 expose deploy/web --port 80 --target-port 8080
   orchestr8 expose pod web-1 --port 80 --name web --type NodePort
+  orchestr8 expose deploy/web --host shop.example.org  # Also serve it over HTTPS
 """
 )
 @click.argument("what", nargs=-1, metavar="KIND NAME | KIND/NAME", shell_complete=complete_names())
+@click.option("--host", metavar="HOSTNAME", help="Also create an Ingress with a certificate for this host name.")
+@click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait with --host.")
 @click.option("--port", "number", metavar="PORT", help="Port of the Service; default: the containers' ports.")
 @click.option("--target-port", metavar="PORT", help="Pod port, by number or name; default: the Service's port.")
 @click.option(
@@ -60,14 +69,89 @@ def expose(
     sender: ChangeSender,
     save_config: bool,
     overrides: str | None,
+    host: str | None,
+    timeout: str,
     **options: Any,
 ) -> None:
-    """Create a Service for a workload or pod."""
+    """Create a Service for a workload or pod.
+
+    With --host, also create an Ingress, wait until it serves HTTPS, and print the URL. An existing Service for the same
+    pods is reused.
+    """
     selected = selection.objects(cluster, what)
     if len(selected) != 1:
         raise BadRequest("specify exactly one object to expose")
+    if host is not None:
+        _expose_host(
+            cluster, sender, selected[0][1], Site(cluster, host), duration_seconds(timeout), overrides, options
+        )
+        return
     service = service_for(selected[0][1], **options)
     create_object(cluster, sender, with_overrides(service, overrides), "exposed", is_applied=save_config)
+
+
+def _expose_host(
+    cluster: Cluster,
+    sender: ChangeSender,
+    target: Document,
+    site: Site,
+    wait_seconds: float,
+    overrides: str | None,
+    options: dict[str, Any],
+) -> None:
+    name = options["name"] or target["metadata"]["name"][:_NAME_LENGTH]
+    cluster.namespace = target["metadata"].get("namespace") or cluster.namespace
+
+    def plan(live: Mapping[str, Document]) -> list[Document]:
+        if service := live.get("Service"):
+            _check_reusable(service, target, overrides, options)
+        else:
+            service = with_overrides(service_for(target, **options), overrides)
+            service["metadata"]["namespace"] = cluster.namespace
+        return [service, _ingress_for(service, site.host, options["number"], live.get("Ingress"))]
+
+    site.check(name)
+    write_objects(cluster, sender, dict.fromkeys(("Service", "Ingress"), name), plan)
+    if not sender.is_dry:
+        site.enable_ingress()
+        site.wait_until_served(name, time.monotonic() + wait_seconds, err=sender.has_format)
+
+
+def _check_reusable(service: Document, target: Document, overrides: str | None, options: dict[str, Any]) -> None:
+    """Raise Conflict unless an existing Service selects the target's pods and agrees with the options."""
+    name, selector = service["metadata"]["name"], service["spec"].get("selector") or {}
+    if service["metadata"]["uid"] != target["metadata"].get("uid"):
+        pod_labels = target["spec"].get("template", target)["metadata"].get("labels") or {}
+        wanted = parse_map(options["selector"]) or pod_labels | selector_labels(target)
+        if not selector or not selector.items() <= wanted.items():
+            raise Conflict(f"Service {name} already exists and selects other pods: choose another --name")
+    if overrides or any(value for option, value in options.items() if option not in ("name", "number")):
+        requested = with_overrides(service_for(target, **options), overrides)["spec"]
+        has_ports = all(
+            any(port.items() <= each.items() for each in service["spec"].get("ports", ()))
+            for port in requested.pop("ports", ())
+        )
+        if not has_ports or any(service["spec"].get(field) != value for field, value in requested.items()):
+            raise Conflict(f"Service {name} already exists with other settings: omit them, or choose another --name")
+
+
+def _ingress_for(service: Document, host: str, number: str | None, live: Document | None) -> Document:
+    metadata, name = service["metadata"], service["metadata"]["name"]
+    ports = [each for each in service["spec"].get("ports", ()) if each.get("protocol", "TCP") == "TCP"]
+    chosen = [each for each in ports if number in (None, str(each["port"]))]
+    if len(chosen) != 1:
+        offered = ", ".join(str(each["port"]) for each in ports) or "none"
+        raise BadRequest(f"--host needs one TCP port of Service {name}, which has {offered}: specify it with --port")
+    port = chosen[0].get("name") or chosen[0]["port"]
+    # Other labels could make Helm or Compose treat the Ingress as theirs.
+    labels = {key: value for key, value in metadata.get("labels", {}).items() if key == APPLICATION_LABEL}
+    ingress = https_ingress(name, metadata["namespace"], host, port, labels)
+    if live is None:
+        return ingress
+    is_generated = USE_CLUSTER_CA in live["metadata"].get("annotations", {})
+    if not is_generated or (live["spec"].get("rules") or [{}])[0].get("http") != ingress["spec"]["rules"][0]["http"]:
+        raise Conflict(f"Ingress {name} already exists with other settings: edit it, or choose another --name")
+    return updated_ingress(ingress, live)
 
 
 def service_for(
