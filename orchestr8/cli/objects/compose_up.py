@@ -7,7 +7,7 @@ import dataclasses
 import datetime as dt
 import json
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 import click
 
@@ -48,6 +48,7 @@ class UpOptions:
     allow_data_loss: bool
     remove_orphans: bool
     dry_run: bool
+    adjust: Callable[[ConvertedProject], None] = lambda _: None  # edits the objects before they are applied
 
 
 class ComposeUp:
@@ -97,6 +98,7 @@ class ComposeUp:
         stamps = recreation_times(conversion.pods.values(), self._state.recreated, dict.fromkeys(recreated, now))
         if stamps != filled(**self._state.recreated):
             conversion = convert(self._project, self._sources, dataclasses.replace(self._state, recreated=stamps))
+        self._options.adjust(conversion)
         self._warn(conversion.warnings)
         return conversion
 
