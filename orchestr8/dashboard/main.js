@@ -122,9 +122,13 @@ function moveButton({ name, server, code }) {
   return h("button", { type: "button", onclick }, `Continue on ${name}`);
 }
 
-function drawProblemCount({ total }) {
+function drawProblemCount({ total, problems }) {
   const before = problemCount.textContent;
   if (before && Number(before) !== total) announce(`Problems: ${total || "none"}`, "spoken");
   fill(problemCount, total);
   problemCount.hidden = !total;
+  problemCount.classList.toggle(
+    "bad",
+    problems.some(({ severity }) => severity === "failure"),
+  );
 }

@@ -1,5 +1,6 @@
 // Line-based diffs and three-way merges.
 import { h } from "../lib/ui.js";
+import { highlightYaml } from "./yaml.js";
 
 const CONTEXT_LINES = 3;
 const MAX_EDITS = 2000; // beyond this the search is too slow, and the whole middle part counts as replaced
@@ -61,14 +62,14 @@ export function merged(base, one, other) {
   return `${[...parts, lines.slice(last.to)].flat().join("\n")}\n`;
 }
 
-/** Returns an element that shows the changed lines with a few lines of context. */
+/** Returns an element that shows the changed lines of YAML with a few lines of context. */
 export function diffView(before, after, { label = "Diff" } = {}) {
   const lines = linesOf(before);
   const found = changes(lines, linesOf(after));
   if (!found.length) return h("p", { class: "muted" }, "No differences.");
   const rows = [];
   const add = (style, mark, texts) => {
-    for (const text of texts) rows.push([style, `${mark} ${text}`]);
+    for (const text of texts) rows.push([style, mark, text]);
   };
   const unchanged = (from, to, first, last) => {
     const hidden = to - from - first - last;
@@ -90,6 +91,6 @@ export function diffView(before, after, { label = "Diff" } = {}) {
   return h(
     "pre",
     { class: "text diff", tabindex: 0, role: "group", "aria-label": label },
-    rows.map(([style, text]) => h("div", { class: style }, text)),
+    rows.map(([style, mark, text]) => h("div", { class: style }, `${mark} `, highlightYaml(text))),
   );
 }

@@ -3,9 +3,10 @@
 // (dashboard/edit.py).
 
 import { modal } from "../lib/dialog.js";
-import { action, announce, api, failure, field, fill, h, missingPermission, notice } from "../lib/ui.js";
+import { action, announce, api, failure, fill, h, missingPermission, notice } from "../lib/ui.js";
 import { diffView, merged } from "./diff.js";
 import { outcomeView, whatIf } from "./outcome.js";
+import { yamlField, yamlView } from "./yaml.js";
 
 const EDIT = "/orchestr8/v1/edit";
 const OBJECT_PATH = /^\/(?:api|apis\/([^/]+))\/[^/]+\/(?:namespaces\/([^/]+)\/)?([^/]+)\/([^/]+)$/;
@@ -44,13 +45,6 @@ export async function editForm({ path = "", namespace, text = "", onSaved, onClo
 }
 
 class EditForm {
-  area = h("textarea", {
-    rows: 22,
-    wrap: "off",
-    spellcheck: false,
-    autocapitalize: "off",
-    oninput: () => this.typed(),
-  });
   hint = h("div");
   errors = h("div", { role: "alert" });
   versions = h("div");
@@ -61,6 +55,9 @@ class EditForm {
     this.namespace = namespace;
     this.onSaved = onSaved;
     this.draftKey = `orchestr8.draft ${path || namespace}`;
+    const about = path ? "Fields set by the server are omitted." : `The default namespace is ${namespace}.`;
+    this.editor = yamlField("YAML", { rows: 22, oninput: () => this.typed() }, about);
+    this.area = this.editor.textarea;
   }
 
   /** Resolves to the object's {text, resourceVersion}. With `isStale`, this also works without a quorum. */
@@ -88,13 +85,12 @@ class EditForm {
       const button = h("button", { type: "button", onclick: discard }, "Discard draft");
       fill(this.hint, notice("busy", h("div", { class: "row" }, "Your unsaved draft was restored.", button)));
     }
-    const about = this.path ? "Fields set by the server are omitted." : `The default namespace is ${this.namespace}.`;
     const close = onClose && h("button", { type: "button", onclick: onClose }, "Close");
     return h(
       "div",
       { class: "stack editor" },
       this.hint,
-      h("div", { class: "sides" }, field("YAML", this.area, about), this.panel),
+      h("div", { class: "sides" }, this.editor, this.panel),
       this.errors,
       h("div", { class: "row" }, this.reviewButton, close),
       this.versions,
@@ -104,7 +100,7 @@ class EditForm {
   /** Shows `text` in the editor, as a modification of the version `base`. */
   show(base, text) {
     this.base = base;
-    this.area.value = text;
+    this.editor.setText(text);
     this.area.setSelectionRange(0, 0);
     fill(this.hint);
     this.typed();
@@ -190,13 +186,7 @@ class EditForm {
       };
       return h("button", { type: "button", onclick }, label);
     };
-    const version = (label, text) =>
-      h(
-        "div",
-        { class: "field" },
-        h("h3", label),
-        h("pre", { class: "text", tabindex: 0, role: "group", "aria-label": label }, text),
-      );
+    const version = (label, text) => h("div", { class: "field" }, h("h3", label), yamlView(text, label, "group"));
     fill(
       this.versions,
       h(

@@ -1,6 +1,7 @@
 // The What if page: simulates a drain, a host failure, more replicas or a manifest, without changing anything.
 
 import { outcomeView, whatIf } from "../components/outcome.js";
+import { yamlField } from "../components/yaml.js";
 import {
   action,
   api,
@@ -122,11 +123,15 @@ function replicasForm(workloads) {
 }
 
 function manifestForm(namespace) {
-  const text = h("textarea", { rows: 12, wrap: "off", spellcheck: false, autocapitalize: "off" });
+  const editor = yamlField(
+    "Manifest",
+    { rows: 12 },
+    `One or more objects as YAML. The default namespace is ${namespace}.`,
+  );
   return {
-    inputs: field("Manifest", text, `One or more objects as YAML. The default namespace is ${namespace}.`),
+    inputs: editor,
     command: () => `orchestr8 whatif apply -f FILE -n ${quote(namespace)}`,
-    question: () => ({ action: "apply", namespace, text: text.value }),
+    question: () => ({ action: "apply", namespace, text: editor.textarea.value }),
   };
 }
 
