@@ -28,6 +28,7 @@ from orchestr8.store import shares
 from orchestr8.store.command import Put, Result, Txn, decode_command
 from orchestr8.store.index import NO_USAGE, Usage
 from orchestr8.store.view import View
+from orchestr8.store.weight import weight_of
 
 _SMALL_UPDATE_BYTES = 16 * limits.KIB
 _FIELD_MANAGERS = 16  # each further manager would let an object grow a little more, without end
@@ -92,7 +93,8 @@ def _growth_by_namespace(view: View, txn: Txn) -> dict[str, _Growth]:
         before, after = stored.json if stored is not None else b"", write.data if isinstance(write, Put) else b""
         if after and not txn.author and (before or key.kind == "Event"):
             continue
-        growth, added = growths.setdefault(key.namespace, _Growth()), len(after) - len(before)
+        growth = growths.setdefault(key.namespace, _Growth())
+        added = weight_of(after) - (stored.weight if stored is not None else 0)
         growth.usage = growth.usage.plus(bool(after) - bool(before), added)
         if added > 0 and before and added <= _SMALL_UPDATE_BYTES:
             growth.updates.append((before, after))

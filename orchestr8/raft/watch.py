@@ -141,11 +141,14 @@ class StoreWatch:
         self._topics = topics
         self._topic = topic
         self._next_wake_at = -math.inf
+        self._is_behind = False
 
     def __aiter__(self) -> StoreWatch:
         return self
 
     async def __anext__(self) -> list[Change]:
+        if self._is_behind:  # otherwise a reader would work through its whole backlog without yielding
+            await trio.lowlevel.checkpoint()
         while (newest := self._state().revision) <= self.revision:
             # The watcher's revision may come from another master, in which case the local state must catch up first.
             if self._topic is None:
@@ -155,8 +158,9 @@ class StoreWatch:
             else:
                 await self._wait_for_topic(self._topic)
         # Fetch only one batch: changes that a slow reader holds stay in memory after the history has dropped them.
-        batch = self._state().since(self.revision, limits.WATCH_BUFFER_CHANGES)
+        batch = _first_batch(self._state().since(self.revision, limits.WATCH_BUFFER_CHANGES))
         self.revision = batch[-1].revision
+        self._is_behind = self.revision < newest
         return batch
 
     async def _wait_for_any(self) -> None:
@@ -173,3 +177,14 @@ class StoreWatch:
             await subscription.fired.wait()
         finally:
             self.revision = max(self.revision, self._topics.unsubscribe(topic, subscription))
+
+
+def _first_batch(changes: list[Change]) -> list[Change]:
+    """Return the first changes, up to the weight of one transaction."""
+    weight = 0
+    for position, change in enumerate(changes):
+        stored = change.after or change.before
+        weight += stored.weight if stored is not None else 0
+        if position and weight > limits.TXN_BYTES:
+            return changes[:position]
+    return changes

@@ -30,7 +30,7 @@ _Member = TypeVar("_Member")
 
 
 class Usage(NamedTuple):
-    """A number of objects and the total size of their JSON."""
+    """A number of objects and their total weight (weight.py), which is usually the size of their JSON."""
 
     objects: int
     bytes: int
@@ -45,13 +45,13 @@ NO_USAGE = Usage(0, 0)
 class NamespaceObjects:
     """The objects of one kind in one namespace."""
 
-    __slots__ = ("by_label", "json_bytes", "objects", "sorted_names")
+    __slots__ = ("by_label", "objects", "sorted_names", "weight")
 
     def __init__(self) -> None:
         self.objects: dict[str, StoredObject] = {}
         self.sorted_names: list[str] = []
         self.by_label: dict[tuple[str, str], Names] = {}
-        self.json_bytes = 0
+        self.weight = 0
 
     def in_order(self) -> Iterator[StoredObject]:
         return map(self.objects.__getitem__, self.sorted_names)
@@ -59,7 +59,7 @@ class NamespaceObjects:
     def copy(self) -> NamespaceObjects:
         clone = NamespaceObjects()
         clone.objects, clone.sorted_names = self.objects.copy(), self.sorted_names.copy()
-        clone.by_label, clone.json_bytes = _copy_groups(self.by_label), self.json_bytes
+        clone.by_label, clone.weight = _copy_groups(self.by_label), self.weight
         return clone
 
 
@@ -79,6 +79,7 @@ class ObjectIndex:
         self._derived_from: dict[str, dict[object, None]] = {}
         self.count = 0
         self.json_bytes = 0
+        self.weight = 0
         self.usage_by_namespace: dict[str, Usage] = {}
 
     def copy(self) -> ObjectIndex:
@@ -90,7 +91,7 @@ class ObjectIndex:
         }
         clone._by_node, clone._by_owner = _copy_groups(self._by_node), _copy_groups(self._by_owner)
         clone._by_service_entry = _copy_groups(self._by_service_entry)
-        clone.count, clone.json_bytes = self.count, self.json_bytes
+        clone.count, clone.json_bytes, clone.weight = self.count, self.json_bytes, self.weight
         clone.usage_by_namespace = self.usage_by_namespace.copy()
         return clone
 
@@ -180,10 +181,11 @@ class ObjectIndex:
         siblings.objects[stored.name] = stored
         if before is None:
             insort(siblings.sorted_names, stored.name)
-            self._add_usage(siblings, stored.namespace, 1, len(stored.json))
+            self._add_usage(siblings, stored.namespace, 1, len(stored.json), stored.weight)
             self._add_to_indexes(siblings, stored)
         else:
-            self._add_usage(siblings, stored.namespace, 0, len(stored.json) - len(before.json))
+            size, weight = len(stored.json) - len(before.json), stored.weight - before.weight
+            self._add_usage(siblings, stored.namespace, 0, size, weight)
             self._update_indexes(siblings, before, stored)
         return before
 
@@ -195,7 +197,7 @@ class ObjectIndex:
         if siblings is None or before is None:
             return None
         del siblings.sorted_names[bisect_left(siblings.sorted_names, key.name)]
-        self._add_usage(siblings, key.namespace, -1, -len(before.json))
+        self._add_usage(siblings, key.namespace, -1, -len(before.json), -before.weight)
         self._remove_from_indexes(siblings, before)
         if not siblings.objects:
             del self._by_kind[key.kind][key.namespace]
@@ -203,12 +205,13 @@ class ObjectIndex:
                 del self._by_kind[key.kind]
         return before
 
-    def _add_usage(self, siblings: NamespaceObjects, namespace: str, objects: int, size: int) -> None:
+    def _add_usage(self, siblings: NamespaceObjects, namespace: str, objects: int, size: int, weight: int) -> None:
         self.count += objects
         self.json_bytes += size
-        siblings.json_bytes += size
+        self.weight += weight
+        siblings.weight += weight
         usage = self.usage_by_namespace[namespace] = self.usage_by_namespace.get(namespace, NO_USAGE).plus(
-            objects, size
+            objects, weight
         )
         if not usage.objects:
             del self.usage_by_namespace[namespace]

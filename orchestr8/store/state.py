@@ -213,6 +213,8 @@ class State:
         for each, sign in ((before, -1), (stored, 1)):
             if each is not None:
                 self._fingerprint_sum = snapshot.add_fingerprint(self._fingerprint_sum, each, sign)
+        if before is not None:
+            self._decoded.retire(before)
         self._history.append(Change(self.revision, key, before, stored, txn.author, txn.unix_millis))
 
     def _describe(self, key: Key) -> str:

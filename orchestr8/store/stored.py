@@ -15,7 +15,8 @@ from __future__ import annotations
 import re
 import sys
 import weakref
-from collections import deque
+from collections import OrderedDict
+from functools import cached_property
 
 import msgspec
 
@@ -26,8 +27,10 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.errors import BadRequest, Invalid, NotFound
 from orchestr8.store.command import Key
+from orchestr8.store.weight import weight_of
 
 _DEPTH = limits.STORED_JSON_DEPTH
+_REPLACED_OBJECTS, _REPLACED_WEIGHT = 2_048, 8 * limits.MIB  # enough for watchers that keep up
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _ONE_BRACKET_TYPE = bytes.maketrans(b"{}", b"[]")
 _NO_BRACKETS = bytes(set(range(256)) - set(b'{}[]"'))
@@ -48,6 +51,7 @@ class StoredObject(msgspec.Struct, eq=False, gc=False):
     name: str
     revision: int
     json: bytes
+    weight: int
     _obj: Object | None
     _decoded: weakref.ref[DecodedCache]
 
@@ -71,22 +75,32 @@ class StoredObject(msgspec.Struct, eq=False, gc=False):
 
 
 class DecodedCache:
-    """FIFO cache that limits the number and the size of the decoded objects.
+    """FIFO cache that limits the number and the total weight of the decoded objects."""
 
-    It also keeps versions that were replaced since, so a large object that changes often would otherwise use gigabytes.
-    """
-
-    def __init__(self) -> None:
-        self._ring: deque[StoredObject] = deque()
-        self._json_bytes = 0
+    def __init__(self, max_objects: int = limits.DECODED_OBJECTS, max_weight: int = limits.DECODED_BYTES) -> None:
+        self._max_objects = max_objects
+        self._max_weight = max_weight
+        self._weights: OrderedDict[StoredObject, int] = OrderedDict()
+        self._total_weight = 0
 
     def add(self, stored: StoredObject) -> None:
-        self._ring.append(stored)
-        self._json_bytes += len(stored.json)
-        while len(self._ring) > limits.DECODED_OBJECTS or self._json_bytes > limits.DECODED_BYTES:
-            oldest = self._ring.popleft()
-            self._json_bytes -= len(oldest.json)
+        self._total_weight += stored.weight - self._weights.get(stored, 0)
+        self._weights[stored] = stored.weight
+        while len(self._weights) > self._max_objects or (self._weights and self._total_weight > self._max_weight):
+            oldest, weight = self._weights.popitem(last=False)
+            self._total_weight -= weight
             oldest.drop_decoded()
+
+    def retire(self, stored: StoredObject) -> None:
+        """Move a replaced or deleted version to a small cache, so that it does not displace current objects."""
+        if stored._decoded() is self:  # a scratch state shares objects that are still current in the real one
+            self._total_weight -= self._weights.pop(stored, 0)
+            stored._decoded = weakref.ref(self._replaced)
+            self._replaced.add(stored)
+
+    @cached_property
+    def _replaced(self) -> DecodedCache:
+        return DecodedCache(_REPLACED_OBJECTS, _REPLACED_WEIGHT)
 
 
 def from_put(key: Key, data: bytes, revision: int, decoded: DecodedCache, level: int) -> StoredObject:
@@ -135,7 +149,7 @@ def _with_resource_version(data: bytes, revision: int) -> bytes:
 def _new_stored_object(key: Key, revision: int, json: bytes, obj: Object, decoded: DecodedCache) -> StoredObject:
     """Create a StoredObject. Kinds and namespaces repeat often, so they are interned."""
     kind, namespace = sys.intern(key.kind), sys.intern(key.namespace)
-    stored = StoredObject(kind, namespace, key.name, revision, json, obj, weakref.ref(decoded))
+    stored = StoredObject(kind, namespace, key.name, revision, json, weight_of(json), obj, weakref.ref(decoded))
     decoded.add(stored)
     return stored
 

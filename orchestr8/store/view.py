@@ -167,14 +167,14 @@ class View:
     @property
     def total_usage(self) -> Usage:
         """Return the size of the store. All usage is that of the latest revision, even in a view of an earlier one."""
-        return Usage(self._index.count, self._index.json_bytes)
+        return Usage(self._index.count, self._index.weight)
 
     def usage(self, namespace: str) -> Usage:
         return self._index.usage_by_namespace.get(namespace, NO_USAGE)
 
     def usage_by_kind(self, namespace: str) -> dict[str, Usage]:
         groups = ((kind, self._index.namespace_objects(kind, namespace)) for kind in self._index.kinds())
-        return {kind: Usage(len(each.objects), each.json_bytes) for kind, each in groups if each is not None}
+        return {kind: Usage(len(each.objects), each.weight) for kind, each in groups if each is not None}
 
     def used_namespaces(self) -> builtins.list[str]:
         """Return the namespaces that have objects, including "" for cluster-scoped objects."""

@@ -34,6 +34,7 @@ from orchestr8.master.state.batches import batches, key_of, put, unchanged
 from orchestr8.store.command import ABSENT, PRESENT, Compare, Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, UpdateQuota, UpdateStatus, Write
 from orchestr8.store.view import View
+from orchestr8.store.weight import weight_of
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import NameGenerator
 
@@ -95,9 +96,9 @@ def lazy_transactions(
 
 
 def _cost(step: _Step) -> tuple[int, int, int]:
-    """Return a step's share of the transaction limits: writes, bytes and revision preconditions."""
-    data_bytes = len(step.write.data) if isinstance(step.write, Put) else 0
-    return 1, data_bytes + _OVERHEAD_BYTES, int(any(compare.revision > 0 for compare in step.compares))
+    """Return a step's share of the transaction limits: writes, weight and revision preconditions."""
+    weight = weight_of(step.write.data) if isinstance(step.write, Put) else 0
+    return 1, weight + _OVERHEAD_BYTES, int(any(compare.revision > 0 for compare in step.compares))
 
 
 def _steps(

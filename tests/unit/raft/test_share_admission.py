@@ -276,3 +276,13 @@ async def test_a_thousand_large_replicas_stop_at_the_share_and_status_says_why(a
         assert await send(first, "PATCH", f"{DEPLOYMENTS}/web", {"spec": {"replicas": 0}}) == 200
         await until(lambda: not view().list(Pod))
         assert await send(first, "POST", CONFIG_MAPS, data) == 201
+
+
+def test_labels_count_by_their_weight_even_in_an_update_of_the_same_size():
+    leader = Leader("a")
+    assert leader.write(config_map("a", "padded", 60_000)) == ""
+    leader.fill("a")
+    labels = {f"k{i}": "" for i in range(5_000)}
+    json = codec.encode(ConfigMap(metadata=ObjectMeta(name="padded", namespace="a", labels=labels)))
+    assert len(json) < 60_000
+    assert "would exceed its share" in leader.write(Put(Key("ConfigMap", "a", "padded"), json))

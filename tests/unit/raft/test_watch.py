@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import assert_checkpoints, wait_all_tasks_blocked
 
+from orchestr8 import limits
 from orchestr8.errors import Expired
 from orchestr8.store.command import Key
 from tests.support.raft.watch import MINE, Held, remembering, write
@@ -110,3 +111,14 @@ async def test_unfiltered_watcher_gets_a_burst_immediately_and_a_flood_in_batche
     assert delays[:16] == 16 * [0]
     assert 100 <= len(batches) <= 120
     assert max(delays) <= 0.0101
+
+
+async def test_heavy_backlog_arrives_in_batches_with_a_checkpoint_between_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    held = Held()
+    for _ in range(3):
+        held.write(MINE)
+    monkeypatch.setattr(limits, "TXN_BYTES", 2 * held.state.view().stored(*MINE).weight)
+    watch = held.watch(0, MINE)
+    assert [change.revision for change in await anext(watch)] == [1, 2]
+    with assert_checkpoints():
+        assert [change.revision for change in await anext(watch)] == [3]

@@ -37,3 +37,12 @@ def test_small_objects_stay_decoded_after_large_ones_were_evicted():
     small = [from_put(KEY, encoded(10), revision, cache, 99) for revision in range(201, 301)]
     decoded = [each.obj for each in small]
     assert all(each.obj is obj for each, obj in zip(small, decoded, strict=True))
+
+
+def test_replaced_versions_do_not_displace_a_current_object():
+    cache = DecodedCache(max_objects=10)
+    current = from_put(KEY, encoded(10), 1, cache, 99)
+    decoded = current.obj
+    for revision in range(2, 100):
+        cache.retire(from_put(KEY, encoded(10), revision, cache, 99))
+    assert current.obj is decoded
