@@ -78,6 +78,7 @@ _INT64, _UINT64 = 2**63, 2**64
 _REPEATED_CHARS, _VALUE_CHARS = 16 * 1024 * 1024, 16  # each value costs _VALUE_CHARS in addition to its text
 # Nested merges copy the same keys at every level, so the number of values does not bound their cost.
 _MERGED_KEYS = 100_000
+_FLOAT_KEY_VALUES = 4  # converting a float to a key takes as long as parsing this many values
 # libyaml compares each directive with all earlier ones, without releasing the GIL.
 _TAG_DIRECTIVES, _TAG_DIRECTIVE = 100, re.compile("%TAG[ \t]+!")
 Pairs = list[tuple[str, Any, int]]  # key, value, line
@@ -279,7 +280,10 @@ class _Reader:
                 and (key.tag == f"{_CORE}merge" or (key.tag is None and key.implicit[0]))
             )
             line = _line(key)
-            name = _key(self._value(key, depth + 1), line)
+            key_value = self._value(key, depth + 1)
+            if isinstance(key_value, float):
+                self._count(key, _FLOAT_KEY_VALUES)
+            name = _key(key_value, line)
             value = self._value(next(self._events), depth + 1)
             added = _merged(value, line) if merges else {name: value}
             if merges or name in merged_keys:

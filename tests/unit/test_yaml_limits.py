@@ -6,6 +6,7 @@ import pytest
 
 from orchestr8.manifests import manifest_text
 from orchestr8.manifests.manifest_text import ManifestError
+from orchestr8.master.apiserver.formats.manifests import manifest_budget
 
 
 def nested(levels: int, inner: str) -> str:
@@ -27,3 +28,9 @@ def test_tag_that_is_not_utf_8_is_rejected(text: bytes) -> None:
 
 def test_json_integer_beyond_the_range_of_a_float_is_read_as_in_yaml() -> None:
     assert manifest_text.value(b'{"a": %s}' % (b"9" * 400), "f") == manifest_text.value(b"a: " + b"9" * 400, "f")
+
+
+def test_float_keys_count_more_towards_the_limit_on_values() -> None:
+    keys = b", ".join(b"%d.5" % number for number in range(6_000))
+    with pytest.raises(ManifestError, match="exceeds the limit of 30000 YAML values"):
+        manifest_text.parse(b"a: {%s}" % keys, "f", usage=manifest_budget())

@@ -1,4 +1,4 @@
-"""Parse YAML as a request body and as a manifest. An accepted value must be JSON within the limit on nesting."""
+"""Parse YAML as a master does. An accepted value must be JSON within the limit on nesting."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from orchestr8 import limits
 from orchestr8.errors import BadRequest
 from orchestr8.manifests import manifest_text
 from orchestr8.master.apiserver.formats import bodies
+from orchestr8.master.apiserver.formats.manifests import manifest_budget
 from orchestr8.master.apiserver.messages import HttpError
 from tests.fuzz.target import Target
 
@@ -29,7 +30,7 @@ def run(data: bytes) -> None:
     with suppress(BadRequest, HttpError):
         _check_value(bodies.load_yaml(data))
     with suppress(manifest_text.ManifestError):
-        for manifest in manifest_text.parse(data, "file.yaml"):
+        for manifest in manifest_text.parse(data, "file.yaml", usage=manifest_budget()):
             _check_value(manifest.document)
 
 

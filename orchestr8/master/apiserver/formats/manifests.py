@@ -12,9 +12,13 @@ from orchestr8.master.apiserver.formats.json_size import check_json_size
 from orchestr8.master.apiserver.messages import too_large
 
 
+def manifest_budget() -> yaml_values.ParseBudget:
+    return yaml_values.ParseBudget(max_values=limits.MANIFEST_VALUES, max_repeated_chars=limits.HTTP_BODY_BYTES)
+
+
 async def read_manifests(text: bytes, source: str) -> list[manifest_text.Manifest]:
     """Return the objects in YAML or JSON text. Raises ManifestError, or HttpError 413 with the name of a limit."""
-    usage = yaml_values.ParseBudget(max_values=limits.MANIFEST_VALUES, max_repeated_chars=limits.HTTP_BODY_BYTES)
+    usage = manifest_budget()
     check_json_size(text)
     try:
         manifests = await run_in_thread_if_large(len(text), partial(manifest_text.parse, text, source, usage=usage))

@@ -29,8 +29,8 @@ CONTENT_TYPE = "application/vnd.kubernetes.protobuf"
 
 MAGIC = b"k8s\x00"
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
-# A field can be two bytes long, so the size of a body does not bound the work. This many take a second to decode.
-MAX_FIELDS = 300_000
+# A field can be two bytes long, so the size of a body does not bound the work. This many take 0.3 s to decode.
+MAX_FIELDS = 100_000
 _MIN_FIELD_BYTES = 2
 _FLAT_TYPES = frozenset({"text", "integer", "number", "flag", "bytes", "json"})
 _Table = Mapping[int, ProtobufField]

@@ -30,6 +30,7 @@ from orchestr8.master.apiserver.messages import (
     Send,
     SocketResponse,
     StreamResponse,
+    too_large,
 )
 from orchestr8.master.apiserver.statuses import error_response
 from orchestr8.master.apiserver.transport.client_stream import ClientStream
@@ -45,6 +46,9 @@ from orchestr8.master.apiserver.transport.streaming import StreamWriter
 from orchestr8.master.apiserver.transport.websocket import RawSocket, serve_socket
 
 _TOO_LARGE_MESSAGE = f"the body is longer than {limits.HTTP_BODY_BYTES} bytes"
+# A chunk can be a single byte, so the size of a body does not bound the work of parsing it.
+MAX_CHUNKS = 8_192
+_CHUNKS_PER_STEP = 256
 ReserveBytes = Callable[[int], None]
 
 
@@ -212,7 +216,7 @@ class HttpConnection:
         if self._http.they_are_waiting_for_100_continue:
             interim = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
             await self._client.send(self._http.send(interim))
-        body, size_bytes = bytearray(), 0
+        body, size_bytes, chunks = bytearray(), 0, 0
         deadline = trio.current_time() + limits.HTTP_BODY_SECONDS
         while isinstance(event := await self._next_event(deadline), h11.Data):
             size_bytes += len(event.data)
@@ -221,14 +225,20 @@ class HttpConnection:
                 body += event.data
             if size_bytes > limits.HTTP_BODY_BYTES:
                 raise HttpError(413, "RequestEntityTooLarge", _TOO_LARGE_MESSAGE)
+            if event.chunk_start:
+                chunks += 1
+                if chunks > MAX_CHUNKS:
+                    raise too_large(f"the body exceeds the limit of {MAX_CHUNKS} chunks: send larger chunks")
+                if chunks % _CHUNKS_PER_STEP == 0:
+                    await trio.lowlevel.checkpoint()
         if not isinstance(event, h11.EndOfMessage):
             raise ClientGone
         return bytes(body)
 
     async def _next_event(self, deadline: float) -> h11.Event | type[h11.NEED_DATA] | type[h11.PAUSED]:
         try:
-            with trio.fail_at(deadline):
-                while (event := self._http.next_event()) is h11.NEED_DATA:
+            while (event := self._http.next_event()) is h11.NEED_DATA:
+                with trio.fail_at(deadline):
                     self._http.receive_data(await self._client.receive())
         except h11.RemoteProtocolError as error:
             raise HttpError(error.error_status_hint, "BadRequest", f"invalid HTTP/1.1 request: {error}") from error

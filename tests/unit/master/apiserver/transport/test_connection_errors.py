@@ -10,6 +10,7 @@ import trio.testing
 
 from orchestr8.master.apiserver.messages import Request, Response
 from orchestr8.master.apiserver.server import HttpServer
+from orchestr8.master.apiserver.transport.connection import MAX_CHUNKS
 
 HEAD = b"HEAD / HTTP/1.1\r\nHost: a\r\n\r\n"
 
@@ -42,3 +43,9 @@ async def test_connect_gets_405() -> None:
 
 async def test_unexpected_error_only_closes_the_connection() -> None:
     assert await serve(HEAD, b"GET /bug HTTP/1.1\r\nHost: a\r\n\r\n") == [200]
+
+
+@pytest.mark.parametrize(("chunks", "status"), [(MAX_CHUNKS, 200), (MAX_CHUNKS + 1, 413)])
+async def test_number_of_chunks_is_limited(chunks: int, status: int) -> None:
+    head = b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
+    assert await serve(head + b"1\r\na\r\n" * chunks + b"0\r\n\r\n") == [status]
