@@ -5,7 +5,7 @@ A search cannot be interrupted, so its worst-case work is limited before it star
 
 from __future__ import annotations
 
-from functools import lru_cache
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 import re2
@@ -14,10 +14,12 @@ from orchestr8 import limits
 from orchestr8.api.cel import cost
 from orchestr8.api.cel.library.pattern_width import pattern_width
 from orchestr8.api.cel.library.table import Functions
+from orchestr8.util.sized_cache import cached_by_size
 
-_OPTIONS = re2.Options()
-_OPTIONS.log_errors = False
-_OPTIONS.never_capture = True
+# A program grows up to its memory limit while it searches, so each gets the smallest limit that it fits in easily.
+_SMALL_BYTES, _LARGE_BYTES = 512 * limits.KIB, 8 * limits.MIB
+_SMALL_INSTRUCTIONS = 500
+_CACHE_BYTES = 128 * limits.MIB
 _PATTERN_CHARS_PER_UNIT = 4
 # The pattern's width times the bytes of text. This takes about a second at worst, and usually milliseconds.
 MAX_SEARCH_WORK = 64 * limits.OBJECT_BYTES
@@ -40,16 +42,27 @@ class CompiledPattern(NamedTuple):
         return work
 
 
-@lru_cache(256)
+@cached_by_size(256, _CACHE_BYTES, lambda compiled, pattern: compiled.program.options.max_mem + 2 * len(pattern))
 def compile_pattern(pattern: str) -> CompiledPattern:
     """Raises ValueError."""
+    program = _compile(pattern, _LARGE_BYTES)
+    if program.programsize <= _SMALL_INSTRUCTIONS:
+        with suppress(ValueError):  # it can need more instructions before RE2 optimizes it
+            program = _compile(pattern, _SMALL_BYTES)
+    return CompiledPattern(program, min(program.programsize, pattern_width(pattern)))
+
+
+def _compile(pattern: str, max_bytes: int) -> Any:
+    options = re2.Options()
+    options.log_errors, options.never_capture, options.max_mem = False, True, max_bytes
     try:
-        program = re2.compile(pattern.encode(), _OPTIONS)
+        return re2.compile(pattern.encode(), options)
     except re2.error as error:
         reason = error.args[0]
         text = reason.decode(errors="replace") if isinstance(reason, bytes) else reason
         raise ValueError(f"error parsing regexp: {text}") from None
-    return CompiledPattern(program, min(program.programsize, pattern_width(pattern)))
+    finally:
+        re2.purge()  # the library's own cache has no limit on size
 
 
 def _find_all(text: str, pattern: str, count: int = -1) -> list[str]:
