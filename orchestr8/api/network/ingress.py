@@ -14,6 +14,7 @@ from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 
 GROUP = "networking.k8s.io"
+REGEX_CHARS_MAX = 16_384  # per Ingress or route
 DEFAULT_CLASS = "ingressclass.kubernetes.io/is-default-class"  # annotation of an IngressClass
 OLD_CLASS = "kubernetes.io/ingress.class"  # Ingress annotation that predates IngressClass
 

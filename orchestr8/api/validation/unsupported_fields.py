@@ -198,20 +198,22 @@ def find_unsupported(obj: Object, *, strict: bool = False) -> tuple[tuple[str, .
     With ``strict``, unsafe sysctls are rejected even in a pod with Docker options.
     """
     warnings, causes = _check_object(obj)
-    if causes and not strict and (pod := _pod_of(obj)) is not None and not forbidden_sysctls(pod.metadata, pod.spec):
+    _, pod = pod_template_of(obj)
+    if causes and not strict and pod is not None and not forbidden_sysctls(pod.metadata, pod.spec):
         causes = tuple(each for each in causes if ".securityContext.sysctls[" not in each.field)
     return warnings, causes
 
 
-def _pod_of(obj: Object) -> Pod | PodTemplateSpec | None:
+def pod_template_of(obj: Object) -> tuple[str, Pod | PodTemplateSpec | None]:
+    """Return the field path prefix and the pod template of a workload. A pod is its own template."""
     match obj:
         case Pod():
-            return obj
+            return "", obj
         case Deployment() | ReplicaSet() | StatefulSet() | DaemonSet() | ReplicationController() | Job():
-            return obj.spec.template
+            return "spec.template.", obj.spec.template
         case CronJob():
-            return obj.spec.job_template.spec.template
-    return None
+            return "spec.jobTemplate.spec.template.", obj.spec.job_template.spec.template
+    return "", None
 
 
 def _check_object(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:

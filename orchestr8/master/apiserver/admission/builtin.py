@@ -51,7 +51,7 @@ from orchestr8.master.apiserver.admission.preconditions import (
     raise_invalid,
     with_request_namespace,
 )
-from orchestr8.master.apiserver.admission.size_limit import too_large
+from orchestr8.master.apiserver.admission.size_limit import too_complex, too_large
 from orchestr8.master.apiserver.admission.status_updates import with_metadata_of_status_update
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -119,6 +119,7 @@ async def check_create(target: ResourceTarget, obj: Any, view: View, context: Ad
     distinct = with_distinct_owners(obj)
     obj = distinct.obj
     size_bytes = codec.size(obj)
+    raise_invalid(target, obj.metadata.name, too_complex(None, obj, size_bytes))
 
     def check_fields() -> tuple[Cause, ...]:
         return (*objects.validate_create(obj), *too_large(obj, size_bytes))
@@ -167,6 +168,7 @@ async def check_update(target: ResourceTarget, old: Any, new: Any, view: View, c
     if new == old:
         return Admitted(old, distinct.warnings)
     size_bytes = codec.size(new)
+    raise_invalid(target, target.name, too_complex(old, new, size_bytes))
     causes = await run_in_thread_if_large(size_bytes, partial(_check_changed, target.subresource, old, new, size_bytes))
     raise_invalid(target, target.name, causes)
     request = AdmissionRequest("UPDATE", target, old, new, view, context)

@@ -39,7 +39,10 @@ def check_unsupported(request: AdmissionRequest) -> tuple[str, ...]:
         return ()
     if request.view.level < kinds.LEVEL and _changes_claims(request):
         raise_invalid(request.target, request.name, (_CLAIMS_TOO_EARLY,))
-    if find_unsupported(request.new, strict=True)[1] and rejects_unsupported(request.view):
+    warnings, errors = find_unsupported(request.new, strict=True)
+    if not errors:
+        return warnings
+    if rejects_unsupported(request.view):
         _reject_new_errors(request, lambda obj: find_unsupported(obj, strict=True)[1])
     warnings, errors = find_unsupported(request.new)
     return (*warnings, *(f"{each.field}: {each.message.removeprefix('Forbidden: ')}" for each in errors))

@@ -16,12 +16,12 @@ from dataclasses import dataclass, field
 import msgspec
 from msgspec.structs import replace
 
-from orchestr8.api.network.ingress import HTTPIngressPath, Ingress
+from orchestr8.api.network.ingress import REGEX_CHARS_MAX, HTTPIngressPath, Ingress
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import nginx, rules
 from orchestr8.master.ingress.classic.nginx import Annotated
 from orchestr8.master.ingress.classic.summaries import IngressSummary, full_name
-from orchestr8.master.ingress.proxy.checks import REGEX_CHARS_MAX, TOO_MANY_REGEXES, rule_problem
+from orchestr8.master.ingress.proxy.checks import TOO_MANY_REGEXES, rule_problem
 from orchestr8.master.ingress.proxy.frontends import CHALLENGE_PATH
 from orchestr8.master.ingress.routes.model import (
     Canary,

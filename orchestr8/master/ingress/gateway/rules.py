@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.machinery.durations import parse_seconds
+from orchestr8.api.network.ingress import REGEX_CHARS_MAX
 from orchestr8.api.network.service import Service
 from orchestr8.master.ingress.gateway import references
 from orchestr8.master.ingress.gateway.backend_tls import BackendPolicies
@@ -30,7 +31,7 @@ from orchestr8.master.ingress.gateway.objects import (
     RouteSpec,
     RouteTimeouts,
 )
-from orchestr8.master.ingress.proxy.checks import REGEX_CHARS_MAX, TOO_MANY_REGEXES, rule_problem
+from orchestr8.master.ingress.proxy.checks import TOO_MANY_REGEXES, rule_problem
 from orchestr8.master.ingress.proxy.haproxy import CONNECT_SECONDS
 from orchestr8.master.ingress.routes import model
 from orchestr8.master.ingress.routes.backends import service_backend

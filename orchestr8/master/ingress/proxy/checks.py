@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from functools import lru_cache
 
+from orchestr8.api.network.ingress import REGEX_CHARS_MAX
 from orchestr8.master.ingress.proxy import backends, matches
 from orchestr8.master.ingress.proxy.files import Files
 from orchestr8.master.ingress.proxy.quoting import InvalidProxyValue
 from orchestr8.master.ingress.routes.model import CACHED, Listener, Rule
 
 # Validating regular expressions is slow, and the proxy tries them one by one.
-REGEX_CHARS_MAX = 16_384  # per Ingress or route
 TOO_MANY_REGEXES = f"the regular expressions exceed the limit of {REGEX_CHARS_MAX} characters for one object"
 _ANY_LISTENER = Listener(port=80)
 
