@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any
 
 import trio
 
@@ -12,6 +13,7 @@ from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.aggregation.availability import check_availability
 from orchestr8.master.apiserver.aggregation.client import ExtensionClient
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
 from orchestr8.master.apiserver.versions.storage_migration import run_migrations
 from orchestr8.master.autoscaler.loop import run_autoscaler
 from orchestr8.master.context import MasterContext
@@ -55,22 +57,24 @@ def leader_tasks(
 
     async def lead(leadership: Leadership) -> None:
         async with trio.open_nursery() as nursery:
+
+            def start_queued(job: Callable[..., Coroutine[Any, Any, None]], *arguments: object) -> None:
+                nursery.start_soon(_run_queued, deps, job, *arguments)
+
             if context.web is not None:
-                nursery.start_soon(run_issuer, leadership, store, context.clock, context.names, context.web)
+                start_queued(run_issuer, leadership, store, context.clock, context.names, context.web)
             extensions = ExtensionClient(deps)
-            nursery.start_soon(check_availability, leadership, deps, extensions)
-            nursery.start_soon(
-                run_autoscaler, leadership, store, context.clock, context.names, nodes.usage, extensions.get
-            )
+            start_queued(check_availability, leadership, deps, extensions)
+            start_queued(run_autoscaler, leadership, store, context.clock, context.names, nodes.usage, extensions.get)
             nursery.start_soon(run_rotations, keeper, nodes.workers)
-            nursery.start_soon(run_migrations, leadership, deps)
-            nursery.start_soon(run_volume_backups, leadership, deps)
-            nursery.start_soon(Undeleter(deps).run)
-            nursery.start_soon(run_pending_restores, deps)
-            nursery.start_soon(run_volume_operations, leadership, deps)
+            start_queued(run_migrations, leadership, deps)
+            start_queued(run_volume_backups, leadership, deps)
+            start_queued(Undeleter(deps).run)
+            start_queued(run_pending_restores, deps)
+            start_queued(run_volume_operations, leadership, deps)
             if context.read_commit is not None:
                 internal_cidrs = (ranges.cluster_cidr, ranges.service_cidr)
-                nursery.start_soon(run_sources, leadership, deps, context.read_commit, internal_cidrs)
+                start_queued(run_sources, leadership, deps, context.read_commit, internal_cidrs)
             nursery.start_soon(maintain_service, leadership, store, context.clock, context.names)
             hosts: HostEvidenceSource = NO_HOST_EVIDENCE
             if context.ping is not None:
@@ -82,3 +86,10 @@ def leader_tasks(
             )
 
     return lead
+
+
+async def _run_queued(deps: ApiDeps, job: Callable[..., Coroutine[Any, Any, None]], *arguments: object) -> None:
+    """Run a job that scans users' objects in its own fair queue, so that it takes turns with requests."""
+    assert deps.executor is not None
+    flow = RequestFlow(PriorityLevel.CONTROLLERS, f"system:job:{job.__qualname__}")
+    await deps.executor.run(flow, job(*arguments), refusable=False)

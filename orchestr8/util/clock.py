@@ -19,6 +19,11 @@ class Clock:
         """``epoch_seconds`` is the wall time at trio's time 0 in a simulation. None uses the host's clock."""
         self._epoch_seconds = epoch_seconds
 
+    @property
+    def is_simulated(self) -> bool:
+        """Return whether this is a simulation, whose runs would not be reproducible with threads."""
+        return self._epoch_seconds is not None
+
     def monotonic_seconds(self) -> float:
         return trio.current_time()
 

@@ -18,21 +18,12 @@ from orchestr8.master.state.batches import key_of
 from orchestr8.master.whatif.route import WhatIf
 from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.command import Put, Txn
+from tests.bench.stalls import LongestSteps
 from tests.support.apiserver import samples
 from tests.support.apiserver.local_api import Api
 from tests.support.scheduler.cluster import node
 
 _CLUSTER_CIDR = "10.70.0.0/16"
-
-
-class _LongestStep(trio.abc.Instrument):
-    seconds = 0.0
-
-    def before_task_step(self, task):
-        self._started = time.thread_time()
-
-    def after_task_step(self, task):
-        self.seconds = max(self.seconds, time.thread_time() - getattr(self, "_started", time.thread_time()))
 
 
 async def _filled(nodes: int) -> Api:
@@ -64,12 +55,12 @@ async def _measure(nodes: int) -> dict[str, object]:
         "add": {"replicas": 20, "name": "app0"},
         "apply": {"objects": [rollout]},
     }.items():
-        trio.lowlevel.add_instrument(longest := _LongestStep())
+        trio.lowlevel.add_instrument(longest := LongestSteps())
         started = time.thread_time()
         outcome = await api.request("POST", "/orchestr8/v1/whatif", {"action": action, **question})
         figures[action] = {
             "processor_seconds": round(time.thread_time() - started, 3),
-            "longest_step_seconds": round(longest.seconds, 3),
+            "longest_step_seconds": round(max(longest.seconds.values()), 3),
             "complete": outcome["complete"],
             "summary": outcome["summary"],
         }

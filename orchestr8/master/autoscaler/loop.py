@@ -62,6 +62,7 @@ async def run_autoscaler(
             history = previous.get(uid, ScalingHistory())
             plan, histories[uid] = decide(store.view(), stored.key, now, node_usage, history, answers)
             await _execute(leadership, store, stored.key, plan, now, names)
+            await trio.lowlevel.checkpoint()  # an empty plan does not wait for anything
 
 
 async def _query_adapters(get: GetFromAdapter, queries: Iterable[AdapterQuery]) -> AdapterAnswers:

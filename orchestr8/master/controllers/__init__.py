@@ -18,7 +18,9 @@ from orchestr8.store.plan import Plan
 from orchestr8.store.view import Change, View
 
 # The state can change between two steps, so a step may only fill caches whose entries are validated when they are read.
-WarmUp = Callable[[View], Iterable[None]]
+# A step that cannot be divided is yielded as a function, which runs in a thread and must not read the view.
+WarmUpStep = Callable[[], object] | None
+WarmUp = Callable[[View], Iterable[WarmUpStep]]
 
 
 class Moment(msgspec.Struct, frozen=True):

@@ -4,7 +4,7 @@ Each controller has its own queue and task, so a blocked controller does not del
 that are due, reconciles them against one view without yielding, and then proposes their transactions concurrently. A
 transaction is retried with the same request ID until its outcome is known, so a later reconcile never duplicates work
 that is still in progress. If the transaction is rejected, the key is requeued with backoff. A key whose reconcile is
-expensive may have to wait before its next one (cpu_shares.py).
+expensive may have to wait before its next one (policy/cpu_shares.py).
 
 A missed change only causes a delay, because every controller resyncs all its keys every FULL_PASS_SECONDS. An
 unexpected exception is logged, recorded as an event on the object, and fails only that object's reconcile. Objects are
@@ -36,9 +36,9 @@ from orchestr8.errors import (
     Unavailable,
 )
 from orchestr8.master.controllers import Controller, Moment, WarmUp
-from orchestr8.master.controllers.cpu_shares import CpuShares
 from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.transactions import lazy_transactions, within_namespace_limits
+from orchestr8.master.policy.cpu_shares import CpuShares
 from orchestr8.master.state import events
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.store.command import Key, Txn
@@ -51,7 +51,9 @@ FULL_PASS_SECONDS = 300.0
 KEYS_AT_ONCE = 64
 UNFORESEEN_ERROR = "UnforeseenError"  # event reason
 _ROUND_SECONDS = 0.02  # time limit for one round, so that other tasks in this process can run
-_SLICE_SECONDS = 0.01  # CPU time that a warm-up uses before it yields
+_SLICE_SECONDS = 0.01  # CPU time that a warm-up or the watch uses before it yields
+_WARM_UP_PASSES = 3
+_WARM_UP_THREAD = trio.CapacityLimiter(1)  # a second caller waits, and then finds the result in the cache
 _PROPOSE_SECONDS = 5.0
 _RETRY_SECONDS = 0.2
 _BACKOFF_SECONDS_FIRST = 0.01
@@ -87,28 +89,47 @@ async def run(
             nursery.start_soon(worker.run)
         nursery.start_soon(_write_events, context, event_receiver)
         nursery.start_soon(_resync_periodically, workers, store)
-        await _watch_changes(workers, store)
+        await _watch_changes(workers, store, clock)
 
 
 async def warm_up(steps: WarmUp, view: View, clock: Clock) -> float:
     """Run the steps, and yield to other tasks after each slice of CPU time. Return the CPU time that the steps used."""
     spent_seconds, started = 0.0, clock.processor_seconds()
     try:
-        for _ in steps(view):
-            if (seconds := clock.processor_seconds() - started) >= _SLICE_SECONDS:
-                spent_seconds += seconds
-                await trio.lowlevel.checkpoint()
-                started = clock.processor_seconds()
+        for _ in range(_WARM_UP_PASSES):  # a change during a long pass can leave the caches cold again
+            has_yielded = False
+            for work in steps(view):
+                seconds = clock.processor_seconds() - started
+                if work is not None:
+                    spent_seconds += await _run_in_thread(work, clock)
+                elif seconds >= _SLICE_SECONDS:
+                    await trio.lowlevel.checkpoint()
+                else:
+                    continue
+                spent_seconds, started, has_yielded = spent_seconds + seconds, clock.processor_seconds(), True
+            if not has_yielded:
+                break
     except Exception as error:  # noqa: BLE001 - the computation itself meets the same error and reports it
         _log.warning("cache warm-up failed", exc_info=error)
     return spent_seconds + clock.processor_seconds() - started
+
+
+async def _run_in_thread(work: Callable[[], object], clock: Clock) -> float:
+    """Return the CPU time that ``work`` used."""
+
+    def measure() -> float:
+        started = clock.processor_seconds()
+        work()
+        return clock.processor_seconds() - started
+
+    return measure() if clock.is_simulated else await trio.to_thread.run_sync(measure, limiter=_WARM_UP_THREAD)
 
 
 async def _admit_unchanged(controller: str, txn: Txn) -> Txn:
     return txn
 
 
-async def _watch_changes(workers: Sequence[_Worker], store: StateReader) -> None:
+async def _watch_changes(workers: Sequence[_Worker], store: StateReader, clock: Clock) -> None:
     """Watch the store and queue the keys that each change affects."""
     present: list[str] = []
     by_kind: dict[str, list[_Worker]] = {}  # valid until the set of kinds in the cluster changes
@@ -118,7 +139,7 @@ async def _watch_changes(workers: Sequence[_Worker], store: StateReader) -> None
         try:
             async with store.watch(since) as changes:
                 async for batch in changes:
-                    view = store.view()
+                    view, started = store.view(), clock.processor_seconds()
                     if view.kinds() != present:
                         present, by_kind = view.kinds(), {}
                     for change in batch:
@@ -127,6 +148,9 @@ async def _watch_changes(workers: Sequence[_Worker], store: StateReader) -> None
                             by_kind[kind] = [worker for worker in workers if worker.watches(kind, present)]
                         for worker in by_kind[kind]:
                             worker.queue_change(change, view)
+                        if clock.processor_seconds() - started >= _SLICE_SECONDS:  # one pod can affect many selectors
+                            await trio.lowlevel.checkpoint()
+                            view, started = store.view(), clock.processor_seconds()
         except Expired:
             _log.info("controllers fell behind the watch; resyncing from the full state")
 

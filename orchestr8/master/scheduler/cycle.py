@@ -78,11 +78,13 @@ def schedule(
     cluster: SchedulerCache,
     cursor: int = 0,
     protection: Callable[[], EvictionAllowance] = EvictionAllowance,
+    may_continue: Callable[[PodInfo], bool] = lambda _: True,
 ) -> SchedulingPlan:
     """Place as many pods as possible.
 
     ``pending`` can be in any order and must exclude gated pods. Only the last pod in scheduling order may have
     ResourceClaims. ``protection`` returns the disruption budgets' allowance, and is called only for preemption.
+    ``may_continue`` is called after each pod. If it returns False, the plan omits the remaining pods.
     """
     state = _Round(cluster, cursor)
     preemption = Preemption(cluster, state.nodes, state.usage, protection, state.evaluator)
@@ -114,6 +116,8 @@ def schedule(
                 devices = None if family.devices is None else family.devices.step(family, node, state.usage[index])
                 bindings.append(Placement(pod, node.name, score, devices))
                 state.place(pod, index)
+                if not may_continue(pod):
+                    break
                 continue
             del searches[search_key]
             failures[search_key] = failure = describe_failure(family, state.nodes, state.usage, search.evaluator)
@@ -122,6 +126,8 @@ def schedule(
         if nomination is not None:
             nominations.append(nomination)
             state.hold(pod, nomination.node_name)
+        if not may_continue(pod):
+            break
     return SchedulingPlan(tuple(bindings), tuple(explanations), state.cursor, tuple(nominations))
 
 

@@ -8,7 +8,7 @@ import msgspec
 
 from orchestr8.api.images.names import normalize
 from orchestr8.api.pods.pod import Pod, PodSpec
-from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, pod_constraints
+from orchestr8.master.scheduler.affinity.constraints import NO_CONSTRAINTS, PodConstraints, pod_constraints
 from orchestr8.master.scheduler.info import (
     NO_VOLUME_REQUIREMENTS,
     SCHEDULER_NAMES,
@@ -28,6 +28,7 @@ class PodFamilies:
         self._requirements: WeakValueDictionary[object, NodeRequirements] = WeakValueDictionary()
         self._families: WeakValueDictionary[object, PodFamily] = WeakValueDictionary()
         self._last: tuple[object, ref[PodFamily]] | None = None
+        self._last_constraints: tuple[object, PodConstraints] = None, NO_CONSTRAINTS
 
     def read(
         self,
@@ -47,7 +48,7 @@ class PodFamilies:
         constraints = NO_CONSTRAINTS
         if spec.affinity is not None or spec.topology_spread_constraints:
             constraints = (
-                before.constraints if before is not None and before.labels == meta.labels else pod_constraints(pod)
+                before.constraints if before is not None and before.labels == meta.labels else self._constraints(pod)
             )
         unbound = not node_name and not finished and meta.deletion_timestamp is None
         return PodInfo(
@@ -67,6 +68,13 @@ class PodFamilies:
             labels=meta.labels,
             constraints=constraints,
         )
+
+    def _constraints(self, pod: Pod) -> PodConstraints:
+        """Return the pod's constraints, which consecutive pods of one template share."""
+        inputs = pod.metadata.namespace, pod.metadata.labels, pod.spec.affinity, pod.spec.topology_spread_constraints
+        if self._last_constraints[0] != inputs:
+            self._last_constraints = inputs, pod_constraints(pod)
+        return self._last_constraints[1]
 
     def _family(self, pod: Pod, volumes: VolumeRequirements, devices: DeviceClaims | None) -> PodFamily:
         """Return the pod's family. The last result is cached, because a template's pods arrive consecutively."""

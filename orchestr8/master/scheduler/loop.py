@@ -1,8 +1,7 @@
 """Run the scheduler while this master is the leader: watch the store, schedule in rounds, commit the decisions.
 
-This is the scheduler's only async module, and it runs as one task. A round starts when pods are ready and the cache has
-caught up with the scheduler's last commit. Changes during a round are handled by the next one, which batches work under
-load. ``_ROUND_PODS`` and ``_ROUND_RATINGS`` keep a round short enough that the process stays responsive.
+The scheduler runs as one task. A round (rounds.py) starts when pods are ready and the cache has caught up with the
+scheduler's last commit. Changes during a round are handled by the next one, which batches work under load.
 
 A commit succeeds only while this master is still the leader. A conflicting transaction is bisected until the offending
 decision is isolated, and that pod is retried against newer state.
@@ -18,10 +17,10 @@ from typing import Protocol
 import structlog
 import trio
 
+from orchestr8 import limits
 from orchestr8.errors import AlreadyExists, Conflict, Expired, NotFound, Orchestr8Error
-from orchestr8.master.policy.disruption import eviction_allowance
+from orchestr8.master.policy.cpu_shares import CpuShares
 from orchestr8.master.scheduler.cache import SchedulerCache, in_dependency_order
-from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.decisions import (
     ReservedVolumes,
     SchedulingDecision,
@@ -32,16 +31,15 @@ from orchestr8.master.scheduler.decisions import (
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import PodInfo
 from orchestr8.master.scheduler.queue import SchedulingQueue
+from orchestr8.master.scheduler.rounds import ROUND_PODS, RoundMeter, plan_round, pod_weight
 from orchestr8.master.state import protocols
-from orchestr8.master.state.batches import TransactionStep, step_batches, transaction
+from orchestr8.master.state.batches import TransactionStep, batches, step_batches, transaction
 from orchestr8.master.state.protocols import TransactionProposer
+from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
-_ROUND_PODS = 500
-_ROUND_RATINGS = 15_000  # families times nodes per round: about 20 ms, or 100 ms if none fits
-_ROUND_COMPARISONS = 50_000  # pods times nodes per round with inter-pod constraints: about 100 ms
 _READ_BATCH_SIZE = 500
 FULL_PASS_SECONDS = 30.0
 # Minimum interval between updates of a pending pod's message, whose counts can change with every placement.
@@ -76,20 +74,13 @@ async def schedule_while_leading(
 async def read_cache(view: View) -> SchedulerCache:
     """Build the cache from ``view``, yielding regularly so that a new leader keeps sending heartbeats."""
     cluster = SchedulerCache(view.revision)
-    for i, stored in enumerate(in_dependency_order(view)):
-        cluster.put(stored.obj)
-        if i % _READ_BATCH_SIZE == 0:
-            await trio.lowlevel.checkpoint()
+    for batch in batches(
+        in_dependency_order(view), lambda each: (1, each.weight), (_READ_BATCH_SIZE, limits.TXN_BYTES)
+    ):
+        for stored in batch:
+            cluster.put(stored.obj)
+        await trio.lowlevel.checkpoint()
     return cluster
-
-
-def next_round(queue: SchedulingQueue, cluster: SchedulerCache) -> list[PodInfo]:
-    """Take one round's worth of pods from the queue."""
-    nodes = max(1, len(cluster.nodes()))
-    pods_max = _ROUND_PODS
-    if cluster.affinity.has_constraints:
-        pods_max = min(pods_max, max(1, _ROUND_COMPARISONS // nodes))
-    return queue.pop(pods_max, max(1, _ROUND_RATINGS // nodes))
 
 
 class _Scheduler:
@@ -109,6 +100,7 @@ class _Scheduler:
         self._names = names
         self._cluster = cluster
         self._queue = SchedulingQueue()
+        self._cpu_shares = CpuShares()
         self._cursor = 0
         self._placed: list[tuple[str, str]] = []
         self._reported_at: dict[tuple[str, str], float] = {}
@@ -125,13 +117,14 @@ class _Scheduler:
                     self._apply_changes(await anext(changes))
                 self._check_placed()
                 now = trio.current_time()
+                self._queue.end_throttling(now)
                 if now >= full_pass_at:
                     self._queue.retry_all()
                     full_pass_at = now + FULL_PASS_SECONDS
                 if self._queue or self._due_reports(now):
                     await self._run_round()
                     continue
-                with trio.move_on_at(min(full_pass_at, self._next_due())):
+                with trio.move_on_at(min(full_pass_at, self._next_due(), self._queue.throttled_until)):
                     self._apply_changes(await anext(changes))
 
     # -- Watching --
@@ -175,14 +168,20 @@ class _Scheduler:
     # -- Scheduling and committing --
 
     async def _run_round(self) -> None:
-        pods = next_round(self._queue, self._cluster)
-        view = self._store.view()  # no await until all decisions are made
-        protected = functools.partial(eviction_allowance, view, self._clock.now())
-        plan = schedule(pods, self._cluster, self._cursor, protected)
+        meter = RoundMeter(self._clock)
+        plan = await plan_round(
+            self._queue,
+            self._cluster,
+            self._store.view(),
+            now=self._clock.now(),
+            meter=meter,
+            run_in_thread=functools.partial(trio.to_thread.run_sync, abandon_on_cancel=True),
+            cursor=self._cursor,
+        )
         self._cursor = plan.cursor
         for binding in plan.placements:
             self._to_report.pop(binding.pod.key, None)
-        decisions = binding_decisions(plan, view)
+        decisions = binding_decisions(plan, self._store.view().at(self._cluster.revision))
         nominated = {each.pod.key: each for each in plan.nominations}
         preempting: list[SchedulingDecision] = []
         for pod, failure in plan.unschedulable:
@@ -195,11 +194,15 @@ class _Scheduler:
                 self._to_report[pod.key] = decision
         decisions += preempting
         now = trio.current_time()
+        for namespace, cpu_seconds in meter.seconds.items():
+            if seconds := self._cpu_shares.charge(Key("Pod", namespace, ""), cpu_seconds, now):
+                _log.debug("scheduling throttled", namespace=namespace, seconds=seconds)
+                self._queue.throttle(namespace, now + seconds)
         for decision in self._due_reports(now):
             del self._to_report[decision.pod.key]
             self._reported_at[decision.pod.key] = now
             decisions.append(decision)
-        committed = await self._commit(decisions)
+        committed = await self._commit_in_parts(decisions)
         self._placed = [*(each.pod.key for each in plan.placements), *(each.pod.key for each in preempting)]
         if not committed:
             unreported = (each for each in decisions if not each.node_name and not each.victims)
@@ -207,13 +210,20 @@ class _Scheduler:
         await trio.sleep(0 if committed else _RETRY_SECONDS)
 
     def _due_reports(self, now: float) -> list[SchedulingDecision]:
-        return [decision for key, decision in self._to_report.items() if now >= self._report_at(key)][:_ROUND_PODS]
+        return [decision for key, decision in self._to_report.items() if now >= self._report_at(key)][:ROUND_PODS]
 
     def _next_due(self) -> float:
         return min((self._report_at(key) for key in self._to_report), default=math.inf)
 
     def _report_at(self, key: tuple[str, str]) -> float:
         return self._reported_at.get(key, -math.inf) + MESSAGE_INTERVAL_SECONDS
+
+    async def _commit_in_parts(self, decisions: list[SchedulingDecision]) -> bool:
+        """Like ``_commit``, but encode only one transaction's worth of pods at a time."""
+        for part in batches(decisions, lambda each: (pod_weight(self._store.view(), each.pod),), (limits.TXN_BYTES,)):
+            if not await self._commit(part):
+                return False
+        return True
 
     async def _commit(self, decisions: list[SchedulingDecision]) -> bool:
         """Propose the decisions, and return whether all but the obsolete ones were committed."""

@@ -5,10 +5,13 @@ the pods that an event may help. ``retry_all`` is the periodic fallback in case 
 
 The pods of one family are one unit of work, so ``pop`` limits both pods and families. A pod with ResourceClaims ends
 its round, because the next pod must see which devices it was allocated.
+
+While a namespace is throttled for exceeding its share of CPU time, the pods of other namespaces go first.
 """
 
 from __future__ import annotations
 
+import math
 from heapq import heappop, heappush
 
 from orchestr8.master.scheduler.framework import ClusterEvent
@@ -24,6 +27,8 @@ class SchedulingQueue:
         self._ready: dict[_Key, PodInfo] = {}
         self._heap: list[tuple[SchedulingOrder, _Key]] = []
         self._parked: dict[_Key, tuple[PodInfo, ClusterEvent]] = {}
+        self._throttled: dict[_Key, PodInfo] = {}
+        self._throttled_until: dict[str, float] = {}  # by namespace
 
     def __len__(self) -> int:
         """Return the number of ready pods."""
@@ -36,6 +41,9 @@ class SchedulingQueue:
             self._parked[pod.key] = (pod, unschedulable[1])
             return
         self._parked.pop(pod.key, None)
+        if pod.namespace in self._throttled_until:
+            self._throttled[pod.key] = pod
+            return
         before = self._ready.get(pod.key)
         self._ready[pod.key] = pod
         if before is None or before.order != pod.order:
@@ -44,6 +52,24 @@ class SchedulingQueue:
     def discard(self, key: _Key) -> None:
         self._ready.pop(key, None)
         self._parked.pop(key, None)
+        self._throttled.pop(key, None)
+
+    def throttle(self, namespace: str, until: float) -> None:
+        """Hold back the namespace's pods, including new ones, until ``end_throttling`` is called at that time."""
+        self._throttled_until[namespace] = until
+        for key in [key for key in self._ready if key[0] == namespace]:
+            self._throttled[key] = self._ready.pop(key)
+
+    @property
+    def throttled_until(self) -> float:
+        return min(self._throttled_until.values(), default=math.inf)
+
+    def end_throttling(self, now: float) -> None:
+        if now >= self.throttled_until:
+            self._throttled_until = {name: until for name, until in self._throttled_until.items() if until > now}
+            pods, self._throttled = self._throttled, {}
+            for pod in pods.values():
+                self.add(pod)
 
     def add_unschedulable(self, pod: PodInfo, events: ClusterEvent) -> None:
         """Park a pod that fits nowhere until one of ``events`` occurs."""

@@ -37,17 +37,17 @@ from orchestr8.errors import (
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder, WatchStream
 from orchestr8.master.apiserver.fairness.budget import decoded_size, hold_memory
+from orchestr8.master.apiserver.fairness.threads import run_in_thread
 from orchestr8.master.controller_registry import ControllerSettings, controllers
 from orchestr8.master.controllers import Controller, Moment
 from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
 from orchestr8.master.controllers.transactions import lazy_transactions, within_namespace_limits
-from orchestr8.master.policy.disruption import eviction_allowance
 from orchestr8.master.scheduler.cache import SchedulerCache
-from orchestr8.master.scheduler.cycle import schedule
 from orchestr8.master.scheduler.decisions import binding_decisions, pending_decision, transaction_step
-from orchestr8.master.scheduler.loop import next_round, read_cache
+from orchestr8.master.scheduler.loop import read_cache
 from orchestr8.master.scheduler.queue import SchedulingQueue
+from orchestr8.master.scheduler.rounds import RoundMeter, plan_round
 from orchestr8.master.state.batches import TransactionStep, transaction
 from orchestr8.master.whatif.workers import LONG_AGO_SECONDS, Workers
 from orchestr8.store.command import Key, Result, Txn, encode_batch
@@ -243,8 +243,10 @@ class Trial:
 
     async def _schedule(self) -> None:
         await self.checkpoint()
-        allowance = functools.partial(eviction_allowance, self.view(), self.now.wall)
-        plan = schedule(next_round(self._waiting, self.cache), self.cache, 0, allowance)
+        meter = RoundMeter(self.deps.clock)
+        plan = await plan_round(
+            self._waiting, self.cache, self.view(), now=self.now.wall, meter=meter, run_in_thread=run_in_thread
+        )
         decisions = binding_decisions(plan, self.view())
         nominations = {each.pod.key: each for each in plan.nominations}
         for pod, refusal in plan.unschedulable:

@@ -21,11 +21,11 @@ DEFAULT = Namespace(metadata=ObjectMeta(name="default"))
 
 
 @asynccontextmanager
-async def scheduler(*objects: Any) -> AsyncIterator[FakeStore]:
+async def scheduler(*objects: Any, clock: Clock | None = None) -> AsyncIterator[FakeStore]:
     store = FakeStore()
     store.put(DEFAULT, *objects)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_scheduler, store, Clock(EPOCH_SECONDS), system_name_generator())
+        nursery.start_soon(run_scheduler, store, clock or Clock(EPOCH_SECONDS), system_name_generator())
         yield store
         nursery.cancel_scope.cancel()
 

@@ -34,6 +34,7 @@ class FairExecutor:
         self._processor_seconds = processor_seconds
         self.held_bytes: dict[str, int] = {}
         self._queues = FairQueues()
+        self._is_in_step = False
         self._rounds = _Rounds()
         trio.lowlevel.add_instrument(self._rounds)
 
@@ -58,18 +59,20 @@ class FairExecutor:
     @types.coroutine
     def run_steps(self, request: QueuedRequest, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
         """Drive a coroutine, waiting for the request's turn before each step."""
+        if self._is_in_step:  # the caller already takes turns, and two turns of one task could wait for each other
+            return (yield from work.__await__())
         outcome, budget = None, current_budget.get()
         while True:
             while not self._queues.may_run(request, self._rounds.count):
                 yield from self._wait(request, new=False).__await__()
-            started = self._processor_seconds()
+            started, self._is_in_step = self._processor_seconds(), True
             try:
                 waits_for = work.send(outcome)
             except StopIteration as end:
                 result: T = end.value
                 return result
             finally:
-                seconds = self._processor_seconds() - started
+                seconds, self._is_in_step = self._processor_seconds() - started, False
                 self._queues.finish_step(request, seconds)
                 if budget is not None:
                     budget.charge_cpu(seconds)

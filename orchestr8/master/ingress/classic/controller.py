@@ -28,14 +28,14 @@ from orchestr8.api.network.ingress import (
 from orchestr8.api.network.reservations import API_SERVICE
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers import Moment, WarmUpStep
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import routing, summaries
 from orchestr8.master.ingress.gateway import node_ports, objects
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
 from orchestr8.master.ingress.gateway.inputs import changes_routes
 from orchestr8.master.ingress.gateway.survey import survey
-from orchestr8.master.ingress.proxy import pods, secret
+from orchestr8.master.ingress.proxy import frontends, pods, secret
 from orchestr8.master.ingress.routes.backends import routes_of
 from orchestr8.master.ingress.routes.model import Routes
 from orchestr8.master.ingress.routes.size_limit import ConfigEntry
@@ -93,9 +93,12 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     return Plan(tuple(writes), tuple(events))
 
 
-def warm_caches(view: View) -> Iterator[None]:
+def warm_caches(view: View) -> Iterator[WarmUpStep]:
     """Return the remaining steps that compute the proxies' configuration. All callers share the steps."""
-    return view.derived(_ROUTE_KINDS, _warm_up_steps)
+    # ``chain`` keeps the shared generator open if this caller is cancelled.
+    yield from chain(view.derived(_ROUTE_KINDS, _warm_up_steps))
+    if (routes := node_routes(view)) is not None:
+        yield from secret.warm_caches(routes)
 
 
 def _warm_up_steps(view: View) -> Iterator[None]:
@@ -104,7 +107,7 @@ def _warm_up_steps(view: View) -> Iterator[None]:
         yield from routing.warm_caches(view)
     if (routes := node_routes(view)) is not None:
         yield
-        yield from secret.warm_caches(routes)
+        yield from frontends.warm_caches(routes.listeners)
 
 
 def chosen_nodes(view: View) -> list[Node]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers import Moment, WarmUpStep
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.gateway import addresses, installation, node_ports, objects
@@ -35,7 +35,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     return Plan((*placed.writes, *status_writes(view, found, placements, hosts(view).lost, now.wall)), placed.events)
 
 
-def warm_caches(view: View) -> Iterable[None]:
+def warm_caches(view: View) -> Iterable[WarmUpStep]:
     """Return the Ingress controller's steps if a Gateway shares its proxies."""
     return ingress.warm_caches(view) if survey(view).shared else ()
 

@@ -16,8 +16,9 @@ import msgspec
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.limits import KIB
+from orchestr8.master.controllers import WarmUpStep
 from orchestr8.master.ingress import classic as names
-from orchestr8.master.ingress.proxy import backends, event_dedup, frontends, haproxy
+from orchestr8.master.ingress.proxy import backends, event_dedup, haproxy
 from orchestr8.master.ingress.proxy.files import digest
 from orchestr8.master.ingress.proxy.pods import SUPERVISOR, SUPERVISOR_KEY, ProxySet
 from orchestr8.master.ingress.routes import size_limit
@@ -26,6 +27,7 @@ from orchestr8.store.plan import Create, Plan, PlannedEvent, Remove, Update, Wri
 from orchestr8.store.view import View
 
 CONFIG_BYTES_MAX = 768 * KIB  # 1 MiB in base64, which masters of every version can write
+_INLINE_ROUTE_BYTES = 256 * KIB  # larger routes are rendered and compressed in a thread
 VERSION_KEY, ARCHIVE_KEY = "version", "routes.tar.gz"
 CONFIG_FULL_MESSAGE = (
     f"the proxy configuration is full ({CONFIG_BYTES_MAX // KIB} KiB) and this namespace exceeds its share: use "
@@ -49,6 +51,29 @@ class FittedConfiguration(msgspec.Struct, frozen=True):
     left_out: frozenset[size_limit.ConfigEntry]
 
 
+class Fitting:
+    """Fits routes into a Secret on first use."""
+
+    def __init__(self, routes: Routes) -> None:
+        self._routes = routes
+        self._result: FittedConfiguration | None = None
+
+    @property
+    def is_done(self) -> bool:
+        return self._result is not None
+
+    def result(self) -> FittedConfiguration:
+        data: dict[str, bytes] = {}  # the result of the last attempt
+
+        def fill(listeners: tuple[Listener, ...]) -> float:
+            data.update(packed(haproxy.configuration(msgspec.structs.replace(self._routes, listeners=listeners))))
+            return (sum(map(len, data.values())) + event_dedup.RECORDED_EVENTS_BYTES_MAX) / CONFIG_BYTES_MAX
+
+        if self._result is None:
+            self._result = FittedConfiguration(data, size_limit.overflow(self._routes.listeners, fill))
+        return self._result
+
+
 def config_plan(view: View, proxies: ProxySet, routes: Routes | None, events: Iterable[PlannedEvent]) -> Plan:
     """Plan the Secret for ``proxies``, and the ``events`` not yet recorded. ``routes`` None deletes the Secret.
 
@@ -61,29 +86,23 @@ def config_plan(view: View, proxies: ProxySet, routes: Routes | None, events: It
 
 
 @lru_cache(maxsize=4)  # the routes are unchanged in most reconciles and `status` calls
+def fitting(routes: Routes) -> Fitting:
+    return Fitting(routes)
+
+
 def fitted(routes: Routes) -> FittedConfiguration:
-    data: dict[str, bytes] = {}
-
-    def fill(listeners: tuple[Listener, ...]) -> float:
-        data.update(packed(_rendered(msgspec.structs.replace(routes, listeners=listeners))))
-        return (sum(map(len, data.values())) + event_dedup.RECORDED_EVENTS_BYTES_MAX) / CONFIG_BYTES_MAX
-
-    # ``data`` holds the result of the last attempt
-    return FittedConfiguration(data, size_limit.overflow(routes.listeners, fill))
+    return fitting(routes).result()
 
 
-@lru_cache(maxsize=2)  # lets the warm-up render and compress in separate steps
-def _rendered(routes: Routes) -> Mapping[str, str]:
-    return haproxy.configuration(routes)
-
-
-def warm_caches(routes: Routes) -> Iterator[None]:
-    """Compute ``fitted(routes)`` in steps."""
-    yield from frontends.warm_caches(routes.listeners)
-    _rendered(routes)
-    yield
-    fitted(routes)
-    yield
+def warm_caches(routes: Routes) -> Iterator[WarmUpStep]:
+    """Compute ``fitted(routes)``, in a thread if the routes are large."""
+    if (pending := fitting(routes)).is_done:
+        return
+    if len(msgspec.msgpack.encode(routes.listeners)) > _INLINE_ROUTE_BYTES:
+        yield pending.result
+    else:
+        pending.result()
+        yield None
 
 
 def left_out(routes: Routes | None) -> frozenset[size_limit.ConfigEntry]:

@@ -78,6 +78,10 @@ class AffinityIndex:
         """Return whether any pod has constraints on others."""
         return bool(self._term_counts or self._selector_counts)
 
+    @property
+    def term_count(self) -> int:
+        return len(self._term_counts)
+
     def add(self, pod: PodInfo, sign: int = 1) -> None:
         """Add a pod to the counts, or remove it with ``sign`` -1. A pending pod's terms are counted under no node."""
         if pod.constraints is not NO_CONSTRAINTS and (pod.occupies_node or pod.is_pending):

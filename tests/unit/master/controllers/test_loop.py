@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import threading
 from contextlib import asynccontextmanager
 from datetime import timedelta
 
@@ -17,11 +18,13 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.errors import Conflict, Expired, LimitExceeded, OutcomeUnknown, Unavailable
 from orchestr8.master.controller_registry import run_controllers
-from orchestr8.master.controllers import Controller, cpu_shares, loop, transactions
+from orchestr8.master.controllers import Controller, loop, transactions
+from orchestr8.master.policy import cpu_shares
 from orchestr8.store.command import Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent
 from orchestr8.util.clock import Clock
 from tests.support.controllers.cluster import EPOCH, LocalStore, World, deployment, key, node, pod, template
+from tests.support.controllers.counting_clock import CountingClock
 
 SHOP = Key("Namespace", "", "default")
 
@@ -59,17 +62,6 @@ class Recording:
     def _decide(self, view, key, now):
         self.looks.append((key.name, round(trio.current_time(), 3)))
         return self._plan()
-
-
-class CountingClock(Clock):
-    """A virtual clock whose CPU time is the work that the test reports."""
-
-    def __init__(self):
-        super().__init__(EPOCH.timestamp())
-        self.worked_seconds = 0.0
-
-    def processor_seconds(self):
-        return self.worked_seconds
 
 
 @asynccontextmanager
@@ -383,3 +375,14 @@ def test_delay_of_an_expensive_key_is_bounded_and_its_debt_expires():
     assert shares.charge(SHOP, 1.0, 0.0) == 1 / cpu_shares.SHARE
     assert shares.charge(SHOP, 1_000.0, 0.0) == cpu_shares.DELAY_SECONDS_MAX
     assert shares.charge(SHOP, cpu_shares.BURST_SECONDS, 100.0) == 0
+
+
+async def test_warm_up_runs_a_long_step_in_a_thread_and_repeats_it_after_a_change():
+    threads = []
+
+    def steps(view):
+        if len(threads) < 2:
+            yield lambda: threads.append(threading.current_thread())
+
+    await loop.warm_up(steps, World().state.view(), Clock())
+    assert len(threads) == 2 and threading.current_thread() not in threads

@@ -19,7 +19,7 @@ ROOM_BYTES = 36_100 + len(SUPERVISOR)  # about 12,000 bytes of this are left for
 def little_room(monkeypatch):
     monkeypatch.setattr(secret, "CONFIG_BYTES_MAX", ROOM_BYTES)
     yield
-    secret.fitted.cache_clear()
+    secret.fitting.cache_clear()
 
 
 def heavy(number):

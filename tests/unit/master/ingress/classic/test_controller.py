@@ -228,3 +228,14 @@ def test_endpoint_changes_matter_only_when_the_proxy_connects_to_pods() -> None:
         "web", ("h.com", "Prefix", "/", "a:80"), annotations={"nginx.ingress.kubernetes.io/affinity": "cookie"}
     )
     assert (wakes(WEB, A), wakes(WEB, service("a", "None")), wakes(sticky, A)) == (False, True, True)
+
+
+def test_large_routes_are_packed_by_a_step_for_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(secret, "_INLINE_ROUTE_BYTES", 100)
+    view = view_of(settings(), A, *NODES, *sites("large.test"))
+    (work,) = filter(None, controller.warm_caches(view))
+    assert not secret.fitting(controller.node_routes(view)).is_done
+    work()
+    monkeypatch.setattr(secret, "packed", lambda files: pytest.fail("packed again"))
+    assert controller.decide(view, Key("Ingress", "", ""), Moment(NOW, 0.0)).writes
+    assert list(controller.warm_caches(view)) == []

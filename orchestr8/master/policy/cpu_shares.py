@@ -2,6 +2,7 @@
 
 Each namespace has a token bucket that all controllers share. Only expensive reconciles draw from it, and only their
 keys wait for it, so a namespace's ordinary objects are never delayed. Each cluster-scoped key has its own bucket.
+The scheduler has a separate set of buckets for its rounds.
 """
 
 from __future__ import annotations
