@@ -9,6 +9,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.files import read_text
 from orchestr8.client.resources import with_query
@@ -94,9 +95,26 @@ def add(
         "severity": "failure" if failures_only else "",
         "format": "text" if text_only else format_ or "",
     }
-    _request(cluster, "POST", _path(cluster, name), keys)
+    response = _request(cluster, "POST", _path(cluster, name), keys)
     where = f" -n {cluster.explicit_namespace}" if cluster.explicit_namespace else ""
-    click.echo(f"channel {name} added; test it with: orchestr8 notify test {name}{where}")
+    echo(f"channel {name} added; test it with: orchestr8 notify test {name}{where}")
+    if response.get("logs"):
+        echo(
+            f"Alerts about crashes include log lines. To omit them: orchestr8 notify logs {name}{where} --off", err=True
+        )
+
+
+@notify.command()
+@click.argument("name")
+@click.option("--off", is_flag=True, help="Leave log lines out of the alerts.")
+@with_cluster
+def logs(cluster: Cluster, name: str, off: bool) -> None:
+    """Include the last log lines of a crash in a channel's alerts.
+
+    The logs are read with your permissions. Any change to the channel's Secret switches this off again.
+    """
+    _request(cluster, "DELETE" if off else "POST", f"{_path(cluster, name)}/logs")
+    echo(f"alerts to channel {name} {'no longer' if off else 'now'} include log lines")
 
 
 @notify.command("list")
@@ -115,7 +133,7 @@ def list_(cluster: Cluster, output_format: str | None) -> None:
             map(_row, response["channels"])
         )
     else:
-        click.echo("No alert channels found. Add one with `orchestr8 notify add NAME URL`.", err=True)
+        echo("No alert channels found. Add one with `orchestr8 notify add NAME URL`.", err=True)
 
 
 @notify.command()
@@ -129,9 +147,9 @@ def test(cluster: Cluster, name: str) -> None:
             f"master {response['master']} could not send to channel {name}: {response['error']}",
             "fix the receiving server, or remove the channel and add it again",
         )
-    click.echo(f"master {response['master']} sent a test message to channel {name}")
+    echo(f"master {response['master']} sent a test message to channel {name}")
     if note := response.get("note"):  # absent on older masters
-        click.echo(note, err=True)
+        echo(note, err=True)
 
 
 @notify.command()
@@ -140,7 +158,7 @@ def test(cluster: Cluster, name: str) -> None:
 def remove(cluster: Cluster, name: str) -> None:
     """Remove a channel."""
     _request(cluster, "DELETE", _path(cluster, name))
-    click.echo(f"channel {name} removed")
+    echo(f"channel {name} removed")
 
 
 def _path(cluster: Cluster, name: str) -> str:
@@ -159,7 +177,8 @@ def _request(cluster: Cluster, method: str, path: str, body: Any = None) -> Any:
     except NotFound as error:
         if "could not find the requested resource" not in error.message:
             raise
-        raise Failure("this master runs an older version without notifications", "orchestr8 upgrade FILE") from error
+        feature = "log lines in alerts" if path.endswith("/logs") else "notifications"
+        raise Failure(f"this master runs an older version without {feature}", "orchestr8 upgrade FILE") from error
 
 
 def _row(channel: dict[str, Any]) -> list[str]:

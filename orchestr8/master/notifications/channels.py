@@ -68,6 +68,7 @@ class Channel(msgspec.Struct, frozen=True, kw_only=True):
     namespace: str
     name: str
     uid: str
+    version: str = ""  # the resource version of its Secret
     settings: Settings | None = None
     unusable: str = ""
 
@@ -99,7 +100,7 @@ def _channels(view: View) -> list[Channel]:
     counts, found = Counter[str](), []
     for secret in secrets:
         meta = secret.metadata
-        channel = Channel(namespace=meta.namespace, name=meta.name, uid=meta.uid)
+        channel = Channel(namespace=meta.namespace, name=meta.name, uid=meta.uid, version=meta.resource_version or "")
         try:
             check_channel_limit(counts, meta.namespace)
             counts[meta.namespace] += 1

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -34,6 +34,7 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
 
     opened: Mapping[str, Problem] = {}
     closed: Mapping[str, ReportedProblem] = {}
+    logs: Mapping[str, Sequence[str]] = {}  # the last log lines of some of the opened problems
     untold: int = 0
     failed_since: dt.datetime | None = None
     is_test: bool = False

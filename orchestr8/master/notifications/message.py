@@ -70,7 +70,7 @@ def format_headline(notice: Notice, envelope: Envelope) -> str:
 
 
 def list_problems(notice: Notice, now: dt.datetime, max_size: int, measure: Callable[[str], int]) -> list[str]:
-    """Return one line per problem, followed by the number of omitted problems.
+    """Return one line per problem, followed by the number of omitted problems or by the logs that still fit.
 
     Together with their line breaks, the lines have at most ``max_size`` in the unit of ``measure``.
     """
@@ -80,7 +80,19 @@ def list_problems(notice: Notice, now: dt.datetime, max_size: int, measure: Call
             break
         lines.append(line)
     omitted = len(notice.opened) + len(notice.closed) - len(lines) + notice.untold
-    return [*lines, f"and {omitted} more"] if omitted else lines
+    return [*lines, f"and {omitted} more"] if omitted else [*lines, *_log_lines(notice, left, measure)]
+
+
+def _log_lines(notice: Notice, left: int, measure: Callable[[str], int]) -> Iterator[str]:
+    """Yield the end of each log. The margin keeps a log line from passing for a problem."""
+    for id_, problem in notice.opened.items():
+        heading = _one_line(f"last log lines of {problem.hurts}:")
+        lines = [_one_line(f"| {line}") for line in notice.logs.get(id_, ())]
+        while lines and (size := sum(measure(line) + 1 for line in (heading, *lines))) > left:
+            del lines[0]
+        if lines:
+            left -= size
+            yield from (heading, *lines)
 
 
 def _lines(notice: Notice, now: dt.datetime) -> Iterator[str]:

@@ -21,6 +21,7 @@ from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.notifications import decide, message, record, webhooks
 from orchestr8.master.notifications.channels import Channel, Settings, channels
+from orchestr8.master.notifications.crash_logs import with_crash_logs
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.notifications.record import ChannelFailure, NotificationRecord
@@ -75,6 +76,7 @@ class Notifier:
             write = message.mail if settings.address.is_mail else webhooks.build_request
             guard = None if channel.is_trusted else self.guard()
             try:
+                notice = await with_crash_logs(self._deps, channel, notice)
                 return await self._deliver(settings, write(settings, notice, envelope), guard)
             except Unavailable:
                 raise
@@ -194,9 +196,7 @@ class Notifier:
                 if state.record != record.read(view := deps.store.view(), state.channel):
                     write = record.put(view, state.channel, state.record, deps.names.uid(), deps.clock.now())
                     await leadership.propose(Txn(deps.names.uid(), (), (write,)))
-            view = deps.store.view()
-            kept = set(map(record.key_of, channels(view)))
-            if orphans := [Delete(key) for key in record.stored_keys(view) if key not in kept]:
+            if orphans := [Delete(key) for key in record.orphaned_keys(deps.store.view())]:
                 await leadership.propose(Txn(deps.names.uid(), (), tuple(orphans[: limits.TXN_WRITES])))
 
 

@@ -15,7 +15,8 @@ import msgspec
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.master.notifications.channels import CLUSTER_NAMESPACE, Channel
+from orchestr8.master.notifications.channels import CLUSTER_NAMESPACE, Channel, channels
+from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX
 from orchestr8.problems import Severity
 from orchestr8.store.command import Key, Put
 from orchestr8.store.view import View
@@ -51,6 +52,14 @@ class NotificationRecord(msgspec.Struct, frozen=True, kw_only=True, rename="came
 
 def key_of(channel: Channel) -> Key:
     return Key("ConfigMap", CLUSTER_NAMESPACE, _PREFIX + channel.uid)
+
+
+def orphaned_keys(view: View) -> list[Key]:
+    """Return the records and the owners of channels that no longer exist."""
+    prefixes = (_PREFIX, CHANNEL_OWNER_PREFIX)
+    kept = {prefix + channel.uid for channel in channels(view) for prefix in prefixes}
+    stored = view.stored_list("ConfigMap", CLUSTER_NAMESPACE)
+    return [each.key for each in stored if each.name.startswith(prefixes) and each.name not in kept]
 
 
 def stored_keys(view: View) -> list[Key]:

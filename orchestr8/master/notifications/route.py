@@ -1,8 +1,9 @@
 """Serve /orchestr8/v1/notifications. Channels are Secrets, so the caller's permissions on Secrets apply.
 
 ``GET`` lists the channels of one ``?namespace=`` or of all namespaces. ``POST /NAMESPACE/NAME`` adds a channel with the
-keys in the body, and ``DELETE`` removes it. ``POST /NAMESPACE/NAME/test`` sends a test message. Responses never contain
-credentials.
+keys in the body, and ``DELETE`` removes it. ``POST /NAMESPACE/NAME/test`` sends a test message. On
+``/NAMESPACE/NAME/logs``, ``POST`` and ``DELETE`` switch crash logs on and off.
+Responses never contain credentials.
 """
 
 from __future__ import annotations
@@ -15,17 +16,18 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.validation import syntax
-from orchestr8.errors import BadRequest, NotFound, TooManyRequests, Unavailable
+from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, TooManyRequests, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
-from orchestr8.master.notifications import record
+from orchestr8.master.notifications import crash_logs, record
 from orchestr8.master.notifications.channels import (
     CLUSTER_NAMESPACE,
     SECRET_TYPE,
     Channel,
+    Settings,
     blocked_address_message,
     channels,
     check_channel_limit,
@@ -58,6 +60,8 @@ class NotificationRoute:
                 return _without_secret(await call.api("DELETE", f"{_secrets_path(namespace)}/{name}", body=options))
             case "POST", [namespace, name, "test"]:
                 return await self._test(deps, await _find_channel(deps, call, "update", namespace, name))
+            case "POST" | "DELETE", [namespace, name, "logs"]:
+                return await _switch_logs(deps, call, await _find_channel(deps, call, "update", namespace, name))
         raise NotFound(NO_SUCH_RESOURCE)
 
     async def _add(self, deps: ApiDeps, call: Call, namespace: str, name: str) -> AnyResponse:
@@ -72,7 +76,13 @@ class NotificationRoute:
                 raise BadRequest(blocked_address_message(what))
         check_channel_limit(Counter(each.namespace for each in channels(deps.store.view())), namespace)
         secret = {"metadata": {"name": name}, "type": SECRET_TYPE, "stringData": texts}
-        return _without_secret(await call.api("POST", _secrets_path(namespace), body=msgspec.json.encode(secret)))
+        response = await call.api("POST", _secrets_path(namespace), body=msgspec.json.encode(secret))
+        if isinstance(response, Response) and response.status < 300 and all(map(call.may, _log_permissions(settings))):
+            created = msgspec.json.decode(response.body)["metadata"]
+            with contextlib.suppress(Orchestr8Error):  # the channel exists, and works without logs
+                await crash_logs.set_owner(deps, created["uid"], created["resourceVersion"], call.identity)
+                return Response(status=response.status, body=b'{"logs":true}')
+        return _without_secret(response)
 
     async def _test(self, deps: ApiDeps, channel: Channel) -> Response:
         """Send a test message.
@@ -93,6 +103,20 @@ class NotificationRoute:
         finally:
             self._testing.remove(channel.namespace)
         return json_response({"master": self._notifier.me, "error": error, "note": note})
+
+
+def _log_permissions(settings: Settings) -> list[Attributes]:
+    return [crash_logs.log_permission(each) for each in settings.namespaces or ("",)]
+
+
+async def _switch_logs(deps: ApiDeps, call: Call, channel: Channel) -> Response:
+    if channel.settings is None:
+        raise BadRequest(f"the channel is misconfigured: {channel.unusable}")
+    is_on = call.request.method == "POST"
+    for permission in _log_permissions(channel.settings) if is_on else ():
+        call.require(permission)
+    await crash_logs.set_owner(deps, channel.uid, channel.version, call.identity if is_on else None)
+    return json_response({"logs": is_on})
 
 
 async def _list(deps: ApiDeps, call: Call, namespace: str) -> Response:
@@ -118,6 +142,7 @@ def _describe_channel(view: View, channel: Channel) -> dict[str, Any]:
         else "Idle",
         "error": channel.unusable or (state.failure.error if state.failure else ""),
         "sentAt": state.sent_at,
+        "logsAs": owner.user if (owner := crash_logs.owner_of(view, channel)) else "",
         "target": "",
         "hears": "",
     }

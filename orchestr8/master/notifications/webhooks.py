@@ -46,6 +46,7 @@ def _build_text(address: Address, notice: Notice, envelope: Envelope) -> Encoded
 def _build_json(address: Address, notice: Notice, envelope: Envelope) -> EncodedNotice:
     opened = (
         problem_json(id_, msgspec.structs.replace(each, cause=each.cause[:CAUSE_CHARS]))
+        | ({"logLines": notice.logs[id_]} if id_ in notice.logs else {})
         for id_, each in notice.opened.items()
     )
     closed = ({"id": id_, "subject": subject_of(e.hurts), **msgspec.to_builtins(e)} for id_, e in notice.closed.items())

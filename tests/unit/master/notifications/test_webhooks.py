@@ -16,6 +16,7 @@ from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.formats import FORMATS
 from orchestr8.master.notifications.responses import check_response
 from orchestr8.master.notifications.webhooks import build_request
+from orchestr8.util.log_excerpt import log_excerpt
 from tests.support.notifications.channels import DISCORD, ENVELOPE, HOOK, NTFY, TEAMS, TELEGRAM, notice_of, parsed
 
 LINE = "warning: pod a/p0: it is odd. Next: wait"
@@ -110,6 +111,7 @@ def test_ntfy_raises_the_priority_of_a_failure_unless_the_url_sets_one():
 @given(st.text('x@"\\😀é語`', min_size=1, max_size=3), st.integers(1, 90), st.integers(1, 150))
 def test_every_message_is_within_the_limit_of_its_service(word, repeats, count):
     notice = notice_of(*[word * repeats] * count)
+    notice = msgspec.structs.replace(notice, logs=dict.fromkeys(notice.opened, [word * repeats] * 10))
     texts = {
         "discord": json.loads(request_to(DISCORD, notice).body)["content"],
         "slack": json.loads(request_to(f"{DISCORD}/slack", notice).body)["text"],
@@ -175,3 +177,13 @@ def test_a_dropped_message_is_an_error_that_does_not_quote_the_response(url, sta
     with pytest.raises(Unavailable) as raised:
         check_response(parsed({"url": url}), request_to(url), status, body)
     assert error in raised.value.message and "KEY" not in raised.value.message
+
+
+@pytest.mark.parametrize(("url", "format_"), [(DISCORD, ""), (HOOK["url"], "text"), (TEAMS, ""), (TELEGRAM, "")])
+def test_log_lines_stay_text_and_the_last_one_is_kept(url, format_):
+    log = ("x" * 900 + "\n") * 50 + "\x1b[31m```<!here> @everyone\x07\rfailure: the end\n"
+    notice = notice_of("it is odd")
+    notice = msgspec.structs.replace(notice, logs=dict.fromkeys(notice.opened, log_excerpt(log.encode())))
+    body = request_to(url, notice, format=format_).body.decode()
+    assert "| '''" in body and "| failure: the end" in body
+    assert not any(each in body for each in ("<!here>", "@everyone", "\\u001b", "\\u0007", "x" * 201))
