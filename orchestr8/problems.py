@@ -22,7 +22,7 @@ CLUSTER = "cluster"  # the subject of a problem that concerns no single host or 
 PROBLEMS_SHOWN = 20  # per reason; the rest are only counted
 _SUMMARY_CHARS = 76  # fits an indented line of an 80-column terminal
 _SUMMARY_WORDS_MIN = 4  # a shorter first clause only names the subject, as in "container web: ..."
-_CLAUSE_END = re.compile(r"[:;.] |, (?=so |but |and )| (?=\([^)]{30})|\n")
+_CLAUSE_END = re.compile(r"[:;.] |, (?=so |but )| (?=\([^)]{30})|\n")
 _NEXT = ". Next: "
 _HOUSEKEEPING = ("NewerImage", "ImageNotChecked")  # the application itself works
 # A failing pod alternates between these reasons, but it is the same problem throughout.
@@ -190,8 +190,10 @@ def _rank(problem: Problem) -> int:
     return 1 if problem.outage or problem.pods else 2
 
 
-def merged(measured: Sequence[Problem], known: Iterable[Problem]) -> list[Problem]:
-    """Merge two lists. A freshly measured problem replaces a known problem about the same thing."""
+def merged(measured: Sequence[Problem], known: Sequence[Problem]) -> list[Problem]:
+    """Merge two lists. A freshly measured problem replaces a known one, unless that would lower its severity."""
+    failures = {each.id for each in known if each.severity == FAILURE}
+    measured = [each for each in measured if each.severity == FAILURE or each.id not in failures]
     fresh = {(each.hurts, text) for each in measured for text in (each.reason, each.cause)}
     rest = (each for each in known if not fresh & {(each.hurts, each.reason), (each.hurts, each.cause)})
     return worst_first(dict.fromkeys((*measured, *rest)))

@@ -71,11 +71,16 @@ def backup_problems(report: BackupStatus, now: dt.datetime) -> list[Problem]:
 
     def problem(reason: str, cause: str, remedy: str = "orchestr8 backup create") -> Problem:
         since = (report.newest_at or report.since) + OLD_AFTER if reason == "BackupOld" else None
-        return Problem(reason=reason, cause=cause, hurts=master, remedy=remedy, since=since)
+        # Each master has its own backups, and only the kubeconfig on its host is sure to select it.
+        return Problem(reason=reason, cause=cause, hurts=master, remedy=remedy, since=since, hosts=(report.master,))
 
     if not report.enabled:
         return [
-            problem("BackupsOff", f"backups are disabled on {master}", "set backup.enabled = true in its master.toml")
+            problem(
+                "BackupsOff",
+                f"backups are disabled on {master}",
+                "set backup.enabled = true in its master.toml and restart it",
+            )
         ]
     problems = []
     age_seconds = report.age_seconds(now)
@@ -84,7 +89,8 @@ def backup_problems(report: BackupStatus, now: dt.datetime) -> list[Problem]:
     if age_seconds > OLD_AFTER.total_seconds():
         problems.append(problem("BackupOld", f"the newest backup is {age_seconds / 3600:.0f} h old"))
     if report.verified is not None and report.verified.problem:
-        problems.append(problem("BackupDamaged", report.verified.problem))
+        remedy = "orchestr8 backup create && orchestr8 backup verify latest"
+        problems.append(problem("BackupDamaged", report.verified.problem, remedy))
     remedy = "fix the target (orchestr8 backup target show), or backup.targets in its master.toml"
     failing = (copies.problem for copies in report.copies if copies.problem)
     return problems + [problem("BackupNotCopied", f"copies of backups are missing: {why}", remedy) for why in failing]

@@ -182,14 +182,16 @@ def _fsync(host: CheckedHost, master: MasterFacts) -> CheckResult:
         return _result("fsync p99", "fails", _problem("master", host.name, "DiskNotWritable", cause, remedy, FAILURE))
     durations = sorted(master.sync_seconds)
     p99 = durations[math.ceil(0.99 * len(durations)) - 1]
-    too_slow = host.running and durations[0] > _TOO_SLOW_SYNC_SECONDS
-    return _result("fsync p99", f"{p99 * 1000:.1f} ms", slow_disk(host.name, p99, FAILURE if too_slow else WARNING))
+    return _result(
+        "fsync p99", f"{p99 * 1000:.1f} ms", slow_disk(host.name, p99, durations[0] if host.running else 0.0)
+    )
 
 
-def slow_disk(name: str, p99_seconds: float, severity: Severity = WARNING) -> Problem | None:
+def slow_disk(name: str, p99_seconds: float, fastest_seconds: float = 0.0) -> Problem | None:
     """Return a problem if a master's fsync latency is too high."""
     if p99_seconds <= SLOW_SYNC_SECONDS:
         return None
+    severity: Severity = FAILURE if fastest_seconds > _TOO_SLOW_SYNC_SECONDS else WARNING
     cause = f"the disk is slow: the 99th percentile of fsync is {p99_seconds:.2f} s, which delays writes"
     remedy = "iostat -x 1 5  # stop other processes that write to the disk, or move master.data_dir to a faster one"
     return Problem(

@@ -110,7 +110,8 @@ def _not_checked(answer: HostAnswer) -> Problem:
             reason="NotChecked", cause=cause, hurts=hurts, remedy="orchestr8 version  # then upgrade the older host"
         )
     cause = f"{hurts} was not checked: it is not responding"
-    return Problem(reason="NotChecked", cause=cause, hurts=hurts, remedy="orchestr8 doctor", hosts=(answer.name,))
+    remedy = f"if {answer.name} is powered on, run there: orchestr8 doctor"
+    return Problem(reason="NotChecked", cause=cause, hurts=hurts, remedy=remedy)
 
 
 def _ports(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost]) -> Iterator[PairResult | Problem]:

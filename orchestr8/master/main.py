@@ -293,7 +293,7 @@ def _api_deps(
     api_ports = ApiPortChecks(store.node_id, port, probe) if probe is not None else None
     manager = backups.keeper if backups is not None else None
     cluster_status = ClusterStatus(
-        store, masters, nodes, context.clock, clocks, api_ports, context.encryption, manager, keeper
+        store, masters, nodes, context.clock, clocks, api_ports, context.encryption, manager, keeper, context.ping
     )
     rpc_service.include(cluster_status.service())
     return ApiDeps(

@@ -19,6 +19,7 @@ from tests.cluster.faults.shim import Shim
 from tests.cluster.firewalls import rules
 from tests.cluster.lab import Host
 from tests.support.cluster.worker_faults import broken_podman
+from tests.support.problems.advice import fixes
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 Report = dict[str, Any]
@@ -104,6 +105,7 @@ def test_healthy_cluster_passes_and_only_admins_can_run_doctor(cluster: Cluster)
     assert as_client(cluster, "orchestr8 doctor --all", viewer).returncode == 5
 
 
+@fixes("PortClosed", "FirewallClosesPort", "LargePacketsLost")
 def test_blocked_ports_and_a_small_mtu_are_found_and_fixed(cluster: Cluster, over_vxlan: None) -> None:
     m2, w2 = cluster.lab["m2"], cluster.lab["w2"]
     with rules([m2], "-A INPUT -p tcp --dport 6443 -j DROP"), rules([w2], "-A INPUT -p udp --dport 4789 -j DROP"):
@@ -112,6 +114,8 @@ def test_blocked_ports_and_a_small_mtu_are_found_and_fixed(cluster: Cluster, ove
         found = failures_when(cluster, *expected, ("FirewallClosesPort", "node w2"))
         assert "port 6443/tcp (its API) from m1, m3, w1, w2" in found[expected[0]]["cause"]
         with rules([cluster.lab["w1"]]):
+            apply_remedy(cluster, found["FirewallClosesPort", "node w2"])
+            failures_when(cluster, expected[0])
             for each in expected:
                 apply_remedy(cluster, found[each])
             cluster.lab.fault("w2", "udp dport 4789 meta length > 1400 counter drop")
@@ -141,6 +145,7 @@ def test_clock_skew_and_dead_podman_are_found_remotely(cluster: Cluster) -> None
         cluster.stop("w2", "worker")
 
 
+@fixes("NoForwarding")
 def test_a_worker_without_any_master_checks_itself(cluster: Cluster) -> None:
     w1 = cluster.lab["w1"]
 

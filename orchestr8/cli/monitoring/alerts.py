@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 _CRITICAL, _WARNING = "critical", "warning"
+_WITH_OWN_RULE = "NoQuorum|StateDiffers|NodeNotReady|VolumeNodeDown|VolumeDataMissing"
 _POD = "{{ $labels.pod }} -n {{ $labels.namespace }}"
 _CLAIM = "namespace, persistentvolumeclaim"
 _BACKUP_AGE = f"max by ({_CLAIM}) (orchestr8_volume_backup_age_seconds)"
@@ -56,10 +57,10 @@ _CLUSTER_RULES = [
     ),
     _rule(
         "Orchestr8Failure",
-        'max by (reason, hurts) (orchestr8_problem{severity="failure", reason!~"NoQuorum|StateDiffers|NodeNotReady"})',
+        f'max by (reason, hurts) (orchestr8_problem{{severity="failure", reason!~"{_WITH_OWN_RULE}"}})',
         "5m",
         _CRITICAL,
-        "A cluster component is failing: {{ $labels.reason }} affects {{ $labels.hurts }}.",
+        "The cluster or an application is failing: {{ $labels.reason }} affects {{ $labels.hurts }}.",
         "orchestr8 status",
     ),
     _rule(
@@ -80,7 +81,7 @@ _CLUSTER_RULES = [
     ),
     _rule(
         "Orchestr8CertificateEnds",
-        'max by (namespace, hurts) (orchestr8_problem{reason=~"CAEnds|.*CertificateEnds"})',
+        'max by (namespace, hurts) (orchestr8_problem{severity="warning", reason=~"CAEnds|.*CertificateEnds"})',
         "15m",
         _WARNING,
         "A certificate of {{ $labels.hurts }} expires soon.",
@@ -137,7 +138,7 @@ _APPLICATION_RULES = [
         "5m",
         _WARNING,
         "The rollout of deployment {{ $labels.namespace }}/{{ $labels.deployment }} is stuck.",
-        "orchestr8 rollout undo deployment/{{ $labels.deployment }} -n {{ $labels.namespace }}",
+        "orchestr8 why deployment/{{ $labels.deployment }} -n {{ $labels.namespace }}",
     ),
     _rule(
         "KubeJobFailed",

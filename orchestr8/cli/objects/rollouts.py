@@ -58,7 +58,7 @@ def _deployment_progress(deployment: Document) -> tuple[bool, str]:
         if condition.get("type") == "Progressing" and condition.get("reason") == "ProgressDeadlineExceeded":
             raise Failure(
                 f"deployment {name} exceeded its progress deadline",
-                f"diagnose: orchestr8 get pods, orchestr8 why POD; to roll back: orchestr8 rollout undo deploy/{name}",
+                f"orchestr8 why deploy/{name} -n {deployment['metadata']['namespace']}",
             )
     if updated < desired:
         return False, f"deployment {name}: {updated} of {desired} new replicas created"

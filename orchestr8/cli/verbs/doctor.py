@@ -13,9 +13,10 @@ import msgspec
 from orchestr8.cli.cluster import Cluster, print_page_address, reporting_errors, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_count
+from orchestr8.cli.display.problem_list import print_problems
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, FAILED
 from orchestr8.cli.host.diagnosis import examine_this_host, roles_here
-from orchestr8.cli.host.preflight import print_problems
 from orchestr8.doctor.model import CheckResult
 from orchestr8.doctor.pairs import listed
 from orchestr8.doctor.report import DoctorReport, HostResults, PairResult, doctor_report
@@ -110,7 +111,7 @@ def _fetch_status(open_cluster: Callable[[], Cluster]) -> tuple[list[Problem], d
     except Unavailable as error:
         return [_unreachable_problem(error)], {}
     except _NO_CLUSTER as error:
-        click.echo(sanitized(f"Skipping cluster-wide problems: {getattr(error, 'message', error)}"), err=True)
+        echo(sanitized(f"Skipping cluster-wide problems: {getattr(error, 'message', error)}"), err=True)
         return [], {}
     masters = {each["name"]: each["address"] for each in status.get("masters", ()) if each.get("id") != INVITED}
     if "problems" in status:
@@ -139,12 +140,12 @@ def _show(report: DoctorReport) -> None:
             [check, f"{sum(each.passed for each in results)} of {len(results)}", _pair_summary(results)]
             for check, results in by_check.items()
         )
-        click.echo()
+        echo()
     print_problems(shown(report.problems), dt.datetime.now(dt.UTC), err=False)
     failures = sum(each.severity == FAILURE for each in report.problems)
     counts = ((failures, "failure"), (len(report.problems) - failures, "warning"))
     found = " and ".join(format_count(count, noun) for count, noun in counts if count)
-    click.echo(f"Found {found or 'no problems'}.")
+    echo(f"Found {found or 'no problems'}.")
 
 
 def _show_hosts(hosts: Sequence[HostResults]) -> None:
@@ -155,7 +156,7 @@ def _show_hosts(hosts: Sequence[HostResults]) -> None:
     names = dict.fromkeys(name for checks in results for name in checks)
     rows = [["role", *roles], *([name, *(_cell(checks.get(name)) for checks in results)] for name in names)]
     output.TextTable(["CHECK", *(host.name for host in hosts)], as_written=True).show(rows)
-    click.echo()
+    echo()
 
 
 def _cell(check: CheckResult | None) -> str:

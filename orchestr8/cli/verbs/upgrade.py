@@ -16,6 +16,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster_opener
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure, require_root
 from orchestr8.errors import DeadlineExceeded, NotFound, Orchestr8Error, OutcomeUnknown, TooManyRequests, Unavailable
 
@@ -82,7 +83,7 @@ def upgrade(open_cluster: Callable[[], Cluster], source: str | None, output_form
         if output_format:
             return
         if response["upgrade"] is None:
-            click.echo("No upgrade has been started in this cluster. Start one with `orchestr8 upgrade FILE`.")
+            echo("No upgrade has been started in this cluster. Start one with `orchestr8 upgrade FILE`.")
         elif options["dry_run"]:
             _show_plan(response["upgrade"], response["leader"])
         else:
@@ -181,7 +182,7 @@ def _require_healthy_hosts(cluster: Cluster, offline: list[str]) -> None:
     """Run doctor and raise Failure if a check fails. Offline hosts are skipped and upgraded when they return."""
     import msgspec
 
-    from orchestr8.cli.host.preflight import print_problems
+    from orchestr8.cli.display.problem_list import print_problems
     from orchestr8.doctor.report import DoctorReport
     from orchestr8.problems import shown
 
@@ -220,10 +221,10 @@ def _show_plan(record: _Json, leader: str) -> None:
         "offline, upgraded when they return": _names(record, "Away"),
         "already up to date": _names(record, "Done"),
     }
-    click.echo(f"{_title(record)} (dry run, nothing was changed)")
+    echo(f"{_title(record)} (dry run, nothing was changed)")
     for title, names in parts.items():
         if names:
-            click.echo(f"  {title}: {', '.join(names)}")
+            echo(f"  {title}: {', '.join(names)}")
 
 
 def _is_busy(record: _Json) -> bool:
@@ -234,7 +235,7 @@ def _watch(cluster: Cluster, record: _Json) -> _Json:
     """Print each host as it finishes, and return the final record. Masters restart, so fail over as needed."""
     if not _is_busy(record):
         return record
-    click.echo(_title(record) + ("" if record["rollback"] else f"; backup {record['backup']}"))
+    echo(_title(record) + ("" if record["rollback"] else f"; backup {record['backup']}"))
     shown, last_response_at = set(_names(record, "Done")), time.monotonic()
     with output.ProgressLine() as progress:
         while _is_busy(record):
@@ -262,11 +263,11 @@ def _show_result(record: _Json) -> None:
     if record["state"] == "Stopped":
         raise Failure(f"the {_title(record)} has stopped: {record['message']}", f"fix the cause, then {next_step}")
     if record["state"] == "Paused":
-        click.echo(f"paused; next: {next_step}")
+        echo(f"paused; next: {next_step}")
     elif offline := _names(record, "Away"):
-        click.echo(
+        echo(
             f"done: every host runs {record['version']} except {', '.join(offline)}, which will be upgraded when it "
             "returns"
         )
     else:
-        click.echo(f"done: every host runs {record['version']}")
+        echo(f"done: every host runs {record['version']}")

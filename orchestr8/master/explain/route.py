@@ -1,33 +1,39 @@
-"""Diagnostics for one pod or claim, available to users who may read it.
+"""Diagnostics for one object, available to users who may read it.
 
 GET /orchestr8/v1/why/NAMESPACE/POD      why it is not running, or why it was placed on its node
 GET /orchestr8/v1/why/NAMESPACE/persistentvolumeclaims/CLAIM    where its data is, and how it is backed up
+GET /orchestr8/v1/why/NAMESPACE/RESOURCE/NAME    the state and problems of a workload, Service or Ingress
 GET /orchestr8/v1/reach/NAMESPACE/POD    which pods can connect to it, and which pods it can connect to
 """
 
 from __future__ import annotations
 
-from functools import partial
+from functools import cache, partial
 
 import msgspec
 
+from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.pods.pod import Pod
-from orchestr8.errors import NotFound
+from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
+from orchestr8.master.explain import applications
 from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.explain.reachability import compute_reach, load_neighbourhood
 from orchestr8.master.scheduler import explain
+from orchestr8.master.status import problems_route
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.volume_health.availability import pod_data_problem
 from orchestr8.problems import problem_json
 
 _CLAIMS = "persistentvolumeclaims"
+_LEADS_TO = {"Ingress": ("", "services"), "CronJob": ("batch", "jobs")}
+_APPLICATION_KINDS = {kind.plural: kind for kind in kinds.KINDS if kind.name in applications.KINDS}
 
 
 async def why(deps: ApiDeps, call: Call) -> Response:
@@ -35,8 +41,8 @@ async def why(deps: ApiDeps, call: Call) -> Response:
 
     Permission to get the path itself, which the viewer role has, also gives the full response.
     """
-    if len(call.rest) == 3 and call.rest[1] == _CLAIMS:
-        return await _why_claim(deps, call)
+    if len(call.rest) == 3:
+        return await (_why_claim if call.rest[1] == _CLAIMS else _why_application)(deps, call)
     namespace, name = await _requested_pod(deps, call)
     has_path = call.may(Attributes("get", path=call.request.path))
     if not has_path:
@@ -62,6 +68,28 @@ async def _why_claim(deps: ApiDeps, call: Call) -> Response:
     if not call.may(Attributes("get", path=call.request.path)):
         call.require(Attributes("get", resource=_CLAIMS, namespace=namespace, name=name))
     return json_response(explain_claim(deps.store.view(), namespace, name, deps.clock.now()))
+
+
+async def _why_application(deps: ApiDeps, call: Call) -> Response:
+    """Explain a workload, Service or Ingress to a caller who may read it and the objects that it leads to."""
+    namespace, plural, name = call.rest
+    if (kind := _APPLICATION_KINDS.get(plural)) is None:
+        raise BadRequest(
+            f"`why` takes a pod, workload, Service, Ingress or claim; for {plural}, use `orchestr8 describe`"
+        )
+    await _prepare_read(deps, call)
+    if not (has_path := call.may(Attributes("get", path=call.request.path))):
+        call.require(Attributes("get", kind.group, plural, namespace=namespace, name=name))
+        call.require(Attributes("list", "", "pods", namespace=namespace))
+        if kind.name in _LEADS_TO:
+            call.require(Attributes("list", *_LEADS_TO[kind.name], namespace=namespace))
+    listed, may = (await deps.recent_status_fn()).problems.values(), cache(call.may)
+    in_namespace = (each for each in listed if each.subject.namespace == namespace)
+    known = (each for each in in_namespace if has_path or problems_route.is_visible(each, may))
+    view = deps.store.view()
+    if (stored := view.stored(kind.name, namespace, name)) is None:
+        raise NotFound(f'{kind.singular} "{name}" not found in namespace "{namespace}"')
+    return json_response(applications.explain_application(view, stored.obj, known, deps.clock.now()))
 
 
 async def reach(deps: ApiDeps, call: Call) -> Response:

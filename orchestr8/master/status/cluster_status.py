@@ -23,11 +23,13 @@ from orchestr8.doctor.pairs import ahead_seconds, clock_skew, closed_port
 from orchestr8.doctor.ports import api_port, knock
 from orchestr8.master.controllers.loop import warm_up
 from orchestr8.master.ingress.classic import controller as ingress
+from orchestr8.master.nodes.host_probes import Ping
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.status import report as status
 from orchestr8.master.status.membership import MasterMembership
+from orchestr8.master.status.problems.absent_hosts import absent_addresses
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
 from orchestr8.master.status.proxy_checks import ProxyChecks
@@ -71,6 +73,7 @@ class _Measured(msgspec.Struct):
     usage: Mapping[str, NodeUsage] = {}
     encryption: Any = None
     problems: list[Problem] = []
+    is_up: dict[str, bool] = {}
 
 
 class ClockChecks:
@@ -157,6 +160,7 @@ class ClusterStatus:
         encryption: StateEncryption | None,
         backups: BackupManager | None,
         keeper: TrustKeeper,
+        ping: Ping | None,
     ) -> None:
         self._store = store
         self._masters = masters
@@ -167,6 +171,7 @@ class ClusterStatus:
         self._encryption = encryption
         self._backups = backups
         self._keeper = keeper
+        self._ping = ping
         self._proxies = ProxyChecks(nodes.workers)
         # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.
         self._clock_problems: list[Problem] = []
@@ -210,6 +215,8 @@ class ClusterStatus:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._fetch_peer_problems)
                 nursery.start_soon(self._probe_api_ports, measured)  # a blocked port takes most of the time allowed
+                for subject, address in absent_addresses(store.status(), store.members(), store.view()).items():
+                    nursery.start_soon(self._ping_host, measured, subject, address)
                 measured.usage = await self._nodes.usage()
                 self._clock_problems = await self._clocks.problems(measured.usage)
                 if self._encryption is not None:
@@ -217,6 +224,11 @@ class ClusterStatus:
         measured.problems += await self._proxies.problems(store.view())
         await warm_up(ingress.warm_caches, store.view(), self._clock)  # the status reports unserved Ingresses
         return measured
+
+    async def _ping_host(self, measured: _Measured, subject: str, address: str) -> None:
+        if self._ping is not None:
+            measured.is_up[subject] = False  # stands if the timeout cancels the ping
+            measured.is_up[subject] = await self._ping(address)
 
     async def _probe_api_ports(self, measured: _Measured) -> None:
         if self._api_ports is not None:
@@ -249,7 +261,7 @@ class ClusterStatus:
             self._first_seen = {}
         members = self._store.members()
         result = status.cluster_status(
-            raft, members, measured.progress, view, measured.usage, now, known, self._first_seen
+            raft, members, measured.progress, view, measured.usage, now, known, self._first_seen, measured.is_up
         )
         result["encryption"] = measured.encryption
         if self._backups is not None:

@@ -38,7 +38,7 @@ async def visible_problems(deps: ApiDeps, call: Call, namespace: str = "") -> di
     visible = {
         id_: problem
         for id_, problem in recent.problems.items()
-        if (not namespace or problem.subject.namespace == namespace) and (sees_all or _is_visible(problem, may))
+        if (not namespace or problem.subject.namespace == namespace) and (sees_all or is_visible(problem, may))
     }
     status = {name: value for name, value in recent.status.items() if name not in _PROBLEM_KEYS}
     return {
@@ -50,7 +50,7 @@ async def visible_problems(deps: ApiDeps, call: Call, namespace: str = "") -> di
     }
 
 
-def _is_visible(problem: Problem, may: Callable[[Attributes], bool]) -> bool:
+def is_visible(problem: Problem, may: Callable[[Attributes], bool]) -> bool:
     """Return whether the caller could discover this problem directly. Pod problems quote the pods' status."""
     kind_name, namespace, name = problem.subject.kind, problem.subject.namespace, problem.subject.name
     if not namespace:

@@ -26,6 +26,7 @@ from orchestr8.master.controllers.network.overlay_mode import network_status
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.state import cluster_settings as settings
 from orchestr8.master.status import store_health
+from orchestr8.master.status.problems.absent_hosts import with_host_advice
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.master.status.problems.masters import (
     Replication,
@@ -62,6 +63,7 @@ def cluster_status(
     now: dt.datetime = _LONG_AGO,
     measured: Sequence[Problem] = (),
     first_seen: Mapping[str, dt.datetime] | None = None,
+    is_up: Mapping[str, bool] | None = None,
 ) -> dict[str, Any]:
     """Return the full status as JSON-compatible data.
 
@@ -71,7 +73,7 @@ def cluster_status(
     ``progress`` is the leader's report on the other masters, or None if the leader was unreachable. If ``now`` is
     omitted, nothing counts as old. ``measured`` holds the problems that cannot be derived from the state, such as clock
     skew and backup failures. ``first_seen`` gives the start time, by ID, of problems that have none of their own; a
-    problem missing from it is new.
+    problem missing from it is new. ``is_up`` says which absent hosts answer pings.
     """
     stored_nodes, cluster_settings = view.list(Node), settings.cluster_settings(view)
     nodes = [_node(node, (uses or {}).get(node.metadata.name)) for node in stored_nodes]
@@ -86,6 +88,7 @@ def cluster_status(
             if each.since is None:
                 since = first_seen.get(id_) or now - dt.timedelta(seconds=silent_seconds(each, raft, progress))
                 problems[id_] = msgspec.structs.replace(each, since=since)
+    problems = {id_: with_host_advice(each, raft, view, is_up or {}, now) for id_, each in problems.items()}
     upgrade = record.read(view)[0]
     return {
         **master_list(raft, members, progress),

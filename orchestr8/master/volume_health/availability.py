@@ -22,6 +22,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.data_rollback import unfinished_rollback
+from orchestr8.master.state.node_absence import is_rebooting
 from orchestr8.master.state.volume_backups import backup_health
 from orchestr8.master.volume_health.backups import ClaimedVolume, claimed_volumes, describe_backup
 from orchestr8.master.volume_health.restore_nodes import NodeSpace, choose_restore_node
@@ -96,7 +97,9 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
         return None
     health, pods = backup_health(view, volume, now), _pods_by_claim(view).get((claimed.namespace, claimed.claim), ())
     restore_to = ""
-    if health.last is not None or reason == RESTORE_PENDING:
+    if reason == NODE_DOWN and space is not None and is_rebooting(space.node, now):
+        remedy = f"wait: {hostname} is rebooting as planned"  # a restore would lose the writes since the backup
+    elif health.last is not None or reason == RESTORE_PENDING:
         restore_to = restore_node(view, volume, layout_of(volume).features | {RESTIC_FEATURE})
         remedy = _restore_command(claimed, restore_to, reason, hostname)
     elif reason == NODE_DOWN:

@@ -29,6 +29,7 @@ _PROBLEMS = {
     states.OLD: ("VolumeBackupOld", "its backup is overdue", "have an overdue backup"),
     states.UNVERIFIED: ("VolumeVerificationFailed", "its backup may be unusable", "failed their trial restore"),
 }
+REASONS = frozenset(reason for reason, _, _ in _PROBLEMS.values())
 _WITHOUT_BACKUP = {
     states.NO_TARGET: "no backup, because the cluster has no backup target",
     states.OPTED_OUT: "no backup, because the claim opts out",

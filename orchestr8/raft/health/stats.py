@@ -104,6 +104,7 @@ class StoreStats:
     sync_p99_seconds: float | None
     sync_counts: tuple[int, ...]
     sync_sum_seconds: float
+    sync_min_seconds: float = 0.0  # of the last minute
 
 
 def collect(driver: Driver, reserve: DiskReserve, sync_latency: SyncLatency, now: float) -> StoreStats:
@@ -121,6 +122,7 @@ def collect(driver: Driver, reserve: DiskReserve, sync_latency: SyncLatency, now
         sync_p99_seconds=sync_latency.recent_p99_seconds(now),
         sync_counts=tuple(sync_latency.counts),
         sync_sum_seconds=sync_latency.sum_seconds,
+        sync_min_seconds=sync_latency.recent_min_seconds(now),
     )
 
 
@@ -142,6 +144,9 @@ class SyncLatency:
         self.counts[bisect_left(BOUNDS_SECONDS, seconds)] += 1
         self.sum_seconds += seconds
         self._recent.append((now, seconds))
+
+    def recent_min_seconds(self, now: float) -> float:
+        return min((seconds for at, seconds in self._recent if at >= now - _RECENT_SECONDS), default=0.0)
 
     def recent_p99_seconds(self, now: float) -> float | None:
         """Return the 99th percentile of the last minute, or None if there are too few samples.

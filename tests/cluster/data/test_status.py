@@ -10,13 +10,18 @@ from tests.cluster.manifests import container, stateful_set
 from tests.cluster.space import space
 from tests.cluster.volumes.objects import claim, inside, mount, node_of, of_claim, runs, secret, volume_of
 from tests.support.backup.servers import Sshd
+from tests.support.problems.advice import fixes
 
 
+@fixes("VolumeNodeDown", "VolumeDataMissing")
 def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, sshd: Sshd) -> None:
     with space(cluster.api, "reports") as here:
 
         def cli(*arguments: str) -> str:
             return cluster.cli(*arguments, "-n", here.name, timeout_seconds=180)
+
+        def volume_problems() -> list[dict]:
+            return [each for each in cluster.status()["problems"] if each["reason"].startswith("Volume")]
 
         main = container(volumeMounts=[mount("data", "/data")])
         database = stateful_set("db", replicas=1, containers=[main], volumes=[of_claim("data")])
@@ -26,7 +31,7 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, s
         dead = node_of(volume_of(here, "data"))
         (spare,) = {each.name for each in cluster.workers} - {dead}
         assert "NOT backed up: set a target" in cli("status")
-        assert not [each for each in cluster.status()["problems"] if each["reason"].startswith("Volume")]
+        assert not volume_problems()
 
         cli("backup", "target", "set", sshd.address, "--secret=keys")
         try:
@@ -41,13 +46,23 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, s
             command = f"orchestr8 volume restore data -n reports --from latest --to {spare}"
             assert f"next:  {command}  #" in explained
             assert any(cause in line and command in line for line in cluster.status()["warnings"])
+            assert f"Next: check the power and network of {dead}" in str(cluster.status()["warnings"])
             assert f'restore_to="{spare}"' in cluster.kubectl("get", "--raw", "/metrics?objects=true")
 
             cluster.cli(*shlex.split(command)[1:], "--yes", timeout_seconds=180)
             here.pod_when("db-0", "runs on the spare node", lambda pod: pod["spec"].get("nodeName") == spare)
             runs(here, "db-0")
             assert inside(cluster, here, "db-0", "cat /data/rows") == "precious"
-            assert not [each for each in cluster.status()["problems"] if each["reason"].startswith("Volume")]
+            assert not volume_problems()
+
+            spec = volume_of(here, "data")["spec"]
+            cluster.lab[spare].run(["rm", "-r", (spec.get("local") or spec["hostPath"])["path"]])
+            cli("delete", "pod", "db-0", "--wait=false")
+            (problem,) = until("the data is reported missing", volume_problems, holds=bool, seconds=90)
+            assert (problem["reason"], problem["severity"]) == ("VolumeDataMissing", "failure")
+            cluster.cli(*shlex.split(problem["remedy"], comments=True)[1:], "--yes", timeout_seconds=180)
+            runs(here, "db-0")
+            assert inside(cluster, here, "db-0", "cat /data/rows") == "precious" and not volume_problems()
         finally:
             cluster.repair()
             cluster.cli("backup", "target", "remove")

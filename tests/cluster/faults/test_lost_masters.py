@@ -11,6 +11,7 @@ from tests.cluster.cluster import ORCHESTR8
 from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import NAMES, WORKERS, FaultyMasters
 from tests.cluster.lab import Lab
+from tests.support.problems.advice import fixes
 
 
 def test_removed_master_is_rejected_and_can_be_added_again(masters: FaultyMasters) -> None:
@@ -37,6 +38,7 @@ def test_removed_master_is_rejected_and_can_be_added_again(masters: FaultyMaster
     assert not load.result.changes and load.result.terms == 0
 
 
+@fixes("MasterReplaced")
 def test_survivor_recovers_the_cluster_and_the_others_rejoin(
     lab_of: Callable[..., AbstractContextManager[Lab]],
 ) -> None:
@@ -71,7 +73,7 @@ def test_survivor_recovers_the_cluster_and_the_others_rejoin(
                 holds=lambda error: "ConnectionRefusedError" not in error,
                 seconds=60,
             )
-            assert replaced in error
+            assert replaced in error and f"orchestr8 master add {returning} ADDRESS" in error
             until(
                 "the old member has recorded its replacement",
                 lambda: lab[returning].run(["ls", _LOG]).stdout.split(),

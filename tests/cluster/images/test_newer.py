@@ -12,10 +12,12 @@ from tests.cluster.images.server import digest_of
 from tests.cluster.lab import registry as real
 from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
 from tests.cluster.space import Space
+from tests.support.problems.advice import fixes
 
 _MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 
 
+@fixes("NewerImage")
 def test_newer_image_is_reported_but_not_applied(
     shared_cluster: Cluster, here: Space, registry: Registry, settings: Settings
 ) -> None:

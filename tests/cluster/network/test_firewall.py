@@ -11,6 +11,7 @@ from orchestr8.worker.network.base import ProxyPort
 from tests.cluster.firewalls import DOCKER, UFW, rules
 from tests.cluster.lab import Host
 from tests.cluster.network.conftest import Nodes, wait_listening
+from tests.support.problems.advice import fixes
 
 MASTER_PORT = {"protocol": "tcp", "port": 7443, "purpose": "the master on this host"}
 
@@ -66,6 +67,7 @@ def test_pods_and_services_work_behind_a_default_deny_firewall(nodes: Nodes, com
     assert "ORCHESTR8" not in hosts[0].run([command, "-S"]).stdout
 
 
+@fixes("FirewallDropsPods", "HostHindersPods")
 def test_nft_firewall_is_reported_with_working_fix_commands(nodes: Nodes) -> None:
     host = nodes.lab["w1"]
     own_rules = """

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import parse_qsl
 
@@ -16,11 +17,15 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Conflict, Forbidden
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.messages import Query, Request
+from orchestr8.master.status import report
+from orchestr8.master.status.problems.stale import version_skew
 from orchestr8.master.upgrade import record
 from tests.fakes.upgrade_host import CONTENT, FakeInbox, FakeUpgradeHost
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, stateful_set
 from tests.simulation.cluster.world import World
+from tests.support.problems.advice import fixes
+from tests.support.problems.operator import Operator
 
 OLD, NEW = "1.0", "2.0"
 ADMIN = Identity("admin", ("system:masters",))
@@ -146,3 +151,29 @@ async def test_upgrade_rejects_old_hosts_unauthorised_users_and_bad_parameters(a
             with pytest.raises(BadRequest):
                 await cluster.start(**params)
         assert await cluster.ask("GET", "") == {"upgrade": None}
+
+
+@fixes("VersionSkew", "UpgradeStopped", "UpgradePaused")
+async def test_advice_completes_an_upgrade(autojump_clock, inline_threads, tmp_path, monkeypatch) -> None:
+    (file := tmp_path / "orchestr8").write_bytes(CONTENT)
+    monkeypatch.setattr("orchestr8.release.file.read_manifest", lambda path: SimpleNamespace(version=NEW))
+    # Simulated masters would report the version of the source tree.
+    monkeypatch.setattr(report, "version_skew", lambda view, _: version_skew(view, {"m1": NEW}))
+    async with upgrading(masters=1) as cluster:
+        operator = Operator(cluster.world, tmp_path, monkeypatch)
+        cluster.hosts["w2"].is_full = True
+        with pytest.raises(AssertionError, match="the disk is full"):
+            await operator.follow(await operator.problem("VersionSkew"), FILE=f"{file} --skip-doctor")
+        cluster.hosts["w2"].is_full = False
+        await operator.follow(await operator.problem("UpgradeStopped"), **{"--resume": "--resume --pause-after w1"})
+        await operator.fix("UpgradePaused")
+        assert cluster.old_hosts() == []
+
+
+async def test_master_that_an_upgrade_restarts_needs_no_action(autojump_clock: MockClock) -> None:
+    async with upgrading() as cluster:
+        await cluster.start()
+        await cluster.until(lambda _: len(cluster.world.api()) == 2)
+        status = await cluster.world.masters[cluster.leader()].deps.status_fn()
+        (problem,) = (each for each in status["problems"] if each["reason"] == "MasterAway")
+        assert problem["remedy"] == f"wait: {problem['subject']['name']} is restarting with version {NEW}"

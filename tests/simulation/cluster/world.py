@@ -20,6 +20,7 @@ from typing import Any
 import trio
 import trio.testing
 
+from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import MasterSection, MasterSettings
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.errors import Forbidden
@@ -102,6 +103,8 @@ class SimMaster:
         self.name = name
         self.disk = SimDisk(world.random)
         self.keys = SimKeyFolder()
+        self.has_power = True  # only affects pings
+        self.backups: BackupLocation | None = None
         self.deps: ApiDeps | None = None
         self.clock = SteppedClock(EPOCH_SECONDS)
         self._world = world
@@ -137,6 +140,7 @@ class SimMaster:
             self.clock,
             NameGenerator(world.random),
             world.random,
+            self.backups,
             ping=ping,
             instruments=world.instruments(self.name),
             trust_storage=self.keys,
@@ -301,6 +305,8 @@ class World:
 
     def reaches(self, asker: str, ip: str) -> bool:
         """Return whether the kernel at ``ip`` responds to the host ``asker``."""
+        if ip in self.masters:
+            return self.masters[ip].has_power and self.network.passes(asker, ip) and self.network.passes(ip, asker)
         asked = next(worker for worker in self.workers.values() if worker.ip == ip)
         there, back = self.network.passes(asker, asked.name), self.network.passes(asked.name, asker)
         return asked.has_power and (asked.is_starved or (there and back))

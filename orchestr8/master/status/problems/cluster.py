@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
@@ -36,14 +36,14 @@ _PROBE_GRACE_SECONDS = 30
 def pod_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
     """Return why the pod is not running, or None. The severity is the same as in the cluster's list of problems."""
     problem = _find_problem(view, pod, now)
-    if problem is None or problem.reason in _REPORTED_ELSEWHERE or pod.has_finished:
+    if problem is None or pod.has_finished:
         return problem
-    (rated,) = mark_outages(view, [msgspec.structs.replace(problem, hurts=top_owner(view, pod))], now)
+    (rated,) = _group_by_workload(view, [(pod, problem)], now)
     return msgspec.structs.replace(rated, hurts=problem.hurts)
 
 
 def _find_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
-    own = problem_of(pod, _events(view).get(pod.metadata.uid or "", ()), now)
+    own = problem_of(pod, _events(view).get(pod.metadata.uid or "", ()), now, top_owner(view, pod))
     data = pod_data_problem(view, pod, now)
     if data is None:
         return own
@@ -55,14 +55,31 @@ def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:
 
     Pods on an unresponsive node or without their data are omitted, because the node or claim has a problem of its own.
     """
-    groups: dict[str, list[Problem]] = defaultdict(list)
-    for pod in view.derived(frozenset({"Pod"}), _unhealthy_pods):
-        problem = _find_problem(view, pod, now)
-        if problem is not None and problem.reason not in _REPORTED_ELSEWHERE and _is_past_grace_period(problem, now):
-            owner_problem = msgspec.structs.replace(problem, hurts=top_owner(view, pod))
-            groups[owner_problem.id].append(owner_problem)
-    merged = mark_outages(view, map(_merge_group, groups.values()), now)
+    found = ((pod, _find_problem(view, pod, now)) for pod in view.derived(frozenset({"Pod"}), _unhealthy_pods))
+    listed = (
+        (pod, problem)
+        for pod, problem in found
+        if problem is not None and problem.reason not in _REPORTED_ELSEWHERE and _is_past_grace_period(problem, now)
+    )
+    merged = _group_by_workload(view, listed, now)
     return sorted([*merged, *ingress_problems(view)], key=lambda problem: (-problem.pods, problem.hurts))
+
+
+def workload_problems(view: View, pods: Iterable[Pod], now: dt.datetime) -> list[Problem]:
+    """Return every problem of these pods, however recent, grouped as in the cluster's list."""
+    found = ((pod, _find_problem(view, pod, now)) for pod in pods if not _is_healthy(pod))
+    return _group_by_workload(view, ((pod, problem) for pod, problem in found if problem is not None), now)
+
+
+def _group_by_workload(view: View, found: Iterable[tuple[Pod, Problem]], now: dt.datetime) -> list[Problem]:
+    groups: dict[str, list[Problem]] = defaultdict(list)
+    for pod, problem in found:
+        owner_problem = msgspec.structs.replace(problem, hurts=top_owner(view, pod))
+        groups[owner_problem.id].append(owner_problem)
+    merged = [_merge_group(group) for group in groups.values()]
+    # A problem of the node or a claim keeps the severity that it is listed with.
+    inherited = [each for each in merged if each.reason in _REPORTED_ELSEWHERE]
+    return inherited + mark_outages(view, (each for each in merged if each.reason not in _REPORTED_ELSEWHERE), now)
 
 
 def _merge_group(group: Sequence[Problem]) -> Problem:

@@ -47,4 +47,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
 
 
 def state_problems(view: View, now: dt.datetime) -> list[Problem]:
-    return [problem for find in _FINDERS for problem in find(view, now)]
+    found = [problem for find in _FINDERS for problem in find(view, now)]
+    # Unavailable data cannot be backed up, and its own problem already gives the age of the backup.
+    unavailable = {each.hurts for each in found if each.reason in (availability.NODE_DOWN, availability.DATA_MISSING)}
+    return [each for each in found if not (each.reason in backups.REASONS and each.hurts in unavailable)]

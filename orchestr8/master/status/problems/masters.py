@@ -18,6 +18,8 @@ from orchestr8.raft.membership.members import INVITED, Members
 Replication = Mapping[str, FollowerProgress] | None
 STATE_DIFFERS = "StateDiffers"
 OLD_COPY_OF_DISK = "OldCopyOfDisk"
+# absent_hosts.py replaces this advice when it knows whether the host is up.
+_CHECK_SERVICE = "check the service there (systemctl status orchestr8-master)"
 _FREE_SPACE = "du -x -d3 -h /var | sort -h | tail  # free up space on the disk that holds the state directory"
 
 
@@ -38,11 +40,10 @@ def master_problems(raft: RaftStatus, members: Members, progress: Replication, q
         )
         yield from filter(None, (_learner_problem(name, members, raft, progress) for name in members.learners))
     voters = len(members.voters)
-    if voters % 2 == 0:
-        remedy = (
-            "orchestr8 master add NAME ADDRESS  # or make one a non-voter: orchestr8 master demote "
-            f"{members.voters[-1]}"
-        )
+    if quorum and voters % 2 == 0:  # membership cannot change without a quorum
+        # Demoting a working voter while another one is down would cost fault tolerance, or the quorum.
+        spare = max(members.voters, key=lambda name: (_is_unreachable(name, raft, progress), name))
+        remedy = f"orchestr8 token create --role master  # to join one more; or: orchestr8 master demote {spare}"
         yield _cluster_problem(
             "EvenVoters", f"{voters} voting masters tolerate no more failures than {voters - 1}", remedy
         )
@@ -60,13 +61,14 @@ def no_quorum(raft: RaftStatus) -> Problem:
     me = raft.node_id
     if raft.replacement is not None:
         return _master_problem(me, "MasterReplaced", raft.replacement.cause(me), raft.replacement.remedy(me), FAILURE)
-    remedy = (
-        "start the missing masters (systemctl start orchestr8-master); if they are permanently lost, run on "
-        f"{recovery_host(me, raft.longer_log)}: {RECOVER_COMMAND}"
-    )
+    remedy = f"power on the missing masters and {_CHECK_SERVICE}; {recovery_advice(raft)}"
     return _cluster_problem(
         "NoQuorum", "no quorum: the cluster is read-only and the data shown may be stale", remedy, FAILURE
     )
+
+
+def recovery_advice(raft: RaftStatus) -> str:
+    return f"if they are permanently lost, run on {recovery_host(raft.node_id, raft.longer_log)}: {RECOVER_COMMAND}"
 
 
 def store_problems(raft: RaftStatus) -> Iterator[Problem]:
@@ -104,7 +106,7 @@ def disk_problems(raft: RaftStatus) -> Iterator[Problem]:
         free, wanted = stats.disk_free_bytes // limits.MIB, wanted_bytes // limits.MIB
         cause = f"the disk of the state directory has only {free} MiB free ({wanted} MiB recommended)"
         yield _master_problem(me, "LowOnSpace", cause, _FREE_SPACE, on_host=True)
-    if slow := slow_disk(me, stats.sync_p99_seconds or 0.0):
+    if slow := slow_disk(me, stats.sync_p99_seconds or 0.0, stats.sync_min_seconds):
         yield slow
 
 
@@ -152,11 +154,9 @@ def _is_unreachable(name: str, raft: RaftStatus, progress: Replication) -> bool:
 
 def _unreachable_voter(name: str, members: Members) -> Problem:
     cause = f"master {name} ({members.members[name].address}) is unreachable"
-    remedy = (
-        f"systemctl start orchestr8-master  # if it is permanently lost: orchestr8 master remove {name}, then "
-        "orchestr8 master add NAME ADDRESS"
+    return _master_problem(
+        name, "MasterAway", cause, f"make sure that {name} is powered on, and {_CHECK_SERVICE}", FAILURE
     )
-    return _master_problem(name, "MasterAway", cause, remedy, FAILURE, on_host=True)
 
 
 def _learner_problem(name: str, members: Members, raft: RaftStatus, progress: Replication) -> Problem | None:
@@ -165,10 +165,8 @@ def _learner_problem(name: str, members: Members, raft: RaftStatus, progress: Re
         remedy = f"orchestr8 token create --role master  # to join its host; to cancel: orchestr8 master remove {name}"
         return _master_problem(name, "MasterNotJoined", f"master {name} was added but has not joined yet", remedy)
     if _is_unreachable(name, raft, progress):
-        remedy = f"systemctl start orchestr8-master  # or: orchestr8 master remove {name}"
-        return _master_problem(
-            name, "MasterAway", f"master {name} is a learner and is unreachable", remedy, on_host=True
-        )
+        remedy = f"make sure that {name} is powered on, and {_CHECK_SERVICE}"
+        return _master_problem(name, "MasterAway", f"master {name} is a learner and is unreachable", remedy)
     lag = progress[name].lag_entries if progress is not None and name in progress else 0
     if members.members[name].held or lag <= limits.MEMBER_LAG_ENTRIES:
         return None

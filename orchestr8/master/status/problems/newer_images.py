@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
+import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
@@ -18,7 +19,7 @@ from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
-_SET_IMAGE_KINDS = ("cronjob", "daemonset", "deployment", "pod", "replicaset", "statefulset")
+_SET_IMAGE_KINDS = ("cronjob", "daemonset", "deployment", "pod", "statefulset")
 
 
 def newer_images(view: View, now: dt.datetime) -> list[Problem]:
@@ -66,5 +67,6 @@ def _problem(hurts: str, container: str, image: str, newest: NewestImage) -> Pro
     subject = problem.subject
     if subject.kind not in _SET_IMAGE_KINDS:
         return problem
-    command = f"orchestr8 set image {subject.kind}/{subject.name} -n {subject.namespace} {container}={pinned}"
+    target = shlex.quote(f"{subject.kind}/{subject.name}")
+    command = f"orchestr8 set image {target} -n {subject.namespace} {container}={pinned}"
     return msgspec.structs.replace(problem, remedy=command)

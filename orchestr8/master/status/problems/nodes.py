@@ -14,9 +14,11 @@ from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
 from orchestr8.doctor.host_checks import podman_unresponsive
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.state.node_absence import is_silent
 from orchestr8.problems import FAILURE, WARNING, Problem, Severity, from_message
 from orchestr8.store.view import View
 
+_LOW_LIMIT_CAUSE = "too low for a node's pods"  # identifies LowLimit on a line that has no reason of its own
 _HARMLESS = ("LowLimit",)  # a node reports its most severe reason; this one alone does not stop pods
 
 
@@ -27,6 +29,8 @@ def node_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
         pods = Counter(pod.spec.node_name for pod in view.list(Pod) if not pod.has_finished)
         yield from (msgspec.structs.replace(_not_ready(node), pods=pods[node.metadata.name]) for node in unready)
     for node in nodes:
+        if is_silent(node):
+            continue
         yield from _slow_runtime(node)
         yield from _under_pressure(node)
         yield from _network_problems(node, encrypted)
@@ -44,9 +48,9 @@ def _not_ready(node: Node) -> Problem:
         reason="NodeNotReady",
         cause=f"node {name} is not ready: {why}",
         hurts=f"node {name}",
-        remedy="orchestr8 doctor  # checks that the worker is running and can reach the masters",
+        remedy="orchestr8 doctor" if is_reporting else f"if {name} is powered on, run there: orchestr8 doctor",
         severity=FAILURE,
-        hosts=(name,),
+        hosts=(name,) if is_reporting else (),
         since=since,
     )
 
@@ -97,7 +101,7 @@ def _condition_problems(node: Node, condition: NodeCondition, severity: Severity
             cause=cause,
             hurts=f"node {name}",
             remedy=remedy or f"orchestr8 describe node {name}",
-            severity=severity,
+            severity=WARNING if cause.endswith(_LOW_LIMIT_CAUSE) else severity,
             hosts=(name,) if remedy and condition.type == HOST_FITS_PODS else (),
             since=condition.last_transition_time,
         )

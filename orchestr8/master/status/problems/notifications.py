@@ -26,6 +26,6 @@ def failing_channels(view: View, now: dt.datetime) -> Iterator[Problem]:
                 reason="NotificationsFail",
                 cause=f"notifications cannot be delivered to this channel: {failure.error}",
                 hurts=channel.hurts,
-                remedy=f"orchestr8 notify test {channel.typed}",
+                remedy=f"orchestr8 notify test {channel.typed}  # after fixing the receiver; alerts resume within 5 m",
                 since=failure.since,
             )

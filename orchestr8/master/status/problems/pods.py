@@ -14,7 +14,7 @@ import msgspec
 from orchestr8.api.core.events import Event
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
-from orchestr8.errors import says_disk_is_full
+from orchestr8.master.status.problems.pod_remedies import manifest_remedy, memory_remedy, pod_arguments, startup_remedy
 from orchestr8.problems import FAILURE, LogSource, Problem
 
 NODE_NOT_READY = "NodeNotReady"
@@ -23,7 +23,7 @@ _SETTLED_SECONDS = 60  # a container that has run this long is no longer conside
 _MOUNT_FAILED = re.compile(r'MountVolume.SetUp failed(?: for (volume "[^"]*") )?:')
 _SLOW_SECONDS = 60  # a pod that takes longer to start, without reporting progress, is a problem
 _LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
-_UNREACHABLE = ("connection refused", "no such host", "timeout", "unreachable", "no route to host", "sent nothing for")
+
 
 # waiting reason -> (description, whether the problem is permanent)
 _WAITING = {
@@ -38,16 +38,16 @@ _WAITING = {
 }
 
 
-def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime) -> Problem | None:
-    """Return the pod's problem, given the ``events`` about this pod.
+def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime, workload: str = "") -> Problem | None:
+    """Return the pod's problem, given the ``events`` about this pod and the ``workload`` that owns it, if any.
 
     Return None if the pod is ready, has succeeded, is terminating, or is starting normally.
     """
-    status = pod.status
+    status, workload = pod.status, workload or f"pod {pod.metadata.namespace}/{pod.metadata.name}"
     if status.phase == "Succeeded" or pod.metadata.deletion_timestamp is not None:
         return None
     if status.phase == "Failed":
-        return _failed_pod_problem(pod)
+        return _failed_pod_problem(pod, workload)
     if not pod.spec.node_name:
         return _scheduling_problem(pod)
     ready = find_condition(pod, "Ready")
@@ -55,11 +55,11 @@ def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime) -> Problem |
         remedy = f"orchestr8 describe node {pod.spec.node_name}"
         cause = f"its node {pod.spec.node_name} is not responding"
         return msgspec.structs.replace(_new_problem(pod, NODE_NOT_READY, cause, remedy), severity=FAILURE)
-    problem = next(filter(None, (_container_problem(pod, each, now) for each in _containers(pod))), None)
+    problem = next(filter(None, (_container_problem(pod, workload, each, now) for each in _containers(pod))), None)
     if problem is not None:
         return problem
     if status.phase != "Running":
-        return _setup_problem(pod, events, now)
+        return _setup_problem(pod, workload, events, now)
     return _readiness_problem(pod, events) if ready is not None and ready.status != "True" else None
 
 
@@ -69,25 +69,25 @@ def _scheduling_problem(pod: Pod) -> Problem | None:
         return None
     cause = f"cannot be scheduled: {(scheduled.message or '').rstrip('.')}"
     return _new_problem(
-        pod, "Unschedulable", cause, f"orchestr8 why {_pod_arguments(pod)}", since=scheduled.last_transition_time
+        pod, "Unschedulable", cause, f"orchestr8 why {pod_arguments(pod)}", since=scheduled.last_transition_time
     )
 
 
-def _failed_pod_problem(pod: Pod) -> Problem:
+def _failed_pod_problem(pod: Pod, workload: str) -> Problem:
     status = pod.status
     if status.reason or status.message:
         cause = f"the pod failed: {status.message or status.reason}"
         return _new_problem(
-            pod, status.reason or "Failed", cause, f"orchestr8 describe pod {_pod_arguments(pod)}", lasting=True
+            pod, status.reason or "Failed", cause, f"orchestr8 describe pod {pod_arguments(pod)}", lasting=True
         )
     for container in _containers(pod):
         terminated = container.state.terminated if container.state is not None else None
         if terminated is not None and terminated.exit_code != 0:
-            return _exit_problem(pod, container, terminated, "Failed", lasting=True)
-    return _new_problem(pod, "Failed", "the pod failed", f"orchestr8 describe pod {_pod_arguments(pod)}", lasting=True)
+            return _exit_problem(pod, workload, container, terminated, "Failed", lasting=True)
+    return _new_problem(pod, "Failed", "the pod failed", f"orchestr8 describe pod {pod_arguments(pod)}", lasting=True)
 
 
-def _container_problem(pod: Pod, container: ContainerStatus, now: dt.datetime) -> Problem | None:
+def _container_problem(pod: Pod, workload: str, container: ContainerStatus, now: dt.datetime) -> Problem | None:
     state = container.state
     last = container.last_state.terminated if container.last_state is not None else None
     if state is None:
@@ -95,33 +95,44 @@ def _container_problem(pod: Pod, container: ContainerStatus, now: dt.datetime) -
     if state.waiting is not None:
         reason, message = state.waiting.reason or "", state.waiting.message or ""
         if reason == _CRASH_LOOP and last is not None:
-            return _exit_problem(pod, container, last, reason, lasting=last.reason == "StartError")
+            return _exit_problem(pod, workload, container, last, reason, lasting=last.reason == "StartError")
         if reason not in _WAITING:
             return None
         description, lasting = _WAITING[reason]
         cause = f"container {container.name}: {description}" + (f": {message}" if message else "")
-        return _new_problem(pod, reason, cause, _suggest_remedy(pod, reason, message), lasting=lasting)
+        return _new_problem(
+            pod, reason, cause, startup_remedy(pod, workload, container.name, reason, message), lasting=lasting
+        )
     if state.running is not None and last is not None and last.exit_code != 0 and container.restart_count > 1:
         started = state.running.started_at
         if started is not None and (now - started).total_seconds() < _SETTLED_SECONDS:
-            return _exit_problem(pod, container, last, _CRASH_LOOP)
+            return _exit_problem(pod, workload, container, last, _CRASH_LOOP)
     if state.terminated is not None and state.terminated.exit_code != 0:
-        return _exit_problem(pod, container, state.terminated, state.terminated.reason or "Error")
+        return _exit_problem(pod, workload, container, state.terminated, state.terminated.reason or "Error")
     return None
 
 
 def _exit_problem(
-    pod: Pod, status: ContainerStatus, terminated: ContainerStateTerminated, reason: str, *, lasting: bool = False
+    pod: Pod,
+    workload: str,
+    status: ContainerStatus,
+    terminated: ContainerStateTerminated,
+    reason: str,
+    *,
+    lasting: bool = False,
 ) -> Problem:
     container = status.name
-    log = LogSource(pod.metadata.name, container, previous=reason == _CRASH_LOOP)
-    logs = f"orchestr8 logs {_pod_arguments(pod, container)}" + (" --previous" if reason == _CRASH_LOOP else "")
+    # Until the next run starts, the crashed run is still the current one. The first run has no previous one at all.
+    is_running = status.state is not None and status.state.running is not None
+    log = LogSource(pod.metadata.name, container, previous=is_running)
+    previous = " --previous" if reason == _CRASH_LOOP and status.restart_count else ""
+    logs = f"orchestr8 logs {pod_arguments(pod, container)}{previous}"
     if terminated.reason == "StartError":
         message = terminated.message or "the runtime gave no reason"
-        remedy = "fix the command or image and apply the manifest again"
+        remedy = manifest_remedy(workload, "fix the command or image")
         return _new_problem(pod, reason, f"container {container} failed to start: {message}", remedy, lasting=lasting)
     if terminated.reason == "OOMKilled":
-        cause, remedy = "exceeded its memory limit (OOMKilled)", f"raise resources.limits.memory, or see {logs}"
+        cause, remedy = "ran out of memory (OOMKilled)", memory_remedy(pod, workload, container)
         return _new_problem(pod, reason, f"container {container} {cause}", remedy, lasting=lasting, log=log)
     if reason == _CRASH_LOOP:
         restarts = f"{status.restart_count} restart{'' if status.restart_count == 1 else 's'}"
@@ -133,19 +144,21 @@ def _exit_problem(
     return _new_problem(pod, reason, cause, logs, lasting=lasting, log=log)
 
 
-def _setup_problem(pod: Pod, events: Sequence[Event], now: dt.datetime) -> Problem | None:
+def _setup_problem(pod: Pod, workload: str, events: Sequence[Event], now: dt.datetime) -> Problem | None:
     """Return the problem of a pod that is waiting for its volumes, network or images."""
     message = pod.status.message or ""
     if message:
         reason = next((each.reason for each in _newest_first(events) if each.message == message), None)
         cause = _MOUNT_FAILED.sub(lambda match: f"{match[1] or 'a volume'} cannot be mounted:", message)
-        return _new_problem(pod, reason or "ContainerCreating", cause, _suggest_remedy(pod, reason or "", message))
+        return _new_problem(
+            pod, reason or "ContainerCreating", cause, startup_remedy(pod, workload, "", reason or "", message)
+        )
     start_time = pod.status.start_time or pod.metadata.creation_timestamp
     if start_time is None or (now - start_time).total_seconds() < _SLOW_SECONDS or _is_pulling(pod):
         return None
     warning = next((each.message for each in _newest_first(events) if each.type == "Warning"), None)
     cause = f"the pod is still being set up on node {pod.spec.node_name}" + (f": {warning}" if warning else "")
-    return _new_problem(pod, "ContainerCreating", cause, f"orchestr8 describe pod {_pod_arguments(pod)}")
+    return _new_problem(pod, "ContainerCreating", cause, f"orchestr8 describe pod {pod_arguments(pod)}")
 
 
 def _readiness_problem(pod: Pod, events: Sequence[Event]) -> Problem | None:
@@ -156,28 +169,11 @@ def _readiness_problem(pod: Pod, events: Sequence[Event]) -> Problem | None:
         for event in _newest_first(events):
             if event.reason == "Unhealthy" and (event.involved_object.field_path or "").endswith(about):
                 cause = f"container {container.name} is not ready: {event.message}"
-                return _new_problem(pod, "Unhealthy", cause, f"orchestr8 logs {_pod_arguments(pod, container.name)}")
+                return _new_problem(pod, "Unhealthy", cause, f"orchestr8 logs {pod_arguments(pod, container.name)}")
     ready = find_condition(pod, "Ready")
     if ready is not None and ready.reason == "ReadinessGatesNotReady":
-        return _new_problem(pod, ready.reason, ready.message or "", f"orchestr8 describe pod {_pod_arguments(pod)}")
+        return _new_problem(pod, ready.reason, ready.message or "", f"orchestr8 describe pod {pod_arguments(pod)}")
     return None
-
-
-def _suggest_remedy(pod: Pod, reason: str, message: str) -> str:
-    lower = message.lower()
-    if says_disk_is_full(message):
-        return f"free up disk space on node {pod.spec.node_name}; the pod then starts automatically"
-    if reason in ("ErrImagePull", "ImagePullBackOff"):
-        if any(word in lower for word in ("unauthorized", "denied", "authentication")):
-            return "fix the image name, or give the pod a pull secret (spec.imagePullSecrets)"
-        if any(words in lower for words in _UNREACHABLE):
-            return f"make sure that node {pod.spec.node_name} can reach the registry, or run: orchestr8 image load FILE"
-        return "fix the image name and apply the manifest again, or run: orchestr8 image load FILE"
-    if reason == "ErrImageNeverPull":
-        return "orchestr8 image load FILE"
-    if reason == "InvalidImageName":
-        return "fix the image name and apply the manifest again"
-    return f"orchestr8 describe pod {_pod_arguments(pod)}"
 
 
 # -- helpers -----------------------------------------------------------------------------------------------------
@@ -199,14 +195,6 @@ def _new_problem(
     return Problem(
         reason=reason, cause=cause, hurts=hurts, remedy=remedy, since=since, pods=1, lasting=lasting, log=log
     )
-
-
-def _pod_arguments(pod: Pod, container: str = "") -> str:
-    """Return the command-line arguments that select the pod."""
-    several = len(pod.spec.containers) + len(pod.spec.init_containers) > 1
-    option = f" -c {container}" if container and several else ""
-    namespace = pod.metadata.namespace or "default"
-    return f"{pod.metadata.name}{option}" + (f" -n {namespace}" if namespace != "default" else "")
 
 
 def _containers(pod: Pod) -> Iterator[ContainerStatus]:

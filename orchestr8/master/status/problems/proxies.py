@@ -21,6 +21,7 @@ from orchestr8.master.ingress.gateway import addresses, hosts
 from orchestr8.master.ingress.gateway.survey import survey
 from orchestr8.master.ingress.proxy import pods, secret
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.state.node_absence import is_silent
 from orchestr8.pki.ca import certificate_from_pem
 from orchestr8.problems import CLUSTER, FAILURE, Problem
 from orchestr8.store.view import View
@@ -84,7 +85,7 @@ def denied_signals(proxy: Pod, verdict: Verdict | None) -> Problem | None:
         cause="the proxy is not allowed to signal old HAProxy processes, so each route change closes "
         "connections that stay open for another 30 s",
         hurts=f"node {proxy.spec.node_name}",
-        remedy=f"orchestr8 doctor  # fix the node's AppArmor profile, then: orchestr8 delete pod {pod}",
+        remedy=f"orchestr8 doctor --all  # fix the node's AppArmor profile, then: orchestr8 delete pod {pod}",
         since=_since(verdict),
         lasting=True,
     )
@@ -98,7 +99,7 @@ def nodes_without_haproxy(view: View, now: dt.datetime) -> Iterator[Problem]:
     chosen = (*controller.chosen_nodes(view), *addresses.chosen_nodes(view))
     proxies = pods.proxies(view, pods.node_proxies(cluster_settings.cluster_settings(view).spec.ingress))
     with_caddy = {pod.spec.node_name for pod in proxies if not pods.runs_haproxy(pod)}
-    for name in dict.fromkeys(node.metadata.name for node in chosen if not pods.has_haproxy(node)):
+    for name in dict.fromkeys(node.metadata.name for node in chosen if not (pods.has_haproxy(node) or is_silent(node))):
         effect = "the node serves no Ingresses or Gateways"
         if name in with_caddy:
             effect = "Caddy still serves the routes from before the upgrade, without later changes or access controls"

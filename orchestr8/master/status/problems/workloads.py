@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import datetime as dt
+import json
+import re
+import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -14,6 +17,7 @@ from orchestr8.api.meta import Object, controller_of
 from orchestr8.api.network import reservations
 from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.well_known import DEPLOYMENT_REVISION
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
@@ -26,6 +30,7 @@ from orchestr8.store.view import View
 _CLAIM_SECONDS = 30  # a claim may be created before its class, and provisioning takes time
 _REPORT_FAILED_JOB_FOR = dt.timedelta(days=1)
 _WAITS_FOR_ITS_POD = ("WaitForFirstConsumer", "WaitForPodScheduled")
+_EXCEEDED_QUOTA = re.compile(r"exceeded quota: ([a-z0-9][a-z0-9.-]*), requested: (\S+), used:")
 _LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 
 
@@ -43,10 +48,38 @@ def _stuck_rollouts(view: View) -> Iterator[Problem]:
                 reason=progressing.reason,
                 cause=f"the rollout is stuck: {counts}, {status.available_replicas or 0} are available",
                 hurts=_subject(deployment),
-                remedy=f"orchestr8 rollout undo {_object_arguments(deployment)}  # or fix the new pods",
+                remedy=_rollout_remedy(view, deployment),
                 since=progressing.last_transition_time,
                 lasting=True,
             )
+
+
+def _rollout_remedy(view: View, deployment: Deployment) -> str:
+    """Suggest a rollback only to a revision that is known to work, which need not be the previous one."""
+    arguments, current = _object_arguments(deployment), _revision_of(deployment)
+    owned = view.derived(frozenset({"ReplicaSet"}), _replica_sets_by_owner).get(deployment.metadata.uid, ())
+    earlier = [each for each in owned if 0 < _revision_of(each) < current]
+    working = [_revision_of(each) for each in earlier if each.status.available_replicas]
+    if not working:
+        choose = f"  # or choose an earlier revision: orchestr8 rollback {arguments}" if earlier else ""
+        return f"orchestr8 why {arguments}{choose}"
+    resume = f"orchestr8 rollout resume {arguments} && " if deployment.spec.paused else ""
+    return f"{resume}orchestr8 rollout undo {arguments} --to-revision {max(working)}  # or fix the new pods"
+
+
+def _replica_sets_by_owner(view: View) -> Mapping[str, list[ReplicaSet]]:
+    owned: dict[str, list[ReplicaSet]] = {}
+    for each in view.list(ReplicaSet):
+        if (owner := controller_of(each)) is not None:
+            owned.setdefault(owner.uid, []).append(each)
+    return owned
+
+
+def _revision_of(obj: Object) -> int:
+    try:
+        return int(obj.metadata.annotations.get(DEPLOYMENT_REVISION, ""))
+    except ValueError:
+        return 0
 
 
 def failed_jobs(view: View, now: dt.datetime) -> Iterator[Problem]:
@@ -56,13 +89,16 @@ def failed_jobs(view: View, now: dt.datetime) -> Iterator[Problem]:
         is_run = owner is not None and owner.kind == "CronJob"
         if is_run or now - (since or _LONG_AGO) < _REPORT_FAILED_JOB_FOR:
             namespace, why = job.metadata.namespace, failure.message or failure.reason
+            afterwards = (
+                "the next successful run clears this" if is_run else f"then: orchestr8 delete {_object_arguments(job)}"
+            )
             yield Problem(
                 reason="JobFailed",
                 cause=f"{'the last run' if is_run else 'the Job'} failed: {why}",
                 hurts=affected_object("CronJob", namespace, owner.name)
                 if owner is not None and is_run
                 else _subject(job),
-                remedy=f"orchestr8 logs {_object_arguments(job)} --deleted",
+                remedy=f"orchestr8 logs {_object_arguments(job)} --deleted  # {afterwards}",
                 since=since,
                 lasting=True,
             )
@@ -112,12 +148,23 @@ def _create_failure(workload: Object, why: str, since: dt.datetime | None) -> Pr
         reason="QuotaRefuses" if by_quota else "FailedCreate",
         cause=f"cannot create pods: {why}",
         hurts=affected_object(owner.kind, namespace, owner.name) if owner is not None else _subject(workload),
-        remedy=f"orchestr8 describe resourcequota -n {namespace}  # raise the quota, or request less"
-        if by_quota
-        else f"orchestr8 describe {_object_arguments(workload)}",
+        remedy=_quota_remedy(namespace, why) if by_quota else f"orchestr8 describe {_object_arguments(workload)}",
         since=since,
         lasting=True,
     )
+
+
+def _quota_remedy(namespace: str, why: str) -> str:
+    exceeded = _EXCEEDED_QUOTA.search(why)
+    if exceeded is None:
+        return "set the requests and limits that the quota requires, and apply the manifest again"
+    hard = {each.partition("=")[0]: "LIMIT" for each in exceeded[2].split(",")}
+    return f"{_patch_command(f'resourcequota/{exceeded[1]} -n {namespace}', hard=hard)}  # or request less"
+
+
+def _patch_command(arguments: str, **spec: Any) -> str:
+    patch = json.dumps({"spec": spec}, separators=(",", ":"))
+    return f"orchestr8 patch {arguments} --type merge -p {shlex.quote(patch)}"
 
 
 def pending_claims(view: View, now: dt.datetime) -> Iterator[Problem]:
@@ -159,11 +206,13 @@ def unserved_addresses(view: View, now: dt.datetime) -> Iterator[Problem]:
         cluster_settings.cluster_settings(view), view.list(Node), view.get(EndpointSlice, *reservations.API_SERVICE)
     )
     for service in view.list(Service):
-        for address in service.spec.external_ips:
-            if why := reserved.address_problem(address) or reserved.external_ip_problem(address):
-                cause = f"{_subject(service)} is not reachable at one of its externalIPs: {why}"
-                remedy = f"orchestr8 edit {_object_arguments(service)}"
-                yield Problem(reason="AddressNotServed", cause=cause, hurts=_subject(service), remedy=remedy)
+        faults = {
+            ip: reserved.address_problem(ip) or reserved.external_ip_problem(ip) for ip in service.spec.external_ips
+        }
+        if why := "; ".join(filter(None, faults.values())):
+            cause = f"{_subject(service)} is not reachable at one of its externalIPs: {why}"
+            remedy = _patch_command(_object_arguments(service), externalIPs=[ip for ip in faults if not faults[ip]])
+            yield Problem(reason="AddressNotServed", cause=cause, hurts=_subject(service), remedy=remedy)
 
 
 def _subject(obj: Object) -> str:

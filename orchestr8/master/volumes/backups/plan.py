@@ -94,7 +94,8 @@ def _due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
 def _next_verification_at(status: VolumeBackupStatus) -> dt.datetime | None:
     if status.last is None:
         return None
-    if status.verified is None:
+    # A new backup is the remedy for a failed trial restore, so it is tried without the backoff.
+    if status.verified is None or (status.verified.error and status.last.at > status.verified.at):
         return status.last.at
     return _retry_at(status.verified, *_VERIFY_RETRY) if status.verified.error else status.verified.at + _VERIFY_EVERY
 

@@ -37,6 +37,7 @@ def on_a_worker(monkeypatch):
     [
         ((), 0, "seen", "Found no problems."),
         ((SLOW,), 1, "WARN seen", "Found one warning."),
+        ((SLOW.as_outage(),), 1, "FAIL seen", "Found one failure."),
         ((SLOW, OFF), 11, "FAIL seen", "Found one failure and one warning."),
     ],
 )

@@ -31,7 +31,7 @@ async def test_why_hides_node_details_from_a_namespace_user(api):
     own = await api.request("GET", "/orchestr8/v1/why/default/p", **ANN)
     assert "0 of 1 nodes fit" in own["text"] and "didn't match Pod's node affinity/selector" in own["text"]
     assert "vault-1" not in json.dumps(own) and "classified" not in json.dumps(own)
-    asked = ("default/none", "other/none", "default", "default/p/more")
+    asked = ("default/none", "other/none", "default", "default/p/more/parts")
     assert [(await api.call("GET", f"/orchestr8/v1/why/{each}", **ANN)).status for each in asked] == [
         404,
         403,

@@ -142,7 +142,7 @@ async def test_channel_is_reported_after_five_failures_and_later_catches_up(auto
         assert failing.text() == (
             "secret default/own: notifications cannot be delivered to this channel:"
             " the server responded with status 500."
-            " Next: orchestr8 notify test own -n default"
+            " Next: orchestr8 notify test own -n default  # after fixing the receiver; alerts resume within 5 m"
         )
         assert [each["state"] for each in (await leader.api.request("GET", PATH))["channels"]] == ["Working", "Failing"]
         leader.outside.refused.clear()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import re
 from dataclasses import replace
 
 import msgspec
@@ -59,7 +60,7 @@ def test_readiness_requires_a_quorum_and_the_initial_namespaces() -> None:
 def test_status_without_quorum_suggests_a_fix() -> None:
     answer = cluster_status(replace(LEADER, connected=()), MEMBERS, None, holding())
     assert (answer["quorum"], answer["leader"]) == (False, None)
-    assert "start the missing masters" in answer["warnings"][0]
+    assert "power on the missing masters" in answer["warnings"][0]
 
 
 def test_nodes_and_pods_are_counted_and_a_silent_node_is_named() -> None:
@@ -68,8 +69,7 @@ def test_nodes_and_pods_are_counted_and_a_silent_node_is_named() -> None:
     assert [each["ready"] for each in answer["nodes"]] == [True, False]
     assert answer["pods"] == {"Pending": 1}
     assert answer["warnings"] == [
-        "node w2 is not ready: its worker is not responding. Next, on w2: orchestr8 doctor  # checks that the worker"
-        " is running and can reach the masters"
+        "node w2 is not ready: its worker is not responding. Next: if w2 is powered on, run there: orchestr8 doctor"
     ]
     assert one_line(LEADER, view) == "leading, term 7, 1/2 nodes ready"
 
@@ -129,7 +129,7 @@ def test_master_versions_are_shown_when_known() -> None:
         (
             MEMBERS,
             {**ALL_THERE, "m3": FollowerProgress(5, False, 60.0)},
-            "orchestr8 master remove m3, then orchestr8 master add",
+            "make sure that m3 is powered on",
         ),
         (founding_members({"m1": "a:1", "m2": "b:1"}), ALL_THERE, "2 voting masters tolerate no more failures than 1"),
         (
@@ -153,7 +153,7 @@ def test_master_versions_are_shown_when_known() -> None:
 def test_master_warnings_include_the_command_that_fixes_them(members, progress, warning) -> None:
     raft = replace(LEADER, members=members.addresses, voters=members.voters, connected=("m2", "m3", "m4"))
     (message,) = master_list(raft, members, progress)["warnings"]
-    assert warning in message and ("orchestr8 master" in message)
+    assert warning in message and (re.search("orchestr8 master|systemctl status", message))
 
 
 def test_held_learner_causes_no_warning() -> None:

@@ -10,7 +10,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from orchestr8.api.meta import Object
-from orchestr8.doctor.host_checks import no_forwarding
+from orchestr8.doctor.host_checks import no_forwarding, slow_disk
 from orchestr8.master.apiserver.metrics_endpoint import write_problems
 from orchestr8.master.ingress.proxy import secret
 from orchestr8.master.status.problems.listing import state_problems
@@ -52,7 +52,7 @@ REFUSED = event("StatefulSet", "FailedCreate", f"Error creating: {QUOTA}")
         (
             [made("Deployment", spec={"replicas": 3}, status=STUCK)],
             "deployment shop/web: the rollout is stuck: 1 of 3 pods are updated, 2 are available, for 5 m."
-            " Next: orchestr8 rollout undo deployment/web -n shop",
+            " Next: orchestr8 why deployment/web -n shop",
         ),
         (
             [
@@ -63,7 +63,7 @@ REFUSED = event("StatefulSet", "FailedCreate", f"Error creating: {QUOTA}")
                     status={"conditions": [condition("ReplicaFailure", "True", message=QUOTA)]},
                 )
             ],
-            f"deployment shop/web: cannot create pods: {QUOTA}, for 5 m. Next: orchestr8 describe resourcequota",
+            f"deployment shop/web: cannot create pods: {QUOTA}, for 5 m. Next: orchestr8 patch resourcequota",
         ),
         (
             [made("StatefulSet", spec={"replicas": 3}, status={"replicas": 2}), REFUSED],
@@ -182,3 +182,27 @@ def test_metrics_count_all_problems_and_label_a_limited_number() -> None:
     named, counts = text_string_to_metric_families(series.text().decode())
     assert {each.labels["severity"]: each.value for each in counts.samples} == {"failure": 1, "warning": len(many)}
     assert [each.labels["hurts"] for each in named.samples] == ["node w1", *(e.hurts for e in many[:-5]), "cluster"]
+
+
+def test_conditions_of_a_silent_node_get_no_advice() -> None:
+    (line,) = lines(node(condition("Ready", "Unknown"), condition("DiskPressure", "True")))
+    assert line.startswith("node w1 is not ready")
+
+
+def test_doctor_does_not_lower_the_severity_that_status_reports() -> None:
+    failure, warning = slow_disk("m1", 0.4, 0.3), slow_disk("m1", 0.2)
+    assert failure.severity == FAILURE and merged([warning], [failure]) == [failure]
+
+
+@pytest.mark.parametrize(
+    ("cause", "summary", "details"),
+    [
+        ("the Job failed: too many tries", "the Job failed: too many tries", ""),
+        (f"container web: failed to pull the image: {'x' * 80}", "container web: failed to pull the image", "x" * 80),
+        ("it failed\nTraceback", "it failed", "Traceback"),
+        ("x" * 80, "x" * 73 + "...", "x" * 80),
+    ],
+)
+def test_summary_is_one_short_line_and_details_have_the_rest(cause: str, summary: str, details: str) -> None:
+    problem = Problem(reason="Odd", cause=cause, hurts="cluster", remedy="wait")
+    assert (problem.summary, problem.details) == (summary, details)

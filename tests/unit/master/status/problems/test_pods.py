@@ -76,7 +76,7 @@ JUST_RUNNING = ContainerState(running=ContainerStateRunning(started_at=NOON))
         (
             placed(waiting("CreateContainerConfigError", 'secret "a" not found')),
             'missing object: secret "a" not',
-            "describe",
+            "orchestr8 create secret generic a -n default",
         ),
         (
             placed(waiting("CrashLoopBackOff", last_state=ended(128, "StartError", CRUN))),
@@ -86,12 +86,12 @@ JUST_RUNNING = ContainerState(running=ContainerStateRunning(started_at=NOON))
         (
             placed(waiting("CrashLoopBackOff", last_state=ended(3), restart_count=1)),
             "container web keeps crashing (exit code 3, 1 restart)",
-            "orchestr8 logs web --previous",
+            "orchestr8 logs web -n default --previous",
         ),
         (
             placed(waiting("CrashLoopBackOff", last_state=ended(137, "OOMKilled"))),
-            "exceeded its memory limit",
-            "raise resources.limits.memory",
+            "ran out of memory",
+            "set resources.requests.memory",
         ),
         (
             placed(

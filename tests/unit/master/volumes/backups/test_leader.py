@@ -30,6 +30,8 @@ from orchestr8.master.state.volume_backups import BackupHealth, backup_health
 from orchestr8.master.volumes.backups import leader
 from orchestr8.master.volumes.backups.route import answer_backups
 from tests.support.apiserver.local_api import Api
+from tests.support.problems.advice import fixes
+from tests.support.problems.operator import Operator
 from tests.support.volumes import objects
 
 MINUTE, HOUR, DAY = 60, 3_600, 86_400
@@ -277,3 +279,23 @@ async def test_node_without_restic_is_reported(world: World, autojump_clock: Moc
     world.add("data")
     assert await world.lead(2 * MINUTE) == []
     assert "node w1 is too old or has no usable restic" in world.health().error
+
+
+@fixes("VolumeBackupMissing", "VolumeBackupOld", "VolumeBackupFailed", "VolumeVerificationFailed")
+async def test_advice_fixes_each_backup_problem(world, autojump_clock, inline_threads, tmp_path, monkeypatch):
+    operator = Operator.of_api(world.deps, tmp_path, monkeypatch)
+    world.add("data")
+    for reason in ("VolumeBackupMissing", "VolumeBackupOld"):
+        await trio.sleep(2 * DAY)
+        await operator.fix(reason)
+
+    world.failing = {"backup.create"}
+    await world.ask("POST", "data")
+    world.failing = {"backup.verify"}
+    await operator.fix("VolumeBackupFailed")
+
+    await world.lead(3 * MINUTE)
+    world.failing = set()
+    await operator.follow(await operator.problem("VolumeVerificationFailed"))
+    await world.lead(3 * MINUTE)
+    assert await operator.problems() == []

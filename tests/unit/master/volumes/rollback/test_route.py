@@ -20,6 +20,8 @@ from orchestr8.master.volumes.rollback import route
 from orchestr8.master.volumes.rollback.automatic import snapshot_before_update
 from tests.support.apiserver.read_access import ANN, RBAC
 from tests.support.history.cluster import MERGE, deployment
+from tests.support.problems.advice import fixes
+from tests.support.problems.operator import Operator
 from tests.support.volumes import objects
 
 APPS = "/apis/apps/v1/namespaces/default"
@@ -46,6 +48,8 @@ class FakeNode:
                 raise self.faults.pop((method, volume))
             if method == "snapshot.list":
                 return {"snapshots": [info for info, _ in self.snapshots[volume].values()]}
+            if method == "snapshot.changes":
+                return {"added": 0, "modified": 1, "deleted": 0, "complete": True, "examples": []}
             if method == "snapshot.create":
                 info = {**params, "createdAt": "2026-01-01T00:00:00Z"}
                 self.snapshots[volume][params["id"]] = info, self.data[volume]
@@ -218,3 +222,18 @@ async def test_rollback_needs_both_permissions_and_the_confirmed_plan(live, node
     assert node.data["a"] == "migrated"
     await live.call("POST", path, {"revision": 0, "token": token}, **ANN)
     assert node.data["a"] == "old"
+
+
+@fixes("VolumeRollbackUnfinished")
+async def test_advice_finishes_an_interrupted_rollback(
+    live, node, autojump_clock, inline_threads, tmp_path, monkeypatch
+):
+    workload = await migrate(live, node)
+    node.faults["snapshot.roll_back", "b"] = None
+    await roll_back(live, workload)
+    node.faults.clear()
+    operator = Operator.of_api(live.deps, tmp_path, monkeypatch)
+    problem = await operator.problem("VolumeRollbackUnfinished")
+    await operator.follow(problem, **{"--with-data": "--with-data --yes"})
+    await operator.until_healthy()
+    assert node.data == {"a": "old", "b": "old"}

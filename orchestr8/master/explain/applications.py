@@ -1,0 +1,167 @@
+"""Explain the state of a workload, Service or Ingress by following it to its pods. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterable, Sequence
+from itertools import islice
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.machinery.conditions import has_condition
+from orchestr8.api.meta import Object
+from orchestr8.api.network.dns_service import DNS_SERVICE
+from orchestr8.api.network.ingress import Ingress
+from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.daemon_set import DaemonSet
+from orchestr8.api.workloads.jobs import CronJob, Job
+from orchestr8.master.status.problems.cluster import workload_problems
+from orchestr8.master.status.problems.owners import owner_chain
+from orchestr8.problems import Problem, affected_object, by_id, problem_json, worst_first
+from orchestr8.store.view import View
+
+KINDS = (
+    *("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController", "Job", "CronJob"),
+    *("Service", "Ingress"),
+)
+_MAX_SERVICES = 20  # per Ingress; each takes a pass over the namespace's pods
+_MAX_PROBLEMS = 10
+
+
+class _Findings(msgspec.Struct):
+    """The lines that describe an object, and the pods and ``subjects`` whose problems affect it."""
+
+    lines: list[str] = []
+    subjects: set[str] = set()
+    pods: dict[str, Pod] = {}
+
+
+def explain_application(view: View, obj: Object, known: Iterable[Problem], now: dt.datetime) -> dict[str, Any]:
+    """Return the response of `orchestr8 why KIND/NAME`. ``known`` has the listed problems that the caller may see."""
+    found = _Findings(subjects={_subject(obj)})
+    if isinstance(obj, Ingress):
+        _inspect_ingress(view, obj, found)
+    elif isinstance(obj, Service):
+        _inspect_service(view, obj, found)
+    else:
+        _inspect_workload(view, obj, found)
+    # Pod problems are computed afresh, because the cluster's list omits those that have only just started.
+    listed = (each for each in known if each.hurts in found.subjects and not each.pods)
+    problems = worst_first([*workload_problems(view, found.pods.values(), now), *map(_without_referral, listed)])
+    if len(problems) > _MAX_PROBLEMS:
+        found.lines.append(f"Showing {_MAX_PROBLEMS} of {len(problems)} problems.")
+    shown, state = by_id(problems[:_MAX_PROBLEMS]), "\n".join(found.lines)
+    return {
+        "text": "\n".join((state, *(f"{each.severity}: {each.text(now)}" for each in shown.values()))),
+        "state": state,
+        "problems": [problem_json(id_, each) for id_, each in shown.items()],
+    }
+
+
+def _without_referral(problem: Problem) -> Problem:
+    """Replace the advice to run `why`, which the reader has just done."""
+    if not problem.remedy.startswith("orchestr8 why "):
+        return problem
+    alternative = problem.remedy.partition("  # ")[2]
+    return msgspec.structs.replace(problem, remedy=", ".join(filter(None, ("fix the new pods", alternative))))
+
+
+def _inspect_workload(view: View, workload: Any, found: _Findings) -> None:
+    name, namespace = f"{workload.kind} {workload.metadata.name}", workload.metadata.namespace
+    if isinstance(workload, CronJob):
+        runs = [job for job in view.list(Job, namespace) if _subject(workload) in owner_chain(view, job)]
+        state = "is suspended" if workload.spec.suspend else f"has the schedule {workload.spec.schedule}"
+        found.lines.append(f"{name} {state}{'' if runs else ', and has no recent runs'}.")
+        if runs:
+            _inspect_workload(view, max(runs, key=lambda job: str(job.metadata.creation_timestamp)), found)
+        return
+    subject = _subject(workload)
+    pods = [pod for pod in view.list(Pod, namespace) if subject in owner_chain(view, pod)]
+    if isinstance(workload, Job):
+        found.lines.append(f"{name} {_describe_job(workload)}.")
+        pods = [] if has_condition(workload, "Complete") else pods
+    else:
+        pods = list(filter(_is_active, pods))
+        wanted = workload.status.desired_number_scheduled if isinstance(workload, DaemonSet) else workload.spec.replicas
+        state = f"has {sum(pod.is_ready for pod in pods)} of {wanted} pods ready"
+        if not wanted:
+            state = "matches no node" if isinstance(workload, DaemonSet) else "is scaled to 0 replicas"
+        paused = ", and its rollout is paused" if getattr(workload.spec, "paused", False) else ""
+        found.lines.append(f"{name} {state}{paused}.")
+    found.subjects.update(owner_chain(view, workload)[: 2 if workload.kind == "ReplicaSet" else 1])
+    found.pods.update((pod.metadata.name, pod) for pod in pods)
+
+
+def _describe_job(job: Job) -> str:
+    if has_condition(job, "Complete"):
+        return "has completed"
+    if has_condition(job, "Failed"):
+        return "has failed"
+    return "is suspended" if job.spec.suspend else f"is running ({job.status.active or 0} active)"
+
+
+def _inspect_service(view: View, service: Service, found: _Findings) -> None:
+    name, namespace, selector = service.metadata.name, service.metadata.namespace, service.spec.selector
+    found.subjects.add(_subject(service))
+    if service.spec.type == "ExternalName":
+        found.lines.append(f"Service {name} is a DNS alias of {service.spec.external_name}.")
+    elif selector:
+        pods = [pod for pod in view.list(Pod, namespace) if selector.items() <= pod.metadata.labels.items()]
+        found.lines += _describe_selection(service, pods := list(filter(_is_active, pods)))
+        found.pods.update((pod.metadata.name, pod) for pod in pods)
+    elif (namespace, name) == DNS_SERVICE:
+        found.lines.append(f"Service {name} needs no pods, because each node answers DNS queries itself.")
+    else:
+        slices = (
+            each for each in view.list(EndpointSlice, namespace) if each.metadata.labels.get(SERVICE_NAME) == name
+        )
+        has_endpoints = any(each.conditions.ready is not False for part in slices for each in part.endpoints)
+        state = "uses the addresses in its EndpointSlices" if has_endpoints else "no ready endpoints: set spec.selector"
+        found.lines.append(f"Service {name} has no selector and {state}.")
+
+
+def _describe_selection(service: Service, pods: Sequence[Pod]) -> list[str]:
+    name = f"Service {service.metadata.name}"
+    if not pods:
+        labels = ",".join(f"{key}={value}" for key, value in service.spec.selector.items())
+        return [
+            f"{name} has no pods: none has the labels {labels}.",
+            f"next:  orchestr8 get pods -n {service.metadata.namespace} --show-labels",
+        ]
+    containers = (each for pod in pods for each in (*pod.spec.containers, *pod.spec.init_containers))
+    port_names = {port.name for each in containers for port in each.ports}
+    return [
+        f"{name} has {sum(pod.is_ready for pod in pods)} of {len(pods)} pods ready.",
+        *(
+            f"Port {port.port} has no endpoints: no pod has a port named {port.target_port}. Fix its targetPort."
+            for port in service.spec.ports
+            if isinstance(port.target_port, str) and port.target_port not in port_names
+        ),
+    ]
+
+
+def _inspect_ingress(view: View, ingress: Ingress, found: _Findings) -> None:
+    spec, namespace, balancer = ingress.spec, ingress.metadata.namespace, ingress.status.load_balancer
+    addresses = ", ".join(each.ip or each.hostname or "" for each in (balancer.ingress if balancer else ()))
+    state = f"is served at {addresses}" if addresses else "has no address, because no ingress proxy serves it"
+    found.lines.append(f"Ingress {ingress.metadata.name} {state}.")
+    found.subjects.update(affected_object("Secret", namespace, each.secret_name or "") for each in spec.tls)
+    backends = (spec.default_backend, *(path.backend for rule in spec.rules if rule.http for path in rule.http.paths))
+    names = dict.fromkeys(each.service.name for each in backends if each is not None and each.service is not None)
+    for name in islice(names, _MAX_SERVICES):
+        if (service := view.get(Service, namespace, name)) is None:
+            found.lines.append(f"Service {name} does not exist: create it, or fix the backend of the Ingress.")
+        else:
+            _inspect_service(view, service, found)
+    if len(names) > _MAX_SERVICES:
+        found.lines.append(f"Only the first {_MAX_SERVICES} of its {len(names)} Services were checked.")
+
+
+def _is_active(pod: Pod) -> bool:
+    return not pod.has_finished and pod.metadata.deletion_timestamp is None
+
+
+def _subject(obj: Object) -> str:
+    return affected_object(obj.kind, obj.metadata.namespace, obj.metadata.name)

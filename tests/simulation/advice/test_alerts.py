@@ -1,0 +1,69 @@
+"""Tests of the log lines in alerts, and of the advice for a broken channel."""
+
+from __future__ import annotations
+
+import json
+
+import trio
+
+from orchestr8.master.notifications.channels import SECRET_TYPE
+from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX
+from tests.support.problems.advice import CRASH, fixes, workload
+
+
+class Receivers(dict):
+    """The first message to each URL path."""
+
+    def install(self, world):
+        world.deliver = self.deliver
+
+    async def deliver(self, settings, message, guard):
+        self.setdefault(settings.address.path.strip("/"), message.body.decode())
+        return ""
+
+
+async def test_logs_reach_only_the_channels_of_users_who_may_read_them(operating, autojump_clock):
+    async with operating(prepare=(received := Receivers()).install) as operator:
+        run = operator.run
+        await run("create role secrets --verb=* --resource=secrets")
+        await run("create role logs --verb=get --resource=pods/log")
+        await run("create rolebinding secrets --role=secrets --user=reader --user=other --user=former")
+        for user in ("reader", "former"):
+            await run(f"create rolebinding {user} --role=logs --user={user}")
+        await run("notify add admin https://chat.test/admin")
+        owners = {"reader": "reader", "other": "other", "former": "former", "edited": "reader", "off": "reader"}
+        for name, user in owners.items():
+            await run(f"notify add {name} https://chat.test/{name} -n default --as {user} --failures-only")
+        for name in ("applied", "adopted"):
+            await run(f"create secret generic {name} --type={SECRET_TYPE} --from-literal=url=https://chat.test/{name}")
+        await run("delete rolebinding former")
+        await run("""patch secret edited --as other -p '{"stringData":{"url":"https://elsewhere.test/edited"}}'""")
+        await run("notify logs off -n default --off")
+        await run("notify logs adopted -n default --as reader")
+        assert "pods/log" in (await operator.attempt("notify logs other -n default --as other")).stderr
+
+        await operator.apply(workload(command=CRASH))
+        await operator.until(lambda _: len(received) == 8)
+        assert {name for name, body in received.items() if "SMTP_HOST" in body} == {"admin", "reader", "adopted"}
+        alert = json.loads(received["reader"])
+        assert alert["opened"][0]["logLines"] == ["starting", "SMTP_HOST is not set"]
+        assert "failure: deployment default/web" in alert["text"] and "\n| SMTP_HOST is not set\n```" in alert["text"]
+
+        await run("delete secrets --all")
+        await trio.sleep(20)
+        assert (await run("get configmaps -n kube-system")).count(CHANNEL_OWNER_PREFIX) == 1
+
+
+async def test_only_administrators_can_write_the_owner_of_a_channel(operating, autojump_clock):
+    async with operating(workers=0) as operator:
+        await operator.run("create role maps --verb=* --resource=configmaps -n kube-system")
+        await operator.run("create rolebinding maps --role=maps --user=ann -n kube-system")
+        result = await operator.attempt(f"create configmap {CHANNEL_OWNER_PREFIX}a -n kube-system --as ann")
+        assert "only administrators" in result.stderr
+
+
+@fixes("ChannelUnusable")
+async def test_misconfigured_channel(operating, autojump_clock):
+    async with operating(workers=0, prepare=Receivers().install) as operator:
+        await operator.run(f"create secret generic chat --type={SECRET_TYPE} --from-literal=url=nonsense")
+        await operator.fix("ChannelUnusable")
