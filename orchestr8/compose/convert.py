@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from orchestr8.api.well_known import HOSTNAME_LABEL
-from orchestr8.client.manifests import ManifestError
 from orchestr8.compose import container, keys, shapes, workloads
 from orchestr8.compose.cluster_inputs import ClusterInputs, completed_workload, with_image_volumes
 from orchestr8.compose.networking import Networking
@@ -15,6 +14,7 @@ from orchestr8.compose.pods import PodGroup, pod_groups
 from orchestr8.compose.project import Project
 from orchestr8.compose.storage import BindSources, Storage, claim_name, external_name
 from orchestr8.compose.templates import pod_template
+from orchestr8.manifests.manifest_text import ManifestError
 
 BIND_NODE = "compose.orchestr8.io/bind-node"  # on a workload with bind mounts: their node, or NO_NODE
 NO_NODE = "none"

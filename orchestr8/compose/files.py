@@ -14,11 +14,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from orchestr8.client.manifests import FILE_BYTES, ManifestError
 from orchestr8.compose import keys, shapes, yaml_file
 from orchestr8.compose.shapes import KeyProblem
 from orchestr8.compose.variables import interpolate, parse_env_file
 from orchestr8.compose.yaml_file import Document
+from orchestr8.manifests.manifest_text import FILE_BYTES, ManifestError
 from orchestr8.manifests.yaml_values import YamlError
 from orchestr8.util import text_files
 
@@ -26,7 +26,7 @@ Model = dict[str, Any]
 VARIABLES = "x-variables"  # on a service, secret or config: the variables of the project that defines it
 IS_RELATIVE = "x-is-relative"  # on a bind mount: the source was relative to the project or the home directory
 STANDARD_INPUT = Path("-")
-_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+COMPOSE_FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDES = tuple(f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml"))
 _PROJECT_NAME = re.compile(r"[a-z0-9][a-z0-9_-]*")
 _MAX_NESTING = 32
@@ -88,15 +88,22 @@ class ProjectFiles:
         self._require_files()
         return self._project(self._paths, self.scope, ())
 
+    def exists(self, path: Path) -> bool:
+        return path.exists() and not path.is_dir()
+
+    def read_text(self, path: Path) -> str:
+        return _read_text(path)
+
     def env_file(self, path: Path, variables: Mapping[str, str], *, raw: bool = False) -> dict[str, str]:
         try:
-            return parse_env_file(_read_text(path), variables, self.unset, raw=raw)
+            return parse_env_file(self.read_text(path), variables, self.unset, raw=raw)
         except ValueError as error:
             raise ManifestError(shown(path), str(error)) from error
 
     def _require_files(self) -> None:
         if not self._paths:
-            problem = f"no {_NAMES[0]} or {_NAMES[2]} found in this directory or its parents: specify the file with -f"
+            names = f"{COMPOSE_FILE_NAMES[0]} or {COMPOSE_FILE_NAMES[2]}"
+            problem = f"no {names} found in this directory or its parents: specify the file with -f"
             raise ManifestError(str(Path.cwd()), problem)
 
     @staticmethod
@@ -107,7 +114,7 @@ class ProjectFiles:
     def _scope(self, directory: Path, env_files: Sequence[Path], outer: Mapping[str, str]) -> Scope:
         """Return a project's scope. The variables in ``outer`` take precedence over those in the env files."""
         variables: dict[str, str] = {}
-        for path in env_files or filter(Path.is_file, [directory / ".env"]):
+        for path in env_files or filter(self.exists, [directory / ".env"]):
             variables |= self.env_file(path, {**variables, **outer})
         return Scope(directory, {**variables, **outer})
 
@@ -132,7 +139,7 @@ class ProjectFiles:
 
     def _documents(self, path: Path) -> list[Document]:
         if path not in self._documents_of:
-            text = _read_text(path)
+            text = self.read_text(path)
             try:
                 documents = list(yaml_file.documents(text))
             except YamlError as error:
@@ -150,7 +157,7 @@ class ProjectFiles:
                 raise KeyProblem("", f"include and extends refer to more than {_MAX_READS} files")
             model: Model = shapes.long_form(self._interpolated(document.value, scope, ""), keys.FILE)
         except KeyProblem as error:
-            mistake = None if path == STANDARD_INPUT else text_files.likely_mistake(_read_text(path))
+            mistake = None if path == STANDARD_INPUT else text_files.likely_mistake(self.read_text(path))
             hint = f" (line {mistake[0]}: {mistake[1]})" if mistake else ""
             raise ManifestError(shown(path), f"{error}{hint}") from error
         _make_absolute(model, scope)
@@ -221,7 +228,8 @@ def _find_compose_files(start: Path) -> list[Path]:
     """Return the Compose file in a directory or its nearest parent, and its override file."""
     for directory in (start, *start.parents):
         found, overrides = (
-            [directory / name for name in each if (directory / name).is_file()] for each in (_NAMES, _OVERRIDES)
+            [directory / name for name in each if (directory / name).is_file()]
+            for each in (COMPOSE_FILE_NAMES, _OVERRIDES)
         )
         if found:
             return found[:1] + overrides[:1]

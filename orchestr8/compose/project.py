@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from orchestr8.client.manifests import ManifestError
 from orchestr8.compose.files import VARIABLES, Model, Options, ProjectFiles
 from orchestr8.compose.shapes import KeyProblem
+from orchestr8.manifests.manifest_text import ManifestError
 
 Service = dict[str, Any]
 FROM_ENV_FILES = "x-from-env-files"  # on a service: env file variables that `environment` does not override
@@ -56,9 +56,12 @@ def load(options: Options, chosen: Sequence[str] = ()) -> Project:
 
     Raises ManifestError.
     """
-    files = ProjectFiles(options)
+    return load_files(ProjectFiles(options), options.profiles, chosen)
+
+
+def load_files(files: ProjectFiles, profiles: Sequence[str] = (), chosen: Sequence[str] = ()) -> Project:
     model = files.model()
-    profiles = options.profiles or files.scope.variables.get("COMPOSE_PROFILES", "").split(",")
+    profiles = profiles or files.scope.variables.get("COMPOSE_PROFILES", "").split(",")
     written = model.get("services", {})
     containers = {each["container_name"]: name for name, each in written.items() if "container_name" in each}
     everything = {name: _with_implied(_with_service_names(each, containers)) for name, each in written.items()}
@@ -148,7 +151,7 @@ def _with_files_read(service: Service, files: ProjectFiles) -> Service:
     environment = {name: value for name, value in values.items() if value is not None}
     from_files: dict[str, str] = {}
     for each in service.get("env_file", ()):
-        if each.get("required", True) or Path(each["path"]).exists():
+        if each.get("required", True) or files.exists(Path(each["path"])):
             known = {**from_files, **environment, **variables}
             from_files |= files.env_file(Path(each["path"]), known, raw=each.get("format") == "raw")
     labels: dict[str, str] = {}

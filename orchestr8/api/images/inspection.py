@@ -7,11 +7,24 @@ message. An older node tries to run the container instead, so its command should
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from typing import Any
+
 import msgspec
+
+from orchestr8.api.well_known import INSPECT_IMAGES
 
 INSPECTED = "ImageInspected"  # the reason of the terminated container
 # Values of the annotation. With IF_PRESENT, an image that the node does not have is skipped and gets an empty report.
 ALL, IF_PRESENT = "all", "if-present"
+# Satisfies every Pod Security level. The container never runs.
+_SECURITY = {
+    "runAsNonRoot": True,
+    "allowPrivilegeEscalation": False,
+    "capabilities": {"drop": ["ALL"]},
+    "seccompProfile": {"type": "RuntimeDefault"},
+}
+_FOR_QUOTAS = {"resources": {"limits": {"cpu": "1m", "memory": "1Mi"}}}
 
 
 class ImageReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -19,3 +32,26 @@ class ImageReport(msgspec.Struct, frozen=True, kw_only=True):
 
     ids: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
+
+
+def inspection_pods(
+    images: Sequence[tuple[str, str]], labels: dict[str, str], spec: dict[str, Any], mode: str = ALL
+) -> Iterator[dict[str, Any]]:
+    """Yield a pod for these images and pull policies, and then an alternative for a quota that requires resources."""
+    for resources in ({}, _FOR_QUOTAS):
+        common = {"command": ["/never-started"], "securityContext": _SECURITY, **resources}
+        yield {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"generateName": "inspect-images-", "labels": labels, "annotations": {INSPECT_IMAGES: mode}},
+            "spec": {
+                "containers": [
+                    {"name": f"image-{index}", "image": image, "imagePullPolicy": policy, **common}
+                    for index, (image, policy) in enumerate(images)
+                ],
+                "restartPolicy": "Never",
+                "automountServiceAccountToken": False,
+                "terminationGracePeriodSeconds": 0,
+                **spec,
+            },
+        }

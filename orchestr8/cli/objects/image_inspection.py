@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 import msgspec
 
-from orchestr8.api.images.inspection import ALL, INSPECTED, ImageReport
+from orchestr8.api.images.inspection import ALL, INSPECTED, ImageReport, inspection_pods
 from orchestr8.api.machinery.conditions import document_has_finished, document_is_ready
-from orchestr8.api.well_known import DOCKER_FEATURE, INSPECT_IMAGES
+from orchestr8.api.well_known import DOCKER_FEATURE
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
@@ -24,14 +24,6 @@ _POLL_SECONDS = 0.2
 _START_SECONDS = 30.0  # how long a pod may take to reach a node
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
-# Satisfies every Pod Security level. The container never runs.
-_SECURITY = {
-    "runAsNonRoot": True,
-    "allowPrivilegeEscalation": False,
-    "capabilities": {"drop": ["ALL"]},
-    "seccompProfile": {"type": "RuntimeDefault"},
-}
-_FOR_QUOTAS = {"resources": {"limits": {"cpu": "1m", "memory": "1Mi"}}}
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,33 +95,14 @@ class ImageInspector:
             return self._collect(pods)
 
     def _create(self, place: Place, requests: list[InspectionRequest]) -> str:
-        """Return the name of the new pod, or "" if the user may not create it. A quota may require resources."""
-        for resources in ({}, _FOR_QUOTAS):
+        """Return the name of the new pod, or "" if the user may not create it."""
+        seconds = int(max(self._deadline - time.monotonic(), 0) + _START_SECONDS)
+        spec = {"activeDeadlineSeconds": seconds, **self._placement(place)}
+        for body in inspection_pods([(each.image, each.policy) for each in requests], self._labels, spec, place.mode):
             with contextlib.suppress(Forbidden):
-                body = self._pod(place, requests, resources)
                 created = self._cluster.api.request("POST", self._pods.path(self._cluster.namespace), body)
                 return str(created.json()["metadata"]["name"])
         return ""
-
-    def _pod(self, place: Place, requests: list[InspectionRequest], resources: Object) -> Object:
-        common = {"command": ["/never-started"], "securityContext": _SECURITY, **resources}
-        spec = {
-            "containers": [
-                {"name": f"image-{index}", "image": each.image, "imagePullPolicy": each.policy, **common}
-                for index, each in enumerate(requests)
-            ],
-            "restartPolicy": "Never",
-            "automountServiceAccountToken": False,
-            "terminationGracePeriodSeconds": 0,
-            "activeDeadlineSeconds": int(max(self._deadline - time.monotonic(), 0) + _START_SECONDS),
-            **self._placement(place),
-        }
-        metadata = {
-            "generateName": "inspect-images-",
-            "labels": self._labels,
-            "annotations": {INSPECT_IMAGES: place.mode},
-        }
-        return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
     def _placement(self, place: Place) -> Object:
         if place.node:

@@ -52,7 +52,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
         live = await client.request(
             "GET", _target(deps, query.text("path")), resourceVersion=query.text("resourceVersion")
         )
-        text = await _to_yaml(live, whole=query.flag("whole"))
+        text = await to_yaml(live, whole=query.flag("whole"))
         return Response(
             body=msgspec.json.encode({"text": text, "resourceVersion": live["metadata"]["resourceVersion"]})
         )
@@ -68,7 +68,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
         raise BadRequest("apiVersion, kind, name and namespace identify the object and cannot be changed")
     else:
         before, written = await _replace(client, target, document, edit, options)
-    result = {"before": before, "after": await _to_yaml(written), "object": written, "warnings": client.warnings}
+    result = {"before": before, "after": await to_yaml(written), "object": written, "warnings": client.warnings}
     return json_response(result)
 
 
@@ -78,7 +78,7 @@ async def _replace(
     """Replace the object. Return its previous text and the new object."""
     for _ in range(_ATTEMPTS):
         live = await client.request("GET", target)
-        before = await _to_yaml(live)
+        before = await to_yaml(live)
         if edit.resource_version != live["metadata"]["resourceVersion"] and before != edit.base:
             break
         try:
@@ -111,7 +111,7 @@ async def _parse_single_object(text: str) -> manifest_text.Manifest:
     return manifests[0]
 
 
-async def _to_yaml(document: Document, *, whole: bool = False) -> str:
+async def to_yaml(document: Document, *, whole: bool = False) -> str:
     if whole:
         shown = {**document, "metadata": {k: v for k, v in document["metadata"].items() if k != "managedFields"}}
     else:

@@ -1,0 +1,1 @@
+"""Plan the changes for the Deploy page. Start reading at route.py."""
