@@ -18,7 +18,7 @@ o8_unpack() {
   o8_new=$(mktemp -d "$o8_cache/.new.XXXXXX") || o8_fail "$o8_cache cannot be written" "$o8_elsewhere"
   trap 'rm -rf "$o8_new"' EXIT
   trap 'exit 130' HUP INT TERM
-  printf 'unpacking orchestr8 @VERSION@ into %s (first run only)\n' "$o8_cache" >&2
+  printf 'unpacking orchestr8 into %s (first run only)\n' "$o8_cache" >&2
   # From here on, read only the copy, which other users cannot modify.
   cat <"$0" >"$o8_new/orchestr8" || o8_fail "$o8_cache has no room" "$o8_elsewhere"
   [ "$(tail -n +@FIRST_LINE@ "$o8_new/orchestr8" | sha256sum)" = "@SHA256@  -" ] ||

@@ -1,27 +1,25 @@
-"""The `status`, `why` and `version` commands."""
+"""The `status` and `version` commands."""
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
 from typing import Any
-from urllib.parse import quote
 
 import click
 
 from orchestr8 import __version__
-from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener, with_stale_option
+from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_count
 from orchestr8.cli.display.problem_list import print_reported_problems
 from orchestr8.cli.display.redraw import redraw_forever
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure
-from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.masters import print_masters
 from orchestr8.cli.verbs.top import format_cpu, format_memory, format_percent
 from orchestr8.client.resources import with_query
-from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.util.terminal_text import styled
 
 _NO_VERSION = "not told"  # a key in the output of `version -o json`, so it must not change
@@ -157,44 +155,6 @@ def _show(response: dict[str, Any]) -> None:
     if volumes := response.get("volumeBackups"):
         echo(f"Volume backups: {volumes['line']}")
     print_reported_problems(response)
-
-
-@click.command(
-    epilog="""\b
-Examples:
-  orchestr8 why web-7d9f  # Show the pod's problem, or why each node does not fit
-  orchestr8 why pod/web-7d9f -n prod
-  orchestr8 why pvc/data-db-0  # Show where a claim's data is, and its last backup
-  orchestr8 why web-7d9f -o json
-"""
-)
-@click.argument("pod", metavar="POD|pvc/CLAIM", shell_complete=complete_names("pods"))
-@click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
-@with_cluster
-@with_stale_option
-def why(cluster: Cluster, pod: str, output_format: str | None) -> None:
-    """Explain why a pod is not running, or the state of a claim's data."""
-    kind, _, name = pod.rpartition("/")
-    if kind in ("pvc", "claim", "persistentvolumeclaim", "persistentvolumeclaims"):
-        response = _explain_claim(cluster, name)
-    elif kind in ("", "pod", "pods", "po"):
-        response = cluster.api.get(f"/orchestr8/v1/why/{quote(cluster.namespace)}/{quote(name)}")
-    else:
-        raise BadRequest(f"`why` takes a pod or a claim, not a {kind}: list them with `orchestr8 get pods,pvc`")
-    if output_format:
-        output.show_object(response, output_format)
-    else:
-        echo(response["text"].rstrip())
-
-
-def _explain_claim(cluster: Cluster, name: str) -> Any:
-    claim = f"{quote(cluster.namespace)}/persistentvolumeclaims/{quote(name)}"
-    try:
-        return cluster.api.get(f"/orchestr8/v1/why/{claim}")
-    except NotFound as error:
-        if not name or name in error.message.split('"'):
-            raise
-        raise BadRequest("this master is too old to explain a claim: upgrade it, or name a pod instead") from error
 
 
 @click.command(

@@ -37,7 +37,7 @@ def test_stub_unpacks_once_and_passes_its_arguments_through(run, tmp_path):
     release = small_release(tmp_path / "a release", "0.2.0")
     done = run(release, "a  b", "$c")
     assert done.stdout == "0.2.0 a  b $c\n"
-    assert done.stderr == f"unpacking orchestr8 0.2.0 into {tmp_path}/a cache/orchestr8 (first run only)\n"
+    assert done.stderr == f"unpacking orchestr8 into {tmp_path}/a cache/orchestr8 (first run only)\n"
     assert run(release).stderr == ""
     (tree,) = (tmp_path / "a cache/orchestr8").iterdir()
     assert tree.parent.stat().st_mode & 0o777 == 0o700

@@ -55,7 +55,7 @@ def test_completion_does_not_offer_aliases(typed, expected):
 
 def test_cert_and_certificate_have_the_same_subcommands():
     assert subcommands("cert") == subcommands("certificate")
-    assert set(subcommands("certificate")) == {"approve", "deny", "status", "rotate-ca", "revoke"}
+    assert set(subcommands("certificate")) == {"approve", "deny", "status", "rotate-ca", "revoke", "ingress-ca"}
 
 
 def test_rollout_undo_has_every_option_of_rollback():
@@ -82,6 +82,11 @@ def test_every_parameter_of_a_command_function_is_declared():
         and parameter.name not in from_decorators | {each.name for each in context.command.params}
     ]
     assert undeclared == []
+
+
+def test_every_help_page_fits_an_80_column_terminal():
+    contexts = all_commands(click.Context(main, info_name="orchestr8", terminal_width=78))
+    assert [line for each in contexts for line in each.get_help().splitlines() if len(line) > 80] == []
 
 
 def test_no_subcommand_summary_is_truncated():
