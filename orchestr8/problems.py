@@ -37,7 +37,7 @@ class ProblemSubject(msgspec.Struct, frozen=True):
     name: str
 
 
-class LogSource(msgspec.Struct, frozen=True):
+class CrashLog(msgspec.Struct, frozen=True):
     """A container log in the namespace of a problem. ``previous`` selects the run before the current one."""
 
     pod: str
@@ -70,7 +70,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     pods: int = 0
     lasting: bool = False
     outage: bool = False
-    log: LogSource | None = None
+    log: CrashLog | None = None
 
     @property
     def summary(self) -> str:

@@ -17,7 +17,7 @@ from orchestr8.cli.display.wrapping import echo, terminal_width
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
-from orchestr8.problems import LogSource, Problem
+from orchestr8.problems import CrashLog, Problem
 from orchestr8.util.log_excerpt import EXCERPT_LINES, EXCERPT_READ_BYTES, log_excerpt
 from orchestr8.util.terminal_text import sanitized, visible_length
 
@@ -65,7 +65,7 @@ def why(cluster: Cluster, what: str, output_format: str | None) -> None:
     else:
         echo(sanitized(_fit_node_table(response)))
         if log := (response.get("problem") or {}).get("log"):
-            _print_log(cluster, msgspec.convert(log, LogSource))
+            _print_log(cluster, msgspec.convert(log, CrashLog))
 
 
 def _fetch(cluster: Cluster, plural: str, name: str) -> Any:
@@ -108,7 +108,7 @@ def _describe_node(node: dict[str, Any]) -> str:
     return f"  {node['node']}: {', '.join(failed)}"
 
 
-def _print_log(cluster: Cluster, source: LogSource) -> None:
+def _print_log(cluster: Cluster, source: CrashLog) -> None:
     """Print the end of a log. It comes from the pod log API, which checks that the user may read it."""
     path = f"/api/v1/namespaces/{quote(cluster.namespace)}/pods/{quote(source.pod)}/log"
     query = {

@@ -25,7 +25,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.notifications.channels import CLUSTER_NAMESPACE, Channel
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX
-from orchestr8.problems import LogSource
+from orchestr8.problems import CrashLog
 from orchestr8.store.command import Key, Put, Txn
 from orchestr8.store.view import View
 from orchestr8.util.log_excerpt import EXCERPT_LINES, EXCERPT_READ_BYTES, log_excerpt
@@ -78,7 +78,7 @@ async def with_crash_logs(deps: ApiDeps, channel: Channel, notice: Notice) -> No
     )
     logs: dict[str, list[str]] = {}
 
-    async def read_log(id_: str, pod: Pod, source: LogSource) -> None:
+    async def read_log(id_: str, pod: Pod, source: CrashLog) -> None:
         logs[id_] = log_excerpt(await _read_tail(deps, pod, source))
 
     with trio.move_on_after(_READ_SECONDS):
@@ -88,7 +88,7 @@ async def with_crash_logs(deps: ApiDeps, channel: Channel, notice: Notice) -> No
     return msgspec.structs.replace(notice, logs=logs)
 
 
-async def _read_tail(deps: ApiDeps, pod: Pod, source: LogSource) -> bytes:
+async def _read_tail(deps: ApiDeps, pod: Pod, source: CrashLog) -> bytes:
     params = {
         "uid": pod.metadata.uid,
         "container": source.container,

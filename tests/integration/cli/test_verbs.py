@@ -327,12 +327,12 @@ def test_deployment_rollout_status_shows_progress(cli, api, status_fields, words
     assert words in cli.ok("rollout status deploy/web --no-watch")
 
 
-def test_rollout_past_its_deadline_fails_and_suggests_undo(cli, api):
+def test_rollout_past_its_deadline_fails_and_suggests_why(cli, api):
     condition = {"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded"}
     api.put(f"{DEPLOYMENTS}/web", deployment(updatedReplicas=1, conditions=[condition]))
     result = cli("rollout status deploy/web")
     assert result.exit_code == 1
-    assert "orchestr8 rollout undo deploy/web" in result.stderr
+    assert "orchestr8 why deploy/web -n default" in result.stderr
 
 
 def test_undo_restores_the_previous_template(cli, api):

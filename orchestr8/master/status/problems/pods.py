@@ -15,7 +15,7 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
 from orchestr8.master.status.problems.pod_remedies import manifest_remedy, memory_remedy, pod_arguments, startup_remedy
-from orchestr8.problems import FAILURE, LogSource, Problem
+from orchestr8.problems import FAILURE, CrashLog, Problem
 
 NODE_NOT_READY = "NodeNotReady"
 _CRASH_LOOP = "CrashLoopBackOff"
@@ -124,7 +124,7 @@ def _exit_problem(
     container = status.name
     # Until the next run starts, the crashed run is still the current one. The first run has no previous one at all.
     is_running = status.state is not None and status.state.running is not None
-    log = LogSource(pod.metadata.name, container, previous=is_running)
+    log = CrashLog(pod.metadata.name, container, previous=is_running)
     previous = " --previous" if reason == _CRASH_LOOP and status.restart_count else ""
     logs = f"orchestr8 logs {pod_arguments(pod, container)}{previous}"
     if terminated.reason == "StartError":
@@ -187,7 +187,7 @@ def _new_problem(
     *,
     lasting: bool = False,
     since: dt.datetime | None = None,
-    log: LogSource | None = None,
+    log: CrashLog | None = None,
 ) -> Problem:
     ready = find_condition(pod, "Ready")
     since = since or (ready.last_transition_time if ready is not None else pod.metadata.creation_timestamp)
