@@ -61,11 +61,11 @@ def why(cluster: Cluster, what: str, output_format: str | None) -> None:
         for problem in msgspec.convert(response["problems"], list[Problem]):
             print_problems([problem], dt.datetime.now(dt.UTC), err=False)
             if problem.log is not None:
-                _print_log(cluster, problem.log)
+                print_log(cluster, problem.log)
     else:
         echo(sanitized(_fit_node_table(response)))
         if log := (response.get("problem") or {}).get("log"):
-            _print_log(cluster, msgspec.convert(log, CrashLog))
+            print_log(cluster, msgspec.convert(log, CrashLog))
 
 
 def _fetch(cluster: Cluster, plural: str, name: str) -> Any:
@@ -108,7 +108,7 @@ def _describe_node(node: dict[str, Any]) -> str:
     return f"  {node['node']}: {', '.join(failed)}"
 
 
-def _print_log(cluster: Cluster, source: CrashLog) -> None:
+def print_log(cluster: Cluster, source: CrashLog) -> None:
     """Print the end of a log. It comes from the pod log API, which checks that the user may read it."""
     path = f"/api/v1/namespaces/{quote(cluster.namespace)}/pods/{quote(source.pod)}/log"
     query = {
