@@ -50,6 +50,8 @@ _PAGES = {
     "audit": _Page("audit"),
     "whatif": _Page("whatif"),
     "source": _Page("sources"),
+    "image list": _Page("images"),
+    "token list": _Page("add-node"),
     "notify": _Page("notifications"),
 }
 _LISTS = {
@@ -58,6 +60,9 @@ _LISTS = {
     **dict.fromkeys(("Service", "Endpoints", "EndpointSlice", "Ingress", "NetworkPolicy"), "network"),
     **dict.fromkeys(("Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute"), "network"),
     **dict.fromkeys(("PersistentVolumeClaim", "PersistentVolume", "StorageClass"), "storage"),
+    **dict.fromkeys(("RoleBinding", "ClusterRoleBinding"), "access"),
+    "ClusterSettings": "settings",
+    "LoadedImage": "images",
     "Pod": "pod",
     "Node": "nodes",
     "Event": "timeline",

@@ -7,12 +7,13 @@ import pytest
 from orchestr8.master.dashboard.files import STATIC_DIR
 from tests.cluster import manifests
 from tests.cluster.dashboard.workload_pages import check_commands
+from tests.support.cli.pages import parsed
 
 ADDRESSES = (
     *("problems", "masters", "audit", "whatif", "whatif?drain=w1", "sources", "notifications", "nodes", "nodes/w1"),
     *("workloads", "pod", "network", "storage", "timeline", "logs", "objects/configmaps"),
     *(f"{page}/shop/deployment/named" for page in ("workloads", "logs", "timeline", "history", "edit")),
-    "timeline/-/node/w1",
+    *("timeline/-/node/w1", "images", "access", "settings", "add-node"),
 )
 
 
@@ -24,8 +25,10 @@ def named(shop):
 
 
 def test_each_page_shows_a_command_that_links_back(named, visit):
-    assert {each.stem for each in (STATIC_DIR / "pages").glob("*.js")} <= {each.partition("/")[0] for each in ADDRESSES}
-    tab = visit("admin")
+    pages = {each.stem for each in (STATIC_DIR / "pages").glob("*.js")}
+    assert pages - {each.partition("/")[0] for each in ADDRESSES} == {"deploy"}
+    tab = visit("admin", "deploy")
+    parsed(tab.page.locator(".page-command code").inner_text())  # this command prints the application's URL instead
     for address in ADDRESSES:
         tab.go(address)
         check_commands(tab, address.partition("?")[0])

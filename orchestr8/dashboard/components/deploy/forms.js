@@ -1,0 +1,113 @@
+// The two forms of the Deploy page. Each has its `fields`, its `namespace` input, and `read()`, which returns the
+// request for the server (dashboard/deploy/route.py). An input is named like its field in that request.
+
+import { field, h } from "../../lib/ui.js";
+import { fieldRow, suggestions, textArea, textInput } from "../inputs.js";
+import { yamlField } from "../yaml.js";
+
+const HOST_HINT = "Optional. It is served over HTTPS with an automatic certificate.";
+const COMPOSE_EXAMPLE = "services:\n  web:\n    image: nginx:1.27\n    expose: [80]";
+
+const trimmed = (input) => input.value.trim();
+
+/** @param {Page} page */
+export function imageForm(page) {
+  const { name, namespace, port, host, namespaces, read } = commonInputs(page);
+  const image = textInput({ name: "image", required: true, placeholder: "nginx:1.27", value: page.query.get("image") });
+  const env = textArea({ name: "env", placeholder: "NAME=value" });
+  const mount = textInput({ name: "volume.path" });
+  const size = textInput({ name: "volume.size", placeholder: "1Gi" });
+  suggestFrom(image, name, (text) => dnsName(text.replace(/^.*\//, "").split(/[:@]/)[0]));
+  return {
+    namespace,
+    fields: [
+      field("Image", image),
+      fieldRow(field("Name", name), field("Namespace", namespace)),
+      fieldRow(field("Port", port, "The port on which the container listens."), field("Host name", host, HOST_HINT)),
+      field("Variables", env, "One NAME=value per line. Everyone who can view the namespace can read them."),
+      fieldRow(
+        field("Volume path", mount, "Optional, such as /data. Files elsewhere are lost when the pod is replaced."),
+        field("Volume size", size),
+      ),
+      namespaces,
+    ],
+    read: () => ({
+      ...read(),
+      image: trimmed(image),
+      env: parseVariables(env.value),
+      volume: trimmed(mount) || trimmed(size) ? { path: trimmed(mount), size: trimmed(size) } : null,
+    }),
+  };
+}
+
+/** @param {Page} page */
+export function composeForm(page) {
+  const { name, namespace, port, host, namespaces, read } = commonInputs(page);
+  const hint = "For builds, bind mounts and other files, use orchestr8 deploy.";
+  const editor = yamlField("Compose file", { rows: 12, required: true, placeholder: COMPOSE_EXAMPLE }, hint);
+  const variables = textArea({ rows: 2, placeholder: "NAME=value" });
+  const service = textInput({ placeholder: "automatic" });
+  port.placeholder = "automatic";
+  if (!page.namespace) suggestFrom(name, namespace, dnsName); // as `compose up` does
+  return {
+    namespace,
+    fields: [
+      fieldRow(field("Project name", name), field("Namespace", namespace)),
+      editor,
+      field("Variables", variables, "The content of the project's .env file."),
+      field("Host name", host, HOST_HINT),
+      fieldRow(field("Service", service), field("Port", port)),
+      namespaces,
+    ],
+    read: () => ({ ...read(), text: editor.textarea.value, variables: variables.value, service: trimmed(service) }),
+  };
+}
+
+function commonInputs(page) {
+  const name = textInput({ name: "name", required: true });
+  const namespace = textInput({
+    name: "namespace",
+    required: true,
+    pattern: " *[a-z0-9\\-]+ *",
+    title: "Lower-case letters, digits and hyphens",
+    value: page.namespace || "default",
+  });
+  const port = h("input", { name: "port", type: "number", min: 1, max: 65535 });
+  const host = textInput({ name: "host", placeholder: "shop.example.org" });
+  const read = () => ({ name: trimmed(name), port: port.valueAsNumber || null, host: trimmed(host) });
+  return { name, namespace, port, host, namespaces: suggestions(namespace, page.namespaces), read };
+}
+
+/** Derives `target` from `source` until the user edits it. */
+function suggestFrom(source, target, derive) {
+  const update = () => {
+    target.value = derive(trimmed(source));
+  };
+  source.addEventListener("input", update);
+  target.addEventListener("input", () => source.removeEventListener("input", update));
+  update();
+}
+
+const dnsName = (text) =>
+  text
+    .toLowerCase()
+    .replace(/[^a-z0-9]+/g, "-")
+    .replace(/^-|-$/g, "");
+
+/** Parses lines of NAME=value. Quotes around a value are removed, because the lines often come from a .env file. */
+function parseVariables(text) {
+  const variables = new Map();
+  for (const [index, line] of text
+    .split("\n")
+    .map((each) => each.trim())
+    .entries()) {
+    if (!line || line.startsWith("#")) continue;
+    const [, name, value] = line.match(/^(?:export\s+)?([^=\s]+)\s*=\s*(.*)$/s) ?? [];
+    if (!name || variables.has(name)) {
+      const message = `Line ${index + 1} ${name ? `sets ${name} again` : "must have the form NAME=value"}.`;
+      throw Object.assign(new Error(message), { body: { details: { causes: [{ field: "env", message }] } } });
+    }
+    variables.set(name, value.replace(/^(["'])(.*)\1$/s, "$2"));
+  }
+  return Object.fromEntries(variables);
+}

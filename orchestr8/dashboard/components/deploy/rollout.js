@@ -1,0 +1,183 @@
+// Carries out a deployment plan with the user's permissions, and waits for the result.
+
+import { api, path } from "../../lib/ui.js";
+import { conditionOf, podState, selectorOf, workloadState } from "../workload_state.js";
+
+const POLL_MS = 700;
+const TIMEOUT_MINUTES = 10;
+const WRITE_ATTEMPTS = 5;
+const PULL_ERRORS = ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"];
+
+/** @param {ApiObject} object */
+const objectPath = ({ kind, metadata }) => path(kind, metadata.namespace, metadata.name);
+
+// Unlike api.get, this never returns a state from before the preceding write.
+const readLatest = async (address) => (await api.fetch(address)).json();
+
+export const workloadsOf = (plan) =>
+  plan.steps.filter(({ action, object }) => action !== "delete" && object.spec?.template).map(({ object }) => object);
+
+export class Rollout {
+  isApplied = false;
+
+  /** `report(text, tone)` receives each change of the progress. */
+  constructor(namespace, signal, report) {
+    this.namespace = namespace;
+    this.signal = signal;
+    this.report = report;
+  }
+
+  /** Writes the objects, each after its dependencies are met. */
+  async apply(plan) {
+    for (const step of plan.steps) {
+      for (const { workload, container, condition, required } of step.dependsOn) {
+        const other = workloadsOf(plan).find(({ metadata }) => metadata.name === workload);
+        await this.waitForWorkload(other, { container, condition, required });
+      }
+      await this.write(step);
+    }
+    this.isApplied = true;
+  }
+
+  /** @param {ApiObject} step */
+  async write({ action, object }) {
+    this.signal.throwIfAborted();
+    this.report(`Applying ${object.kind} ${object.metadata.name}`);
+    if (action === "update") await update(object);
+    if (action === "delete" || action === "recreate") await this.remove(object);
+    if (action === "create" || action === "recreate") await api.post(path(object.kind, this.namespace), object);
+  }
+
+  async remove(object) {
+    await api.delete(objectPath(object), { propagationPolicy: "Foreground" });
+    const selector = new URLSearchParams({ fieldSelector: `metadata.name=${object.metadata.name}` });
+    await this.waitWhile(async () => {
+      const { items } = await readLatest(`${path(object.kind, this.namespace)}?${selector}`);
+      return items.length && [`Deleting ${object.kind} ${object.metadata.name}`];
+    });
+  }
+
+  /** Resolves to the VOLUME paths of each image (see api/images/inspection.py). */
+  async inspectImages([plain, withResources]) {
+    const create = (each) => api.post(path("Pod", this.namespace), each);
+    const created = await create(plain).catch((error) =>
+      error.status === 403 ? create(withResources) : Promise.reject(error),
+    );
+    const volumes = {};
+    try {
+      await this.waitWhile(async () => {
+        const pod = await readLatest(objectPath(created));
+        for (const { name, image } of plain.spec.containers) {
+          const { waiting, terminated } = containerStatus(pod, name).state ?? {};
+          if (PULL_ERRORS.includes(waiting?.reason)) throw new Error(`Cannot pull ${image}: ${waiting.message}`);
+          if (!terminated) return [`Pulling ${image}: ${describePod(pod)}`];
+          if (terminated.reason !== "ImageInspected") {
+            throw new Error(`Node ${pod.spec.nodeName} could not inspect ${image}. Check that it has been upgraded.`);
+          }
+          volumes[image] = JSON.parse(terminated.message).volumes ?? [];
+        }
+      });
+    } finally {
+      await api.delete(objectPath(created));
+    }
+    return volumes;
+  }
+
+  /** Waits until a workload is ready, or until one of its containers meets a `depends_on` condition. */
+  waitForWorkload(object, { container = "", condition = "", required = true } = {}) {
+    return this.waitWhile(async () => {
+      const workload = await readLatest(objectPath(object));
+      const selector = new URLSearchParams({ labelSelector: selectorOf(workload) });
+      const { items } = await readLatest(`${path("Pod", this.namespace)}?${selector}`);
+      const pods = items.filter(({ metadata }) => !metadata.deletionTimestamp);
+      if (hasReached(workload, pods, container, condition)) return;
+      const pod = pods.find((each) => podState(each).tone !== "ok");
+      const { word } = workloadState(workload);
+      const refusal = conditionOf(workload, "ReplicaFailure")?.message;
+      const hasGivenUp = word === "Failed" || word === "Stuck";
+      const isFailing = hasGivenUp || refusal || (pod && podState(pod).tone === "bad");
+      if (isFailing && !required) return;
+      const reason = refusal ?? (pod ? describePod(pod) : word);
+      if (hasGivenUp) throw new Error(`${object.metadata.name} has failed: ${reason}`);
+      return isFailing
+        ? [`${object.metadata.name} cannot start: ${reason}`, "bad"]
+        : [`Waiting for ${object.metadata.name}: ${reason}`];
+    });
+  }
+
+  /** Resolves to the host's report (see host_route.py) once it has a proxy and a certificate. */
+  async waitForHost(host) {
+    let site;
+    await this.waitWhile(async () => {
+      site = await api.get(`/orchestr8/v1/ingress-hosts/${this.namespace}/${host}`);
+      if (site.taken) throw new Error(`Another application already uses ${host}.`);
+      if (!site.addresses.length) return ["Waiting for an Ingress proxy, which needs its ports to be free on a node"];
+      if (site.issuer) return;
+      const { items } = await api.get(`${path("Event", this.namespace)}?fieldSelector=reason%3DCertificateFailed`);
+      const failed = items.findLast(({ message }) => message.split(": ")[0].split(", ").includes(host));
+      const advice = site.acme ? `${host} must point at ${site.addresses[0]}.` : Object.values(site.problems).join(" ");
+      return failed
+        ? [`No certificate for ${failed.message}. ${advice}`, "bad"]
+        : [`Waiting for a certificate: ${advice}`];
+    });
+    return site;
+  }
+
+  /** Polls for as long as `findObstacle` resolves to a [text, tone], or the master is unavailable. */
+  async waitWhile(findObstacle) {
+    const deadline = performance.now() + TIMEOUT_MINUTES * 60_000;
+    const tolerate = (error) => ([0, 429, 503, 504].includes(error.status) ? [error.message] : Promise.reject(error));
+    for (;;) {
+      const obstacle = await findObstacle().catch(tolerate);
+      this.signal.throwIfAborted();
+      if (!obstacle) return;
+      if (performance.now() > deadline) throw new Error(`Timed out after ${TIMEOUT_MINUTES} minutes. ${obstacle[0]}`);
+      this.report(...obstacle);
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    }
+  }
+}
+
+/** Replaces an object, unless more than its status has changed since the plan was made. */
+async function update(object) {
+  const version = ({ uid, generation, labels, resourceVersion }) =>
+    JSON.stringify([uid, generation ?? resourceVersion, labels]);
+  let { resourceVersion } = object.metadata;
+  for (let attempt = 0; attempt < WRITE_ATTEMPTS; attempt++) {
+    try {
+      return await api.put(objectPath(object), { ...object, metadata: { ...object.metadata, resourceVersion } });
+    } catch (error) {
+      if (error.status !== 409) throw error;
+    }
+    const { metadata } = await readLatest(objectPath(object));
+    if (version(metadata) !== version(object.metadata)) break;
+    resourceVersion = metadata.resourceVersion;
+  }
+  throw new Error(`${object.kind} ${object.metadata.name} was changed by another client. Preview it again.`);
+}
+
+const containerStatus = (pod, name) => pod.status?.containerStatuses?.find((each) => each.name === name) ?? {};
+
+function hasReached(workload, pods, container, condition) {
+  const { word } = workloadState(workload);
+  if (word === "Complete" || word === "Stopped") return true;
+  if (word === "Rolling out") return false;
+  const statuses = pods.map((pod) => containerStatus(pod, container));
+  if (condition === "service_completed_successfully")
+    return statuses.some(({ state }) => state?.terminated?.exitCode === 0);
+  if (condition === "service_healthy") return statuses.some(({ ready }) => ready);
+  if (condition) return statuses.some(({ state, restartCount }) => state?.running || state?.terminated || restartCount);
+  // A Job may be a server whose restarts are disabled, so it need not complete.
+  return word === "Ready" || (workload.kind === "Job" && pods.some((pod) => podState(pod).tone === "ok"));
+}
+
+function describePod(pod) {
+  const { word } = podState(pod);
+  const [{ startupProbe, ports }] = pod.spec.containers;
+  const probed = startupProbe?.tcpSocket?.port;
+  if (word === "Not ready" && probed) {
+    return `nothing listens on port ${ports?.find(({ name }) => name === probed)?.containerPort ?? probed} yet`;
+  }
+  const waiting = pod.status?.containerStatuses?.find(({ state }) => state?.waiting?.message)?.state.waiting;
+  return (waiting ?? conditionOf(pod, "PodScheduled"))?.message || word;
+}

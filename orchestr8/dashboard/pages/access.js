@@ -1,0 +1,156 @@
+// The Users and access page: shows who has which role, grants and revokes roles, and manages token users.
+
+import { revoke, roleChooser, subjectName } from "../components/grants.js";
+import { fieldRow, select, textInput } from "../components/inputs.js";
+import { listOrReason, scopeOption, textColumn } from "../components/object_parts.js";
+import { addUserButton, USERS_NAMESPACE, userTable } from "../components/token_users.js";
+import {
+  action,
+  api,
+  command,
+  dialog,
+  field,
+  h,
+  may,
+  missingPermission,
+  notice,
+  objectLink,
+  path,
+  section,
+  table,
+} from "../lib/ui.js";
+
+const TYPES = { TokenUser: "Token user", User: "Certificate user", Group: "Group", ServiceAccount: "ServiceAccount" };
+
+const isBuiltIn = ({ metadata }) => Boolean(metadata.labels?.["kubernetes.io/bootstrapping"]);
+
+/** @param {Page} page */
+export default async function (page) {
+  const { namespace } = page;
+  page.command(`orchestr8 get rolebindings,clusterrolebindings ${scopeOption(namespace)}`);
+  const need = { verb: "create", kind: "RoleBinding", namespace };
+  page.actions(
+    action("Grant role", { need, run: () => grantRole(page), done: "The role was granted." }),
+    addUserButton(page),
+  );
+  const refusal = await missingPermission({ ...need, verb: "list" });
+  if (refusal) return notice("warn", `${refusal} Managing access needs the admin role.`);
+
+  const [roles, users] = await Promise.all([rolesSection(page), usersSection(page)]);
+  const certificates = section(
+    "Certificate users",
+    h("p", "For the command line, issue a kubeconfig as root on a master, and then grant its user a role here."),
+    command("orchestr8 kubeconfig --user NAME -o NAME.yaml"),
+    h("p", "To lock the user out:"),
+    command("orchestr8 certificate revoke NAME"),
+  );
+  return [roles, h("div", { class: "columns" }, users, certificates)];
+}
+
+async function usersSection(page) {
+  if (!(await may({ verb: "list", kind: "ServiceAccount", namespace: USERS_NAMESPACE }))) return null;
+  const people = (accounts) => accounts.filter(({ metadata }) => metadata.name !== "default");
+  return section(
+    "Token users",
+    await listOrReason(page, path("ServiceAccount", USERS_NAMESPACE), userTable(page.user), people),
+  );
+}
+
+async function rolesSection(page) {
+  const list = grantTable(page.user);
+  const bindings = { RoleBinding: [], ClusterRoleBinding: [] };
+  const draw = () =>
+    list.show(
+      Object.values(bindings)
+        .flat()
+        .filter((binding) => builtIn.checked || !isBuiltIn(binding))
+        .flatMap(grantsOf),
+    );
+  const builtIn = h("input", { type: "checkbox", onchange: draw });
+  const follow = (kind) =>
+    page.live(path(kind, page.namespace), (items) => {
+      bindings[kind] = items;
+      draw();
+    });
+  const seesCluster = await may({ verb: "list", kind: "ClusterRoleBinding" });
+  await Promise.all([follow("RoleBinding"), seesCluster && follow("ClusterRoleBinding")]);
+  const remark = seesCluster
+    ? "The group system:masters, which includes kubernetes-admin, always has full control."
+    : "You do not have permission to see the roles that apply to the whole cluster.";
+  return section(
+    "Roles",
+    list,
+    h("div", { class: "row spread" }, h("p", { class: "muted" }, remark), field("Show built-in bindings", builtIn)),
+  );
+}
+
+function grantsOf(binding) {
+  return (binding.subjects ?? []).map((subject) => {
+    const home = subject.kind === "ServiceAccount" && (subject.namespace || binding.metadata.namespace);
+    const isTokenUser = home === USERS_NAMESPACE;
+    const name = home && !isTokenUser ? `${home}/${subject.name}` : subject.name;
+    return { binding, subject, name, type: TYPES[isTokenUser ? "TokenUser" : subject.kind] };
+  });
+}
+
+function grantTable(user) {
+  const roleName = ({ binding: { roleRef } }) => (roleRef.kind === "Role" ? `Role/${roleRef.name}` : roleRef.name);
+  return table({
+    label: "Roles",
+    key: ({ binding, type, name }) => `${binding.metadata.uid} ${type} ${name}`,
+    compact: true,
+    empty: "No roles have been granted yet.",
+    columns: [
+      textColumn("Name", ({ name }) => name),
+      textColumn("Type", ({ type }) => type),
+      textColumn("Role", roleName),
+      textColumn("Scope", ({ binding }) => binding.metadata.namespace ?? "Whole cluster"),
+      {
+        title: "Binding",
+        class: "secondary",
+        cell: ({ binding: { kind, metadata } }) => objectLink(kind, metadata.namespace, metadata.name),
+      },
+      // The masters would restore a built-in binding.
+      { title: "", class: "state", cell: (row) => !isBuiltIn(row.binding) && revokeButton(row, user) },
+    ],
+  });
+}
+
+/** @param {ApiObject} row */
+function revokeButton({ binding, subject, name }, user) {
+  const { kind, metadata, roleRef, subjects } = binding;
+  const scope = metadata.namespace ? `namespace ${metadata.namespace}` : "the whole cluster";
+  const confirm = h(
+    "div",
+    { class: "stack" },
+    h("p", `${name} will lose the role ${roleRef.name} in ${scope}, unless another binding also grants it.`),
+    subjectName(subject, binding) === user && notice("warn", "This is your own role. You may be unable to undo this."),
+  );
+  return action("Revoke", {
+    need: { verb: subjects.length > 1 ? "update" : "delete", kind, namespace: metadata.namespace, name: metadata.name },
+    run: () => revoke(binding, (each) => each === subject),
+    confirm,
+    danger: true,
+    done: "The role was revoked.",
+  });
+}
+
+async function grantRole(page) {
+  const type = select(Object.entries(TYPES));
+  const name = textInput({ required: true });
+  const { fields, grant } = await roleChooser(page);
+  const body = [fieldRow(field("Type", type), field("Name", name)), fields];
+  const run = async () => grant(await findSubject(type.value, name.value.trim()));
+  return dialog({ title: "Grant role", body, submit: "Grant", run });
+}
+
+async function findSubject(type, text) {
+  if (type === "User" || type === "Group") return { kind: type, name: text };
+  const [namespace, name, ...rest] = type === "TokenUser" ? [USERS_NAMESPACE, text] : text.split("/");
+  if (!namespace || !name || rest.length) throw new Error("Enter the ServiceAccount as NAMESPACE/NAME.");
+  await api.get(path("ServiceAccount", namespace, name)).catch((error) => {
+    if (error.status === 404) throw new Error(`${TYPES[type]} ${text} does not exist. Check the type and the name.`);
+    if (error.status !== 403) throw error;
+  });
+  return { kind: "ServiceAccount", namespace, name };
+}

@@ -1,0 +1,170 @@
+// The Deploy page: previews the objects for an image or a Compose file, writes them, and follows the rollout.
+
+import { composeForm, imageForm } from "../components/deploy/forms.js";
+import { Rollout, workloadsOf } from "../components/deploy/rollout.js";
+import { changesExisting, planView, siteView, workloadLinks } from "../components/deploy/views.js";
+import { clearFieldErrors, showFieldErrors } from "../components/inputs.js";
+import { followProblems } from "../lib/live.js";
+import {
+  action,
+  announce,
+  api,
+  empty,
+  failure,
+  fill,
+  h,
+  missingPermission,
+  notice,
+  problemList,
+  status,
+  tabs,
+} from "../lib/ui.js";
+
+const SETTLE_MS = 2_000; // a container without a probe is ready at once, even if it is about to crash
+
+/** @param {Page} page */
+export default async function (page) {
+  page.command("orchestr8 deploy --image IMAGE --port 80 --host HOSTNAME");
+  const refusal = await missingPermission({
+    verb: "create",
+    kind: "Deployment",
+    namespace: page.namespace || "default",
+  });
+  if (refusal) return notice("warn", `${refusal} Select another namespace, or ask an administrator for the edit role.`);
+  return tabs(
+    [
+      { label: "Image", draw: () => new DeployForm(page, "image", imageForm(page)).element },
+      { label: "Compose", draw: () => new DeployForm(page, "compose", composeForm(page)).element },
+    ],
+    page,
+  );
+}
+
+const describeUpdates = ({ steps }) =>
+  JSON.stringify(steps.filter(changesExisting).map(({ action, before, after }) => [action, before, after]));
+
+class DeployForm {
+  panel = h("section", { class: "card", tabindex: -1, "aria-label": "Deployment" });
+  current = new AbortController();
+  isDeploying = false;
+
+  constructor(page, source, inputs) {
+    this.page = page;
+    this.source = source;
+    this.inputs = inputs;
+    const button = action("Preview", { primary: true, run: () => this.preview() });
+    button.type = "submit"; // so that Enter clicks it
+    const onsubmit = (event) => event.preventDefault();
+    // A deployment and its error stay visible while the user corrects the form.
+    const oninput = () => this.isDeploying || this.reset();
+    this.form = h("form", { class: "card", novalidate: true, onsubmit, oninput }, inputs.fields, button);
+    this.element = h("div", { class: "columns" }, this.form, this.panel);
+    this.reset();
+  }
+
+  /** Abandons the current preview or deployment, and returns the signal for the next one. */
+  reset(text = "Click Preview to see the objects. Nothing changes until you deploy them.") {
+    this.current.abort();
+    this.current = new AbortController();
+    this.isDeploying = false;
+    fill(this.panel, h("h2", "Preview"), empty(text));
+    return AbortSignal.any([this.page.signal, this.current.signal]);
+  }
+
+  show(title, ...content) {
+    fill(this.panel, h("h2", title), content);
+    if (!this.isDeploying || !this.form.contains(document.activeElement)) this.panel.focus();
+  }
+
+  fetchPlan({ namespace, body, signal }) {
+    return api.post(`/orchestr8/v1/deploy-plan/${namespace}/${this.source}`, body, { signal });
+  }
+
+  async preview() {
+    clearFieldErrors(this.form);
+    if (!this.form.reportValidity()) return;
+    const signal = this.reset("Checking the objects…");
+    try {
+      const request = { namespace: this.inputs.namespace.value.trim(), body: this.inputs.read(), signal };
+      this.showPlan(request, await this.fetchPlan(request));
+    } catch (error) {
+      if (signal.aborted) return;
+      if (showFieldErrors(this.form, error)) this.reset();
+      else this.show("Preview", h("div", { role: "alert" }, failure(error)));
+    }
+  }
+
+  showPlan(request, plan, remark = "") {
+    const isUpdate = plan.steps.some((step) => changesExisting(step) && step.object.metadata.namespace);
+    this.isDeploying = false;
+    this.show(
+      "Preview",
+      remark && notice("busy", remark),
+      isUpdate && notice("warn", `${request.body.name} already exists in ${request.namespace}. Review the changes.`),
+      planView(plan),
+      action(isUpdate ? "Update" : "Deploy", { primary: true, run: () => this.deploy(request, plan) }),
+    );
+  }
+
+  async deploy(request, reviewed) {
+    const { namespace, signal, body } = request;
+    const progress = h("div", { "aria-live": "polite" });
+    const report = (text, tone = "busy") => text === progress.textContent || fill(progress, notice(tone, text));
+    const rollout = new Rollout(namespace, signal, report);
+    const workloads = workloadsOf(reviewed);
+    const problems = workloadProblems(workloads, signal);
+    const footer = h("div", h("p", { class: "muted" }, "Keep this page open until all objects have been written."));
+    this.isDeploying = true;
+    this.show(`Deploying ${body.name}`, progress, problems, footer);
+    try {
+      const plan = await this.confirmPlan(request, reviewed, rollout);
+      if (!plan) return;
+      await rollout.apply(plan);
+      fill(footer, workloadLinks(workloads));
+      for (const each of workloads) await rollout.waitForWorkload(each);
+      const site = plan.host && (await rollout.waitForHost(plan.host));
+      report("Checking that the pods keep running");
+      await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
+      for (const each of workloads) await rollout.waitForWorkload(each);
+      this.show(
+        status("ok", `${body.name} is deployed`),
+        site && siteView(namespace, plan.host, site),
+        problems,
+        footer,
+      );
+    } catch (error) {
+      if (!signal.aborted) {
+        const advice = h("p", "Objects that were already written are kept. Fix the cause and click Preview again.");
+        this.show(
+          status("bad", "The deployment failed"),
+          h("div", { role: "alert" }, failure(error)),
+          problems,
+          advice,
+        );
+      } else if (this.page.signal.aborted && !rollout.isApplied) {
+        announce(`The deployment of ${body.name} is incomplete because you left the page. Deploy it again.`, "bad");
+      }
+    }
+  }
+
+  /** Resolves to an up-to-date plan. If it differs from the reviewed one, it is shown for review instead. */
+  async confirmPlan(request, reviewed, rollout) {
+    const isNamespace = (step) => step.object.kind === "Namespace";
+    for (const step of reviewed.steps.filter(isNamespace)) await rollout.write(step);
+    if (reviewed.inspectionPods.length)
+      request.body.imageVolumes = await rollout.inspectImages(reviewed.inspectionPods);
+    rollout.report("Checking the objects");
+    const plan = await this.fetchPlan(request);
+    // Inspecting the images can add claims. That needs no second review unless it affects an existing object.
+    if (describeUpdates(plan) === describeUpdates(reviewed)) return plan;
+    this.showPlan(request, plan, "The objects or their images have changed since the preview. Review them again.");
+  }
+}
+
+function workloadProblems(workloads, signal) {
+  const list = problemList([]);
+  const isOwn = ({ subject }) =>
+    workloads.some(({ metadata }) => metadata.namespace === subject.namespace && metadata.name === subject.name);
+  followProblems(({ problems }) => list.show(problems.filter(isOwn)), signal);
+  return list;
+}
