@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 import trio
 
+from orchestr8.master.apiserver.admission import size_limit
 from tests.support.apiserver.local_api import Answered, Api
 from tests.support.apiserver.samples import config_map
 from tests.support.apiserver.versions.crontabs import CRONTABS, crontab, define, definition, version
@@ -130,6 +131,13 @@ def no_collection() -> Iterator[None]:
     gc.disable()
     yield
     gc.enable()
+
+
+@pytest.fixture(autouse=True)
+def without_complexity_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Objects that an earlier version stored above these limits stay editable, so their cost still matters."""
+    monkeypatch.setattr(size_limit, "MAX_LABELS", 10**6)
+    monkeypatch.setattr(size_limit, "MAX_POD_VALUES", 10**6)
 
 
 async def _cost(api: Api, path: str, obj: dict[str, Any]) -> float:
