@@ -172,6 +172,17 @@ USAGE_KEPT_SECONDS = 60.0  # a master discards older samples
 USAGE_HISTORY_MINUTES = 1_440  # how long a worker keeps the usage history of its node and pods
 USAGE_HISTORY_POINTS = 200_000  # across all nodes or pods in one response: about 4 MB
 
+# -- image builds ---------------------------------------------------------------------------------------
+DOCKERFILE_BYTES = 128 * KIB  # also the limit of an ignore file
+BUILD_CONTEXT_BYTES = 1_024 * MIB  # before compression; a larger directory usually lacks an ignore file
+BUILD_CONTEXT_FILES = 200_000
+BUILD_SECONDS = 3_600  # including the wait for other builds on the node
+BUILD_PROCESSES = 2_048  # processes and threads
+BUILD_HEARTBEAT_SECONDS = 10  # lets the client tell a quiet build from a dead master
+BUILD_CACHE_BYTES = 10_240 * MIB  # across all namespaces on a node; checked every hour
+BUILD_CACHE_SECONDS = 14 * 86_400  # since the namespace's last build on the node
+BUILT_IMAGE_KEEP_SECONDS = 6 * 3_600  # before its workload exists, an image may wait for a project's other builds
+
 # -- logs of many pods, and of deleted ones ---------------------------------------------------------------
 LOG_PODS = 500  # pods that may match when a merged log starts; more are rejected
 LOG_WORKER_STREAMS = 128  # across all merged logs on one master, so that streams remain for exec on every connection

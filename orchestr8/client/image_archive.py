@@ -15,7 +15,7 @@ import shutil
 import tarfile
 import tempfile
 import zlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import IO, Annotated, Any, TypeVar
 
@@ -90,6 +90,8 @@ class Archive:
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self._read_bytes = 0
+        self._on_progress: Callable[[int], None] | None = None
         self._file = _open_decompressed(path)
         try:
             self._tar = tarfile.open(fileobj=self._file, mode="r:")  # noqa: SIM115 - closed with the archive
@@ -109,8 +111,9 @@ class Archive:
         self._tar.close()
         self._file.close()
 
-    def images(self) -> list[Found]:
-        """Return the images in the archive. There is at least one."""
+    def images(self, on_progress: Callable[[int], None] | None = None) -> list[Found]:
+        """Return the images in the archive. There is at least one. ``on_progress`` receives the percentage read."""
+        self._read_bytes, self._on_progress = 0, on_progress
         try:
             images = self._images()
         except (tarfile.TarError, EOFError) as error:
@@ -184,6 +187,9 @@ class Archive:
         while chunk := file.read(_CHUNK_BYTES):
             sha256.update(chunk)
             size_bytes += len(chunk)
+            self._read_bytes += len(chunk)
+            if self._on_progress is not None:
+                self._on_progress(min(100, 100 * self._read_bytes // self._tar.offset))
         return Part(digest=f"sha256:{sha256.hexdigest()}", size_bytes=size_bytes, member=member)
 
     def _layer_type(self, layer: Part) -> str:

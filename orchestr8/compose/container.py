@@ -98,8 +98,7 @@ def _image(project: str, name: str, service: Service, notes: Notes) -> Object:
             image, policy = f"localhost/{object_name(project, name)}:latest", "never"
         notes.warn(
             "build",
-            f"images are not built: run `podman build -t {image} DIRECTORY`, `podman save -o image.tar {image}` and "
-            "`orchestr8 image load image.tar` to get the image onto the nodes",
+            f"images are not built unless you run `orchestr8 compose up --build`; the service uses {image}",
         )
     try:
         image_names.complete(image or "")

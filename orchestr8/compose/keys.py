@@ -121,10 +121,22 @@ _DEPLOY: Shape = {
     },
     "rollback_config": _ROLLBACK,
 }
+# These keys are checked only when building, because a project may also use images that were built elsewhere.
+UNSUPPORTED_BUILD_KEYS = ("additional_contexts", "dockerfile_inline", "entitlements", "privileged", "secrets", "ssh")
+BUILD_HINTS = (
+    *("cache_from", "cache_to", "extra_hosts", "isolation", "labels", "network", "no_cache_filter", "platforms"),
+    *("provenance", "sbom", "shm_size", "tags", "ulimits"),
+)
+_BUILD: Shape = {
+    **dict.fromkeys(("context", "dockerfile", "target"), text),
+    **dict.fromkeys(("no_cache", "pull"), flag),
+    **dict.fromkeys((*UNSUPPORTED_BUILD_KEYS, *BUILD_HINTS), bool),
+    "args": _PAIRS,
+}
 SERVICE: Shape = {
     # process
     "image": text,
-    "build": Short(lambda value: value or ".", lambda value: value),
+    "build": Short(lambda value: value if isinstance(value, dict) else {"context": value or "."}, _BUILD),
     "pull_policy": text,
     "platform": text,
     "command": values.command,

@@ -13,7 +13,7 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.master.controllers import Controller
-from orchestr8.master.controllers.cleanup import expiry, garbage_collector, namespaces
+from orchestr8.master.controllers.cleanup import built_images, expiry, garbage_collector, namespaces
 from orchestr8.master.controllers.cluster import (
     api_services,
     cluster_defaults,
@@ -215,6 +215,7 @@ def controllers(
         _controller("pod-garbage-collector", expiry.FinishedPods, "Pod", pause_seconds=10.0),
         _controller("certificate-request-cleaner", expiry.CertificateRequests, "CertificateSigningRequest"),
         _controller("pod-certificate-request-cleaner", expiry.PodCertificateRequests, "PodCertificateRequest"),
+        _controller("build-cleaner", built_images, "LoadedImage", "Pod"),
         _controller("token-cleaner", expiry.JoinTokens, "Secret"),
         _controller("event-expiry-controller", expiry.Events, "Event", pause_seconds=10.0),
     )

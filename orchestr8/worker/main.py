@@ -27,6 +27,8 @@ from orchestr8.worker import lifecycle, requirements
 from orchestr8.worker.agent.agent import run_agent
 from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.masters import link
+from orchestr8.worker.agent.node.builds.files import BuildFiles
+from orchestr8.worker.agent.node.builds.service import BuildTools
 from orchestr8.worker.dns.server import DnsServer
 from orchestr8.worker.host_control import host_control_service
 from orchestr8.worker.identity import WorkerIdentity
@@ -88,6 +90,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                 instruments=Instruments.of(worker.name, worker=worker),
                 volume_group=worker.volume_group,
                 identity=own,
+                build_tools=BuildTools(runtime.builder, BuildFiles(directory)),
                 host_services=(host_control_service(worker), host_service(Inbox(WORKER))),
             )
             shutdown = await nursery.start(agent)

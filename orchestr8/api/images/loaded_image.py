@@ -48,7 +48,9 @@ class LoadedOn(ApiStruct, frozen=True, kw_only=True):
 
     node: Annotated[str, about("Name of the node.")] = ""
     state: Annotated[str, about("Fetching, Loaded or Failed.")] = ""
-    bytes_received: Annotated[Int64, about("Bytes of the image that this node has received.")] = always(0)
+    bytes_received: Annotated[
+        Int64, about("While fetching, bytes of the image that the node has; afterwards, bytes transferred.")
+    ] = always(0)
     message: Annotated[str, about("Why loading failed.")] = ""
 
 

@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from orchestr8.api.well_known import ALL_PORTS
+from orchestr8.cli.builds.compose import build_project, keep_built_images
 from orchestr8.cli.cluster import Cluster, F, duration_seconds, reporting_errors, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.compose_images import ProjectImages
@@ -31,7 +32,7 @@ from orchestr8.util.names import host_port
 # Docker Compose commands that we do not implement, and their replacements.
 _REPLACEMENTS = {
     "config": "orchestr8 compose convert",
-    "build": "podman build, podman save and orchestr8 image load",
+    "build": "orchestr8 compose up --build",
     "cp": "orchestr8 cp -n PROJECT FILE POD:PATH",
     "exec": "orchestr8 exec -n PROJECT -it deploy/SERVICE -- COMMAND",
     "restart": "orchestr8 rollout restart -n PROJECT deploy/SERVICE",
@@ -128,7 +129,9 @@ def compose(**_: Any) -> None:
 )
 @click.option("--force-recreate", is_flag=True, help="Replace the pods even if nothing has changed; data is kept.")
 @click.option("--allow-data-loss", is_flag=True, help="Replace pods that keep an image's VOLUME outside any claim.")
-@click.option("--build", is_flag=True, hidden=True, help="Not supported.")
+@click.option("--build", is_flag=True, help="Build the services that have a `build` section on a node.")
+@click.option("--local", is_flag=True, help="With --build, use Docker or Podman on this machine.")
+@click.option("--no-cache", is_flag=True, help="With --build, pull the base images and run every step again.")
 @click.option("-V", "--renew-anon-volumes", is_flag=True, hidden=True, help="Not supported.")
 @click.option(
     "--bind-node",
@@ -141,14 +144,18 @@ def compose(**_: Any) -> None:
 @with_cluster
 def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str | None, **options: Any) -> None:
     """Create or update the services and wait for them to start."""
-    if options["build"]:
-        raise click.UsageError(f"--build is not supported: use {_REPLACEMENTS['build']}, and then run `up` again")
+    if (options["local"] or options["no_cache"]) and not options["build"]:
+        raise click.UsageError("--local and --no-cache require --build")
     if options["renew_anon_volumes"]:
         raise click.UsageError("--renew-anon-volumes is not supported: run `orchestr8 compose down -v SERVICE` first")
     flags = {name: options[name] for name in ("pull", "force_recreate", "allow_data_loss", "remove_orphans", "dry_run")}
     up_options = UpOptions(chosen=services, wait_seconds=duration_seconds(timeout), **flags)
     project = load(_options(), services)
     objects = _project_objects(cluster, project.name)
+    if options["build"]:
+        project = build_project(objects, project, **{key: options[key] for key in ("dry_run", "local", "no_cache")})[0]
+    else:
+        project = keep_built_images(objects, project)
     ComposeUp(objects, project, BindSources(objects.bind_node(bind_node), read_local), up_options).run()
     if not options["dry_run"]:
         _show_pods(objects, services)
@@ -168,6 +175,7 @@ def pull(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: s
     deadline = time.monotonic() + duration_seconds(timeout)
     project = load(_options(), services)
     objects = _project_objects(cluster, project.name)
+    project = keep_built_images(objects, project)
     conversion = converter.convert(project, BindSources(objects.bind_node(bind_node), read_local))
     objects.ensure_namespace(dry_run=False)
     ProjectImages(objects, conversion, list_nodes(cluster), deadline).pull(services or project.services)

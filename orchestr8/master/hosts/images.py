@@ -1,7 +1,8 @@
-"""Serve /orchestr8/v1/images, through which administrators upload images to a node in parts.
+"""Serve /orchestr8/v1/images, through which administrators upload images to a node or build them there.
 
     GET images/nodes                                        {nodes: [name]}           the ready nodes
     PUT images/blobs/DIGEST?node=N&size=S&offset=O   bytes  {bytes, complete}         the part that starts at O
+    POST images/builds?node=N                  BuildParams  lines of BuildEvent       disconnecting cancels the build
 
 Each part is forwarded to the node immediately and is not stored on the master. An empty part only queries how many
 bytes the node has.
@@ -9,20 +10,25 @@ bytes the node has.
 
 from __future__ import annotations
 
+import functools
+
+import msgspec
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
-from orchestr8.errors import BadRequest, Forbidden, NotFound, Unavailable
+from orchestr8.api.images.builds import BuildEvent, BuildParams
+from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Request, Response, json_response
+from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, Send, StreamResponse, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 
 _MESSAGE_BYTES = 256 * 1024
 
 
-async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> Response:
+async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> AnyResponse:
     """Handle a request. ``rest`` holds the path segments after /orchestr8/v1/images.
 
     Raises Forbidden, NotFound, BadRequest, Conflict or Unavailable.
@@ -34,7 +40,30 @@ async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Ide
             return json_response({"nodes": _ready_nodes(deps)})
         case "PUT", ["blobs", digest]:
             return await _put(deps, request, digest)
+        case "POST", ["builds"]:
+            if not (node := request.query.text("node")):
+                raise BadRequest("node is missing: pass node=NAME")
+            return StreamResponse(functools.partial(_relay_build, deps, node, request.json(BuildParams)))
     raise NotFound(NO_SUCH_RESOURCE)
+
+
+async def _relay_build(deps: ApiDeps, node: str, params: BuildParams, send: Send) -> None:
+    try:
+        async with deps.sessions.open_stream(node, "image.build", msgspec.to_builtins(params)) as stream:
+            while True:
+                event = BuildEvent()
+                with trio.move_on_after(limits.BUILD_HEARTBEAT_SECONDS):
+                    event = msgspec.convert(await stream.receive(), BuildEvent)
+                if event.error or event.result:
+                    break
+                await send(msgspec.json.encode(event) + b"\n")
+    except (Forbidden, NotFound):
+        event = BuildEvent(error="the node or its master runs a release without builds: run `orchestr8 upgrade`")
+    except (Orchestr8Error, trio.EndOfChannel) as error:
+        event = BuildEvent(
+            error=f"the connection to the node was lost ({str(error) or 'closed'}): run the command again"
+        )
+    await send(msgspec.json.encode(event) + b"\n")
 
 
 async def _put(deps: ApiDeps, request: Request, digest: str) -> Response:

@@ -53,6 +53,7 @@ _WORKER_STREAMS = (
     "backup.restore",
     "image.blob.put",
     "image.blob.get",
+    "image.build",
     "host.ping",
     "host.check",
     "host.control",

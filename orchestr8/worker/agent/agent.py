@@ -3,7 +3,7 @@
 Each component may import only those listed below it (pyproject.toml enforces the order):
 
     masters/         sessions with the masters: registration, heartbeats, assignments and status reports
-    node/            node networking, Services, network policies, status, shutdown, static pods, the kubelet API
+    node/            node networking, Services, network policies, status, shutdown, static pods, builds, kubelet API
     eviction/        node-pressure and local storage eviction
     pods/            one task per pod: sync.py decides, executor.py executes, status.py reports
     images/          image pulls, manually loaded images and garbage collection
@@ -50,6 +50,7 @@ from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_a
 from orchestr8.worker.agent.masters.session import Session
 from orchestr8.worker.agent.node import shutdown
 from orchestr8.worker.agent.node.allocatable_limit import enforce_allocatable
+from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
 from orchestr8.worker.agent.node.ca_rotation import NodeIdentity, NodeTrust
 from orchestr8.worker.agent.node.capacity import allocatable
 from orchestr8.worker.agent.node.dns_data import dns_data
@@ -107,6 +108,7 @@ async def run_on(
     identity: NodeIdentity | None = None,
     host_services: Sequence[RpcService] = (),
     instruments: Instruments | None = None,
+    build_tools: BuildTools | None = None,
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run the agent on any ``Host``. ``task_status`` receives the object that stops the pods on host shutdown."""
@@ -116,7 +118,7 @@ async def run_on(
     devices = DeviceManager(device_patterns(settings.devices))
     await adopt_links(pod_network, addresses, assignments())
     networking = _Networking(core, pod_network, addresses, gate)
-    node = _Node(core, networking, devices)
+    node = _Node(core, networking, devices, build_tools)
     await node.initialize()
     async with trio.open_nursery() as nursery:
         await nursery.start(node.image_collector.run)
@@ -156,6 +158,7 @@ async def run_agent(
     identity: NodeIdentity | None = None,
     host_services: Sequence[RpcService] = (),
     instruments: Instruments | None = None,
+    build_tools: BuildTools | None = None,
     volume_group: str = "",
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -181,6 +184,7 @@ async def run_agent(
             identity=identity,
             host_services=host_services,
             instruments=instruments,
+            build_tools=build_tools,
             task_status=task_status,
         )
 
@@ -266,12 +270,13 @@ class _Networking:
 class _Node:
     """The components that manage the node's images, volumes, eviction, status and metrics."""
 
-    def __init__(self, core: _Core, networking: _Networking, devices: DeviceManager) -> None:
+    def __init__(self, core: _Core, networking: _Networking, devices: DeviceManager, tools: BuildTools | None) -> None:
         context, node_ips, on_change = core.context, networking.network.node_ips, core.status_due.set
         host, runtime, clock, assignments = context.host, context.runtime, context.clock, context.assignments
         images = ImageManager(runtime.images, assignments, clock, host.own_image)
         self.image_collector = ImageGarbageCollector(context, images)
         self.loaded_images = LoadedImages(context, images, core.connection)
+        self.builds = BuildService(context, tools, images, core.tasks, self.loaded_images.keep) if tools else None
         self.deleted_logs = DeletedLogs(host.deleted_logs, runtime, clock, lambda: DISK in self.eviction.conditions)
         self.trash = TrashKeeper(
             host.volumes.trash, context.settings.node_name, context.outbox, lambda: assignments().settings().spec.nodes
@@ -323,7 +328,8 @@ class _Node:
         await self.status.refresh()
 
     async def _free_disk(self, missing_bytes: int) -> int:
-        return await self.deleted_logs.free() or await self.image_collector.free(missing_bytes)
+        freed = await self.builds.free_disk() if self.builds else 0
+        return freed or await self.deleted_logs.free() or await self.image_collector.free(missing_bytes)
 
 
 async def _create_pod_manager(core: _Core, node: _Node, nursery: trio.Nursery) -> PodManager:
@@ -403,6 +409,8 @@ class _Agent:
         service.include(log_search_service(context, tasks, node.deleted_logs))
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, node.loaded_images.received))
+        if node.builds is not None:
+            service.include(node.builds.service)
         if instruments is not None:
             service.include(examination_service(context, instruments, pod_network, core.link.addresses))
         trust = NodeTrust(host, identity, node.kubelet_server, node.credentials.tokens, tasks, core.connection)
@@ -444,6 +452,8 @@ class _Agent:
         nursery.start_soon(runtime_events.follow_events, runtime, tasks)
         nursery.start_soon(runtime_events.list_periodically, runtime, context.clock, tasks, pods.handle_unknown_sandbox)
         nursery.start_soon(node.loaded_images.run)
+        if node.builds is not None:
+            nursery.start_soon(node.builds.prune_periodically)
         nursery.start_soon(node.newest_images.run)
         nursery.start_soon(session.run)
         nursery.start_soon(pods.adopt_running_pods, node.runtime_health.record_listing)

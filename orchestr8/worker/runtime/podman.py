@@ -34,6 +34,7 @@ from orchestr8.worker.runtime.base import (
     Sandbox,
     SandboxSpec,
 )
+from orchestr8.worker.runtime.builder import PodmanBuilder
 from orchestr8.worker.runtime.client import PodmanClient, ping
 from orchestr8.worker.runtime.exec_owner import open_exec
 from orchestr8.worker.runtime.isolation import ResourceLimits, are_limits_applied, memory_used, process_limits
@@ -97,6 +98,7 @@ class PodmanRuntime:
         self._limits = process_limits()
         self._log_dirs = LogDirectories()
         self._pod_groups = PodGroups(self._client)
+        self.builder = PodmanBuilder(socket_path, self._client, self._pod_groups, self._limits)
         self.apparmor = DefaultProfile()
         self._version = ""
         self._prepared = False

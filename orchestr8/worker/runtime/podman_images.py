@@ -20,6 +20,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 import trio
 
+from orchestr8.api.images.builds import PAUSE_IMAGE
 from orchestr8.api.images.names import parse
 from orchestr8.logs import get_logger
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
@@ -108,7 +109,7 @@ def _ignore(progress: PullProgress) -> None:
     """Discard a progress update."""
 
 
-INFRA_IMAGE = "localhost/orchestr8-pause:1"  # the image of every sandbox's infra container
+INFRA_IMAGE = PAUSE_IMAGE  # the image of every sandbox's infra container
 
 
 class PodmanImages:

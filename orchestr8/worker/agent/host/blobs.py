@@ -19,6 +19,7 @@ import trio
 
 from orchestr8.errors import BadRequest, Conflict, NotFound, Unavailable
 
+BLOB_DIRECTORY = "image-blobs"
 PIECE_BYTES = 256 * 1024
 _HEX = re.compile(r"[0-9a-f]{64}")
 
@@ -76,6 +77,24 @@ class DirectoryBlobStore:
 
     async def remove(self, digest: str) -> None:
         await trio.to_thread.run_sync(self._remove, digest)
+
+    def path(self, digest: str) -> Path:
+        return self._paths(digest)[0]
+
+    def link_into(self, directory: Path) -> None:
+        """Create a hard link to every complete blob. Blocking."""
+        for path in self._directory.iterdir():
+            if _HEX.fullmatch(path.name):
+                with contextlib.suppress(FileNotFoundError):
+                    (directory / path.name).hardlink_to(path)
+
+    def adopt(self, digest: str, file: Path) -> None:
+        """Add a file on the same file system that is known to have this digest. Blocking."""
+        with file.open("rb") as opened:
+            os.fsync(opened.fileno())
+        with contextlib.suppress(FileExistsError):
+            self.path(digest).hardlink_to(file)
+        os.utime(self.path(digest))  # an old blob would be removed as abandoned
 
     def _stat(self, digest: str) -> Blob:
         final, part = self._paths(digest)

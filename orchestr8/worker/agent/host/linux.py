@@ -25,7 +25,7 @@ from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
 from orchestr8.worker.agent.host import builtin_images, grpc_health, http_probe, measure
 from orchestr8.worker.agent.host.base import HostFacts, HostMeasurement, HttpRequest, ProbeFailed, VolumeFile
-from orchestr8.worker.agent.host.blobs import DirectoryBlobStore
+from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
 from orchestr8.worker.agent.host.devices import HostDevices, find_devices
 from orchestr8.worker.agent.host.file_store import DiskFileStore
 from orchestr8.worker.agent.host.files import HostFiles
@@ -51,7 +51,7 @@ class LinuxHost:
         self.volumes: VolumeHost = volumes
         self._state = state
         self._files = files
-        self.blobs = DirectoryBlobStore(state / "image-blobs")
+        self.blobs = DirectoryBlobStore(state / BLOB_DIRECTORY)
         self.deleted_logs = DiskFileStore(state / "deleted-logs")
         self._limiter = trio.CapacityLimiter(_THREADS)
 

@@ -10,7 +10,7 @@ written to disk a second time. Sources: OCI image layout specification 1.0; POSI
 from __future__ import annotations
 
 import tarfile
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from typing import Annotated, Any
 
 import msgspec
@@ -68,8 +68,8 @@ class _Manifest(msgspec.Struct, rename="camel"):
     media_type: str = ""
 
 
-async def archive(image: LoadedImage, blobs: BlobStore) -> AsyncIterator[bytes]:
-    """Stream the archive of an image, tagged with its first name.
+async def archive(image: LoadedImage, blobs: BlobStore, omitted: Collection[str] = ()) -> AsyncIterator[bytes]:
+    """Stream the archive of an image, tagged with its first name and without the ``omitted`` layers.
 
     Raises NotFound if a blob is missing, and BadRequest if the first blob is not a manifest.
     """
@@ -91,7 +91,7 @@ async def archive(image: LoadedImage, blobs: BlobStore) -> AsyncIterator[bytes]:
     }
     yield _tar_entry("oci-layout", b'{"imageLayoutVersion":"1.0.0"}')
     yield _tar_entry("index.json", msgspec.json.encode(index))
-    for blob in dict.fromkeys(image.spec.blobs):
+    for blob in dict.fromkeys(each for each in image.spec.blobs if each.digest not in omitted):
         yield _tar_header(f"blobs/sha256/{blob.digest.partition(':')[2]}", blob.size_bytes)
         async for chunk in _read_chunks(blob, blobs):
             yield chunk

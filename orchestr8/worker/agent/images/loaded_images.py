@@ -7,6 +7,7 @@ deletion; older masters, which do not support loaded images, never do.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -29,6 +30,8 @@ from orchestr8.worker.runtime.image_store import ImagePullFailed
 FILE = "loaded-images"
 _RESYNC_SECONDS = 60.0
 _RETRY_SECONDS = 3.0
+_PROGRESS_SECONDS = 1.0  # each report is a write that every node receives, so larger clusters report less often
+_NODES_PER_INTERVAL = 5
 _CALL_SECONDS = 10.0
 _IDLE_TIMEOUT_SECONDS = 30.0  # the longest wait for more data of a blob
 _ORPHAN_SECONDS = 3600.0  # blobs that never became part of an image are removed after this time
@@ -60,6 +63,7 @@ class LoadedImages:
         self._received: dict[str, int] = {}
         self._loaded: dict[str, LoadedOn] = {}  # as last reported; the masters' copy may lag
         self._expected: set[str] = set()  # blobs of uploads in progress
+        self._reporting = trio.Lock()
         self._woken = Wakeup()
 
     def changed(self) -> None:
@@ -75,6 +79,10 @@ class LoadedImages:
         if not any(blob.digest == digest for image in images for blob in image.spec.blobs):
             self._expected.add(digest)
         self._received[digest] = self._received.get(digest, 0) + count
+
+    def keep(self, digest: str) -> None:
+        """Keep a blob of an image that was built here until its LoadedImage arrives."""
+        self._expected.add(digest)
 
     async def run(self) -> None:
         self._records = _load(await self._context.host.load(FILE))
@@ -93,7 +101,7 @@ class LoadedImages:
     async def _sync_image(self, image: LoadedImage) -> bool:
         """Load the image on this node and report its state. Return whether nothing is left to do."""
         try:
-            await self._load_image(image)
+            await self._load_with_progress(image)
             return await self._report(image, LOADED)
         except (Unavailable, NotFound, Conflict, RuntimeUnavailable, trio.TooSlowError) as error:
             get_logger().info("waiting for an image's blobs", image=image.spec.names, why=str(error) or "timed out")
@@ -103,16 +111,53 @@ class LoadedImages:
             await self._report(image, FAILED, str(error))
         return False
 
+    async def _load_with_progress(self, image: LoadedImage) -> None:
+        failure: Exception | None = None
+        async with trio.open_nursery() as nursery:
+            if image.metadata.name not in self._records:
+                nursery.start_soon(self._report_progress, image)
+            try:
+                await self._load_image(image)
+            except (Orchestr8Error, trio.TooSlowError) as error:
+                failure = error  # raised below, so that the nursery does not wrap it in a group
+            async with self._reporting:  # a cancelled report could still arrive after the final one
+                nursery.cancel_scope.cancel()
+        if failure is not None:
+            raise failure
+
+    async def _report_progress(self, image: LoadedImage) -> None:
+        node = self._context.settings.node_name
+        if any(each.node == node and each.state == FAILED for each in image.status.nodes):
+            return  # the error stays visible during retries
+        while True:
+            await trio.sleep(_PROGRESS_SECONDS * max(1, len(image.status.nodes) / _NODES_PER_INTERVAL))
+            assigned = self._context.assignments().loaded_images()
+            image = next((each for each in assigned if each.metadata.name == image.metadata.name), image)
+            async with self._reporting:
+                await self._report(image, FETCHING)
+
+    async def _unpack(self, image: LoadedImage) -> None:
+        """Load the image into the runtime, which does not read the layers that it shares with an earlier image."""
+        store, blobs = self._context.runtime.images, self._context.host.blobs
+        layers = tuple(blob.digest for blob in image.spec.blobs[2:])
+        shared = max((_common_prefix(layers, each.digests[2:]) for each in self._records.values()), default=0)
+        if omitted := set(layers[:shared]) - set(layers[shared:]):
+            with contextlib.suppress(ImagePullFailed):  # the earlier image may have been removed by hand
+                await store.load(archive(image, blobs, omitted))
+                return
+        await store.load(archive(image, blobs))
+
     async def _load_image(self, image: LoadedImage) -> None:
         name, store = image.metadata.name, self._context.runtime.images
         before = self._records.get(name)
-        same = before is not None and before.names == image.spec.normalized_names
+        digests = tuple(blob.digest for blob in image.spec.blobs)
+        same = before == LoadedRecord(names=image.spec.normalized_names, digests=digests)
         if same and (name in self._checked or await self._is_in_runtime(image)):
             self._checked.add(name)
             return
         for blob in image.spec.blobs:
             await self._fetch(blob)
-        await store.load(archive(image, self._context.host.blobs))
+        await self._unpack(image)
         first, *others = image.spec.normalized_names
         for other in others:
             repository, _, tag = other.rpartition(":")
@@ -121,7 +166,6 @@ class LoadedImages:
             if old not in image.spec.normalized_names:
                 await store.remove(old)
         self._images.forget_all()
-        digests = tuple(blob.digest for blob in image.spec.blobs)
         self._records[name] = LoadedRecord(names=image.spec.normalized_names, digests=digests)
         await self._save()
         self._checked.add(name)
@@ -154,11 +198,14 @@ class LoadedImages:
         node = self._context.settings.node_name
         reported = next((entry for entry in image.status.nodes if entry.node == node), None)
         count = sum(self._received.get(blob.digest, 0) for blob in dict.fromkeys(image.spec.blobs))
+        if state == FETCHING:
+            stored = [await self._context.host.blobs.stat(blob.digest) for blob in dict.fromkeys(image.spec.blobs)]
+            count = sum(blob.here_bytes for blob in stored)
         if (
             reported is not None
             and state == reported.state
             and message == reported.message
-            and (state != FETCHING or not count)
+            and (state != FETCHING or count == reported.bytes_received)
         ):
             return True
         entry = LoadedOn(node=node, state=state, message=message, bytes_received=count)
@@ -240,6 +287,11 @@ class LoadedImages:
 
     async def _save(self) -> None:
         await self._context.host.save(FILE, msgspec.json.encode(_Saved(images=self._records)))
+
+
+def _common_prefix(first: tuple[str, ...], second: tuple[str, ...]) -> int:
+    pairs = list(zip(first, second, strict=False))
+    return next((index for index, (left, right) in enumerate(pairs) if left != right), len(pairs))
 
 
 def _load(data: bytes | None) -> dict[str, LoadedRecord]:

@@ -28,6 +28,7 @@ from orchestr8.api.cluster.node import (
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
 from orchestr8.api.encoding import codec
+from orchestr8.api.images.builds import BUILD_FEATURE
 from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.volume import VOLUMES_PATH
@@ -215,6 +216,7 @@ def node_status(
         declared_features=(
             CLAIMS_FEATURE,
             DOCKER_FEATURE,
+            BUILD_FEATURE,
             *([HAPROXY_FEATURE] if has_haproxy else []),
             *volume_features,
         ),

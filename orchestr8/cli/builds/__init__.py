@@ -1,0 +1,1 @@
+"""Builds a directory into an image, and distributes images without a registry."""

@@ -1,0 +1,102 @@
+"""Builds the services of a Compose project that have a ``build`` section."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from orchestr8.api.well_known import ARCHITECTURE_LABEL
+from orchestr8.cli.builds.images import build_image
+from orchestr8.cli.builds.request import BuildRequest, BuiltImage
+from orchestr8.cli.display import output
+from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects
+from orchestr8.compose.files import VARIABLES
+from orchestr8.compose.keys import BUILD_HINTS, UNSUPPORTED_BUILD_KEYS
+from orchestr8.compose.live import service_of
+from orchestr8.compose.objects import Object, label_value, object_name
+from orchestr8.compose.project import Project
+from orchestr8.errors import BadRequest
+
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+
+
+def build_project(
+    objects: ProjectObjects, project: Project, *, dry_run: bool = False, local: bool = False, no_cache: bool = False
+) -> tuple[Project, dict[str, BuiltImage]]:
+    """Build the images. Return the project with its services changed to use them, and the images by service."""
+    requests = {name: _build_request(project, name, local, no_cache) for name in _built_services(project)}
+    if requests and not dry_run:
+        objects.ensure_namespace(dry_run=False)
+    images = {name: build_image(objects.cluster, request, dry_run=dry_run) for name, request in requests.items()}
+    return _use_images(project, images), images
+
+
+def keep_built_images(objects: ProjectObjects, project: Project) -> Project:
+    """Return the project with the images of its last build, for an `up` without --build."""
+    names, images = _built_services(project), {}
+    workloads = objects.of_kinds(*WORKLOADS) if names else []
+    for name in names:
+        pattern = re.compile(rf"localhost/{objects.cluster.namespace}/{object_name(name)}:[0-9a-f]{{16}}(-\w+)?")
+        # Another service may use an older build of the same image, so the service's own workload comes last.
+        for workload in sorted(workloads, key=lambda each: service_of(each) == label_value(name)):
+            spec = workload["spec"]["template"]["spec"]
+            for image in filter(pattern.fullmatch, (each["image"] for each in spec["containers"])):
+                images[name] = BuiltImage(image, (), (), _pinned_architecture(spec))
+    return _use_images(project, images)
+
+
+def _built_services(project: Project) -> list[str]:
+    """Return the services that build an image for the selected services."""
+    wanted = {each["image"] for each in project.services.values() if "image" in each and "build" not in each}
+    services = project.all_services.items()
+    return [
+        name for name, each in services if "build" in each and (name in project.services or each.get("image") in wanted)
+    ]
+
+
+def _use_images(project: Project, images: Mapping[str, BuiltImage]) -> Project:
+    by_tag = {project.all_services[name].get("image", ""): image for name, image in images.items()}
+    services = dict(project.services)
+    for name, service in project.services.items():
+        if image := images.get(name) if "build" in service else by_tag.get(service.get("image")):
+            kept = {key: value for key, value in service.items() if key not in ("build", "pull_policy")}
+            services[name] = kept | {"image": image.name, "platform": image.architecture}
+    return dataclasses.replace(project, services=services)
+
+
+def _pinned_architecture(pod_spec: Object) -> str:
+    required = (
+        pod_spec.get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution", {})
+    )
+    rules = (each for term in required.get("nodeSelectorTerms", ()) for each in term.get("matchExpressions", ()))
+    pinned = (each["values"][0] for each in rules if (each["key"], each["operator"]) == (ARCHITECTURE_LABEL, "In"))
+    return str(next(pinned, pod_spec.get("nodeSelector", {}).get(ARCHITECTURE_LABEL, "")))
+
+
+def _build_request(project: Project, name: str, local: bool, no_cache: bool) -> BuildRequest:
+    service = project.all_services[name]
+    build, where = service["build"], f"services.{name}.build"
+    for key in filter(build.get, UNSUPPORTED_BUILD_KEYS):
+        raise BadRequest(
+            f"{where}.{key} is not supported: remove it, or use `orchestr8 image load` with your own build"
+        )
+    output.print_warnings([f"{where}.{key} is ignored" for key in filter(build.get, BUILD_HINTS)])
+    directory = project.directory / build.get("context", ".")
+    if not directory.is_dir():
+        raise BadRequest(f"{where}.context must be a directory on this machine, but {directory} is not")
+    args = {
+        key: service[VARIABLES].get(key) if value is None else value for key, value in build.get("args", {}).items()
+    }
+    architecture = service.get("platform", "").lower().removeprefix("linux").strip("/").partition("/")[0]
+    return BuildRequest(
+        name=object_name(name),
+        directory=directory,
+        dockerfile=Path(build["dockerfile"]) if build.get("dockerfile") else None,
+        args={key: value for key, value in args.items() if value is not None},
+        target=build.get("target", ""),
+        architecture=_ARCHITECTURES.get(architecture, architecture),
+        local=local,
+        no_cache=no_cache or bool(build.get("no_cache") or build.get("pull")),
+    )

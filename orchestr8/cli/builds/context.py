@@ -1,0 +1,128 @@
+"""Selects, hashes and packs the files of a build context. Symbolic links are kept as links and never followed."""
+
+from __future__ import annotations
+
+import collections
+import gzip
+import hashlib
+import os
+import re
+import stat
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import IO
+
+from orchestr8 import limits
+from orchestr8.cli.builds.ignore_rules import IgnoreRules
+from orchestr8.cli.failures import Failure
+from orchestr8.errors import BadRequest
+from orchestr8.util import text_files
+
+_DOCKERFILES = ("Dockerfile", "Containerfile", "dockerfile")
+_IGNORE_FILES = (".containerignore", ".dockerignore")
+_SENSITIVE = re.compile(r"\.git|\.env(\.(?!example$|sample$|template$|dist$).+)?")
+_NAMES_SHOWN = 5
+
+
+class BuildContext:
+    """A directory without its ignored files. Raises BadRequest, Failure and OSError."""
+
+    def __init__(self, directory: Path, dockerfile: Path | None) -> None:
+        self.directory = directory
+        candidates = [directory / each for each in ([dockerfile] if dockerfile else _DOCKERFILES)]
+        if (found := next(filter(Path.is_file, candidates), None)) is None:
+            raise Failure(f"cannot build {directory}: {candidates[0]} does not exist", "create it, or correct the path")
+        self.dockerfile = _read_text(found)
+        ignore_files = [
+            *(Path(f"{found}{each}") for each in _IGNORE_FILES),
+            *(directory / each for each in _IGNORE_FILES),
+        ]
+        ignore_file = next(filter(Path.is_file, ignore_files), None)
+        self._ignore_name = ignore_file.name if ignore_file else ".dockerignore"
+        self._rules = IgnoreRules(_read_text(ignore_file), self._ignore_name) if ignore_file else IgnoreRules()
+        self.entries: list[tarfile.TarInfo] = []
+        total_bytes = 0
+        for entry in self._walk(""):
+            self.entries.append(entry)
+            total_bytes += entry.size
+            if total_bytes > limits.BUILD_CONTEXT_BYTES or len(self.entries) > limits.BUILD_CONTEXT_FILES:
+                raise self._size_failure(by_bytes=total_bytes > limits.BUILD_CONTEXT_BYTES)
+
+    def warnings(self) -> list[str]:
+        names = [each.name for each in self.entries if _SENSITIVE.fullmatch(each.name.rpartition("/")[2])]
+        return [
+            f"{name} may contain secrets, and COPY can put it in the image; add it to {self._ignore_name}"
+            for name in names[:_NAMES_SHOWN]
+        ]
+
+    def digest(self) -> str:
+        """Hash the names, modes and contents. Times and owners are omitted, so a fresh checkout has the same digest."""
+        digest = hashlib.sha256()
+        for entry in self.entries:
+            digest.update(ascii((entry.name, entry.type, entry.mode, entry.linkname)).encode())
+            if entry.isreg():
+                with (self.directory / entry.name).open("rb") as file:
+                    digest.update(hashlib.file_digest(file, "sha256").digest())
+        return digest.hexdigest()
+
+    def pack(self, target: IO[bytes]) -> None:
+        """Write a gzipped tar. Files keep their times, from which web servers derive their cache validators."""
+        with gzip.GzipFile("", "wb", 1, target, mtime=0) as zipped, tarfile.open(fileobj=zipped, mode="w") as tar:
+            for entry in self.entries:
+                if not entry.isreg():
+                    tar.addfile(entry)
+                    continue
+                with (self.directory / entry.name).open("rb") as file:
+                    tar.addfile(entry, file)
+                    now = os.fstat(file.fileno())
+                if (now.st_size, now.st_mtime) != (entry.size, entry.mtime):
+                    hint = f"run the command again, or add the file to {self._ignore_name}"
+                    raise Failure(f"{entry.name} changed while it was being read", hint)
+
+    def _walk(self, prefix: str) -> Iterator[tarfile.TarInfo]:
+        for path in sorted((self.directory / prefix).iterdir()):
+            name = prefix + path.name
+            is_excluded = self._rules.excludes(name)
+            if (is_excluded and not self._rules.may_restore_below(name)) or not (entry := _describe_file(path, name)):
+                continue
+            children = self._walk(f"{name}/") if entry.isdir() else iter(())
+            if first := next(children, None):
+                yield from (entry, first)
+                yield from children
+            elif not is_excluded:
+                yield entry
+
+    def _size_failure(self, *, by_bytes: bool) -> Failure:
+        sizes: collections.Counter[str] = collections.Counter()
+        for entry in self.entries:
+            sizes[entry.name.partition("/")[0]] += entry.size if by_bytes else 1
+        limit = f"{limits.BUILD_CONTEXT_BYTES >> 20} MiB" if by_bytes else f"{limits.BUILD_CONTEXT_FILES} files"
+        return Failure(
+            f"cannot build {self.directory}: it exceeds the limit of {limit}",
+            f"add what the build does not need to {self._ignore_name}; the largest is {sizes.most_common(1)[0][0]}",
+        )
+
+
+def _describe_file(path: Path, name: str) -> tarfile.TarInfo | None:
+    """Return the tar header of a file, or None for a socket, pipe or device."""
+    status, entry = path.lstat(), tarfile.TarInfo(name)
+    entry.mode = stat.S_IMODE(status.st_mode)
+    if stat.S_ISREG(status.st_mode):
+        entry.size, entry.mtime = status.st_size, status.st_mtime
+    elif stat.S_ISDIR(status.st_mode):
+        entry.type = tarfile.DIRTYPE
+    elif stat.S_ISLNK(status.st_mode):
+        entry.type, entry.linkname = tarfile.SYMTYPE, str(path.readlink())
+    else:
+        return None
+    return entry
+
+
+def _read_text(path: Path) -> str:
+    if path.stat().st_size > limits.DOCKERFILE_BYTES:
+        raise BadRequest(f"{path} is larger than {limits.DOCKERFILE_BYTES >> 10} KiB")
+    try:
+        return text_files.decode(path.read_bytes()).replace("\r\n", "\n")
+    except ValueError as error:
+        raise BadRequest(f"{path}: {error}") from error

@@ -1,0 +1,63 @@
+"""Builds with Docker or Podman on this machine, and uploads the result to a node."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from orchestr8.api.images.builds import BuildResult, read_details
+from orchestr8.api.images.loaded_image import ImageBlob
+from orchestr8.cli.builds.context import BuildContext
+from orchestr8.cli.builds.distribution import upload_image
+from orchestr8.cli.builds.request import BuildRequest
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.failures import Failure
+from orchestr8.client.image_archive import Archive
+
+_STDERR = 2
+
+
+def build_locally(
+    cluster: Cluster, request: BuildRequest, context: BuildContext, architecture: str
+) -> tuple[BuildResult, str]:
+    """Return the image and the node that has its blobs. Raises Failure."""
+    engine = next(filter(shutil.which, ("docker", "podman")), None)
+    if engine is None:
+        raise Failure("--local needs Docker or Podman on this machine", "install one of them, or omit --local")
+    tag = f"localhost/{cluster.namespace}/{request.name}:local-build"
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name)
+        _copy_context(context, directory / "context")
+        (directory / "Dockerfile").write_text(context.dockerfile, encoding="utf-8")
+        (directory / "Dockerfile.dockerignore").write_text("# The ignore file has already been applied.\n")
+        options = [
+            *(f"--platform=linux/{architecture}", f"--tag={tag}", f"--file={directory}/Dockerfile"),
+            *(["--format=docker", f"--ignorefile={name}/Dockerfile.dockerignore"] if engine == "podman" else []),
+            *(f"--build-arg={key}={value}" for key, value in request.args.items()),
+            *([f"--target={request.target}"] if request.target else []),
+            *(["--no-cache", "--pull"] if request.no_cache else []),
+        ]
+        _run_engine(engine, "build", *options, f"{directory}/context")
+        _run_engine(engine, "save", f"--output={directory}/image.tar", tag)
+        with Archive(directory / "image.tar") as archive:
+            image = archive.images()[0]
+            details = read_details(archive.piece(image.parts[1], 0, image.parts[1].size_bytes))
+            blobs = tuple(ImageBlob(digest=each.digest, size_bytes=each.size_bytes) for each in image.parts)
+            return BuildResult(blobs=blobs, details=details), upload_image(cluster, archive, image)
+
+
+def _copy_context(context: BuildContext, target: Path) -> None:
+    """Copy the selected files, because Docker would not read a .containerignore file."""
+    selected = {context.directory / each.name for each in context.entries}
+
+    def ignored(parent: str, names: list[str]) -> list[str]:
+        return [name for name in names if Path(parent, name) not in selected]
+
+    shutil.copytree(context.directory, target, symlinks=True, ignore=ignored)
+
+
+def _run_engine(engine: str, verb: str, *arguments: str) -> None:
+    if code := subprocess.run([engine, verb, *arguments], stdout=_STDERR, check=False).returncode:
+        raise Failure(f"`{engine} {verb}` exited with code {code}; the output above shows why")

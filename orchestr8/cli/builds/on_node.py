@@ -1,0 +1,116 @@
+"""Builds on a node: creates the build pod, uploads the context and shows the output."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import tempfile
+from collections.abc import Iterator
+from urllib.parse import quote
+
+import click
+import msgspec
+
+from orchestr8 import limits
+from orchestr8.api.images.builds import BUILD_LABEL, PAUSE_IMAGE, BuildEvent, BuildParams, BuildResult
+from orchestr8.cli.builds import placement
+from orchestr8.cli.builds.context import BuildContext
+from orchestr8.cli.builds.distribution import IMAGES_PATH, upload_blobs
+from orchestr8.cli.builds.request import BuildRequest
+from orchestr8.cli.cluster import Cluster, split_lines
+from orchestr8.cli.failures import Failure
+from orchestr8.client.image_archive import Part
+from orchestr8.compose.objects import Object
+from orchestr8.errors import NotFound, Orchestr8Error, Unavailable
+from orchestr8.util.terminal_text import sanitized
+
+_SMALL_REQUESTS = {"cpu": "0", "memory": "0"}  # a build must also be possible on a node that is fully reserved
+_RESTRICTED = {
+    "runAsNonRoot": True,
+    "runAsUser": 65534,
+    "allowPrivilegeEscalation": False,
+    "capabilities": {"drop": ["ALL"]},
+    "seccompProfile": {"type": "RuntimeDefault"},
+}
+
+
+def build_on_node(cluster: Cluster, request: BuildRequest, context: BuildContext, node: Object) -> BuildResult:
+    """Build the image, whose blobs stay on the node. Raises Failure."""
+    name = node["metadata"]["name"]
+    with _create_build_pod(cluster, node) as pod_uid:  # it starts while the context is uploaded
+        params = BuildParams(
+            pod_uid=pod_uid,
+            context=_upload_context(cluster, context, name),
+            dockerfile=context.dockerfile,
+            args=dict(request.args),
+            target=request.target,
+            no_cache=request.no_cache,
+        )
+        try:
+            return _follow_build(cluster, request, params, name)
+        except NotFound as error:
+            raise placement.upgrade_needed("the master runs") from error
+        except Unavailable as error:
+            raise Failure(f"the build on {name} was interrupted: {error.message}", "run the command again") from error
+
+
+def _follow_build(cluster: Cluster, request: BuildRequest, params: BuildParams, node: str) -> BuildResult:
+    path, body = f"{IMAGES_PATH}/builds?node={quote(node)}", msgspec.json.encode(params)
+    chunks = cluster.api.stream(path, method="POST", body=body, silent_seconds=6 * limits.BUILD_HEARTBEAT_SECONDS)
+    event = BuildEvent()
+    for line in split_lines(chunks):
+        event = msgspec.json.decode(line, type=BuildEvent)
+        click.echo(sanitized(click.unstyle(event.output)), err=True, nl=False)
+    if event.error:
+        raise Failure(f"the build of {request.name} failed on {node}: {event.error}")
+    if event.result is None:
+        raise Unavailable("the master closed the connection")
+    return event.result
+
+
+def _upload_context(cluster: Cluster, context: BuildContext, node: str) -> str:
+    with tempfile.TemporaryFile() as file:
+        context.pack(file)
+        size_bytes = file.tell()
+        file.seek(0)
+        part = Part(digest=f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}", size_bytes=size_bytes)
+        upload_blobs(cluster, [part], lambda _, offset, size: os.pread(file.fileno(), size, offset), node)
+    return part.digest
+
+
+@contextlib.contextmanager
+def _create_build_pod(cluster: Cluster, node: Object) -> Iterator[str]:
+    """Yield the UID of an idle pod whose network, limits and pull secrets the build uses."""
+    namespace = f"/api/v1/namespaces/{quote(cluster.namespace)}"
+    ranges = [each for item in cluster.api.get(f"{namespace}/limitranges")["items"] for each in item["spec"]["limits"]]
+    ceilings, requests = placement.default_limits(node), dict(_SMALL_REQUESTS)
+    for each in (each for each in ranges if each["type"] in ("Container", "Pod")):
+        ceilings |= each.get("max", {})
+        requests |= each.get("min", {}) | {
+            name: ceilings[name] for name in each.get("maxLimitRequestRatio", {}).keys() & ceilings.keys()
+        }
+    container = {
+        "name": "build",
+        "image": PAUSE_IMAGE,
+        "imagePullPolicy": "Never",
+        "securityContext": _RESTRICTED,
+        "resources": {"limits": ceilings, "requests": requests},
+    }
+    spec = {
+        "nodeName": node["metadata"]["name"],
+        "containers": [container],
+        "restartPolicy": "Never",
+        "automountServiceAccountToken": False,
+        "terminationGracePeriodSeconds": 0,
+        "activeDeadlineSeconds": limits.BUILD_SECONDS,
+    }
+    metadata = {"generateName": "build-", "labels": {BUILD_LABEL: "true"}}
+    body = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+    created = cluster.api.request("POST", f"{namespace}/pods", body).json()["metadata"]
+    try:
+        yield created["uid"]
+    finally:
+        cluster.api.close()  # an interrupt may have left a response unread
+        with contextlib.suppress(Orchestr8Error):  # the masters delete the pod once it has finished
+            cluster.api.request("DELETE", f"{namespace}/pods/{created['name']}")

@@ -1,0 +1,31 @@
+"""The input and the result of a build."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BuildRequest:
+    """A directory to build. ``dockerfile`` is relative to it. ``no_cache`` also pulls the base images again."""
+
+    name: str
+    directory: Path
+    dockerfile: Path | None = None
+    args: Mapping[str, str] = field(default_factory=dict)
+    target: str = ""
+    architecture: str = ""
+    local: bool = False
+    no_cache: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class BuiltImage:
+    """A built image with its exposed TCP ports and VOLUME paths. Its pods must be pinned to ``architecture``."""
+
+    name: str
+    ports: tuple[int, ...]
+    volumes: tuple[str, ...]
+    architecture: str

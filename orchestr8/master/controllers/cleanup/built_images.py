@@ -1,0 +1,70 @@
+"""Delete finished build pods, and built images that no workload or rollback revision refers to. Pure.
+
+Images that an operator loaded do not have the build label and are never deleted.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterable, Iterator
+from datetime import datetime, timedelta
+
+from orchestr8 import limits
+from orchestr8.api.images.builds import BUILD_LABEL, PAUSE_IMAGE, REQUESTED_AT
+from orchestr8.api.images.loaded_image import LoadedImage
+from orchestr8.api.pods.pod import Pod
+from orchestr8.master.controllers import Moment
+from orchestr8.store.command import Key
+from orchestr8.store.plan import NOTHING, Plan, Remove
+from orchestr8.store.view import Change, View
+
+_ALL_IMAGES = Key("LoadedImage", "", "")
+_WORKLOADS = ("Pod", "PodTemplate", "Deployment", "StatefulSet", "DaemonSet", "ReplicationController", "Job", "CronJob")
+_REVISIONS = ("ReplicaSet", "ControllerRevision")
+_IMAGE_NAME = re.compile(rb"localhost/[\w./-]+:[\w.-]+")
+_CHECK_INTERVAL = timedelta(minutes=10)
+
+
+def decide(view: View, key: Key, now: Moment) -> Plan:
+    """Reconcile one build pod, or all built images."""
+    if key != _ALL_IMAGES:
+        pod = view.get(Pod, key.namespace, key.name)
+        return Plan((Remove(pod),)) if pod is not None and _is_finished_build(pod) else NOTHING
+    built = [each for each in view.list(LoadedImage) if BUILD_LABEL in each.metadata.labels]
+    if not built:
+        return NOTHING
+    cutoff = now.wall - timedelta(seconds=limits.BUILT_IMAGE_KEEP_SECONDS)
+    old = [each for each in built if _last_requested(each, now) < cutoff]
+    used = _images_in_use(view) if old else set()
+    unused = [each for each in old if used.isdisjoint(each.spec.names)]
+    return Plan(tuple(map(Remove, unused)), wake_at=now.wall + _CHECK_INTERVAL)
+
+
+def affected(change: Change, view: View) -> Iterator[Key]:
+    if change.key.kind == _ALL_IMAGES.kind:
+        if change.before is None:
+            yield _ALL_IMAGES
+    elif change.after is not None and BUILD_LABEL.encode() in change.after.json:
+        yield change.key
+
+
+def all_keys(view: View) -> Iterable[Key]:
+    return (_ALL_IMAGES, *(each.key for each in view.stored_list("Pod") if BUILD_LABEL.encode() in each.json))
+
+
+def _is_finished_build(pod: Pod) -> bool:
+    return BUILD_LABEL in pod.metadata.labels and pod.has_finished and pod.spec.containers[0].image == PAUSE_IMAGE
+
+
+def _last_requested(image: LoadedImage, now: Moment) -> datetime:
+    created = image.metadata.creation_timestamp or now.wall
+    with contextlib.suppress(ValueError, TypeError):
+        return max(created, datetime.fromisoformat(image.metadata.annotations.get(REQUESTED_AT, "")))
+    return created
+
+
+def _images_in_use(view: View) -> set[str]:
+    """Search the encoded objects, which is faster than decoding them and also finds image volumes."""
+    objects = (each for kind in (*_WORKLOADS, *_REVISIONS) for each in view.stored_list(kind))
+    return {name.decode() for each in objects for name in _IMAGE_NAME.findall(each.json)}

@@ -1,0 +1,133 @@
+"""The files of builds: the workspace of the current build, and a layer cache for each namespace. Blocking."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import shutil
+import tarfile
+import time
+import zlib
+from pathlib import Path, PurePosixPath
+
+import msgspec
+
+from orchestr8 import limits
+from orchestr8.api.images.builds import BuildResult, read_details
+from orchestr8.api.images.loaded_image import ImageBlob
+from orchestr8.errors import BadRequest
+from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
+from orchestr8.worker.runtime.base import RuntimeFailed
+from orchestr8.worker.runtime.builder import BuildJob
+
+
+class BuildFiles:
+    """The build directories below the worker's state directory. Methods raise OSError."""
+
+    def __init__(self, state: Path) -> None:
+        self.workspace = state / "builds/workspace"
+        self.caches = state / "builds/caches"
+        self._blobs = DirectoryBlobStore(state / BLOB_DIRECTORY)
+        self._exported = self.workspace / "image/blobs/sha256"
+
+    def prepare(self, context: str, dockerfile: str) -> None:
+        """Create the workspace from an uploaded context. Raises BadRequest."""
+        self.remove_workspace()
+        self.workspace.mkdir(parents=True, mode=0o700)
+        unpack_context(self._blobs.path(context), self.workspace / "context")
+        (self.workspace / "Dockerfile").write_text(dockerfile, encoding="utf-8")
+        self._exported.mkdir(parents=True)
+        self._blobs.link_into(self._exported)  # Podman does not export the layers that it finds there
+
+    def store_image(self, job: BuildJob) -> BuildResult:
+        """Add the built image to the node's blobs."""
+        index = msgspec.json.decode((self.workspace / "image/index.json").read_bytes())
+        manifest = msgspec.json.decode(self._exported_blob(index["manifests"][0]["digest"]).read_bytes())
+        configuration = self._docker_configuration(job)
+        config_blob = self._write_blob(configuration)
+        manifest["config"] |= {"digest": config_blob.digest, "size": config_blob.size_bytes}
+        layers = [ImageBlob(digest=each["digest"], size_bytes=each["size"]) for each in manifest["layers"] or ()]
+        blobs = (self._write_blob(msgspec.json.encode(manifest)), config_blob, *layers)
+        for blob in blobs:
+            self._blobs.adopt(blob.digest, self._exported_blob(blob.digest))
+        return BuildResult(blobs=blobs, details=read_details(configuration))
+
+    def remove_workspace(self) -> None:
+        if self.workspace.exists():
+            shutil.rmtree(self.workspace)
+
+    def prune(self, keep_bytes: int) -> int:
+        """Remove stale caches, and the least recently used ones above ``keep_bytes``. Return the bytes freed."""
+        self.remove_workspace()
+        freed = 0
+        for cache in sorted(self.caches.glob("*"), key=lambda each: each.stat().st_mtime, reverse=True):
+            size = _disk_usage(cache)
+            if size <= keep_bytes and time.time() - cache.stat().st_mtime < limits.BUILD_CACHE_SECONDS:
+                keep_bytes -= size
+                continue
+            cache.rename(self.workspace)  # so that a crash cannot leave half a cache
+            self.remove_workspace()
+            freed += size
+        return freed
+
+    def _docker_configuration(self, job: BuildJob) -> bytes:
+        """Return the configuration as it was built. The export converts it, which drops HEALTHCHECK and SHELL."""
+        image_id = (self.workspace / "id").read_text().strip().removeprefix("sha256:")
+        for file in job.cached_image(image_id).iterdir():
+            if hashlib.sha256(data := file.read_bytes()).hexdigest() == image_id:
+                return data
+        raise RuntimeFailed(f"podman did not store the configuration of image {image_id[:12]}")
+
+    def _exported_blob(self, digest: str) -> Path:
+        return self._exported / self._blobs.path(digest).name
+
+    def _write_blob(self, data: bytes) -> ImageBlob:
+        blob = ImageBlob(digest=f"sha256:{hashlib.sha256(data).hexdigest()}", size_bytes=len(data))
+        with contextlib.suppress(FileExistsError), self._exported_blob(blob.digest).open("xb") as file:
+            file.write(data)
+        return blob
+
+
+def unpack_context(archive: Path, directory: Path) -> None:
+    """Extract files, directories and symbolic links into a new directory. Raises BadRequest and OSError.
+
+    A link may point anywhere, because it is resolved inside the image. No link is followed here: every entry must be
+    new, and its parent must be a directory from the same archive.
+    """
+    directory.mkdir()
+    directories, total_bytes = {PurePosixPath()}, 0
+    try:
+        with tarfile.open(archive, "r:gz") as tar:
+            for count, member in enumerate(tar, start=1):
+                name = PurePosixPath(member.name)
+                total_bytes += member.size
+                if total_bytes > limits.BUILD_CONTEXT_BYTES or count > limits.BUILD_CONTEXT_FILES:
+                    raise ValueError("it is too large")
+                if name.parent not in directories or os.path.lexists(directory / name):
+                    raise ValueError(f"{member.name!r} is outside the context or appears twice")
+                _extract_member(tar, member, directory / name)
+                if member.isdir():
+                    directories.add(name)
+    except (tarfile.TarError, EOFError, zlib.error, ValueError, OverflowError) as error:
+        raise BadRequest(f"cannot unpack the build context: {error}") from error
+
+
+def _extract_member(tar: tarfile.TarFile, member: tarfile.TarInfo, path: Path) -> None:
+    if member.issym():
+        path.symlink_to(member.linkname)
+        return
+    if member.isdir():
+        path.mkdir()
+    elif member.isreg() and (source := tar.extractfile(member)):
+        with path.open("xb") as file:
+            shutil.copyfileobj(source, file)
+        os.utime(path, (member.mtime, member.mtime))
+    else:
+        raise ValueError(f"{member.name!r} is not a file, directory or symbolic link")
+    path.chmod(member.mode & 0o1777)
+
+
+def _disk_usage(directory: Path) -> int:
+    entries = (Path(parent, name) for parent, names, files in os.walk(directory) for name in (*names, *files))
+    return sum(each.lstat().st_blocks for each in entries) * 512

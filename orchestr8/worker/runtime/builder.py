@@ -1,0 +1,202 @@
+"""Runs the host's Podman inside a pod's sandbox to build an image (docs/development/design/builds.md).
+
+The builder container is privileged, because it mounts layers and starts containers. Each RUN instruction gets an
+unprivileged container inside it, which inherits its network and cgroup.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import shlex
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from orchestr8 import limits
+from orchestr8.logs import get_logger
+from orchestr8.worker.runtime import translate
+from orchestr8.worker.runtime.base import (
+    ContainerNotFound,
+    ContainerSpec,
+    Mount,
+    RuntimeFailed,
+    RuntimeUnavailable,
+    Sandbox,
+)
+from orchestr8.worker.runtime.client import PodmanClient, open_podman_response
+from orchestr8.worker.runtime.isolation import ContainerSecurity, ProcessLimits, ResourceLimits
+from orchestr8.worker.runtime.pod_cgroups import PodGroups
+
+KILLED = 137
+_CONTAINER = "o8-builder"  # a fixed name, so that two builders can never share a cache
+_DIRTY = "interrupted"
+_CAPABILITIES = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE", "SETFCAP", "SETGID"]
+_CAPABILITIES += ["SETPCAP", "SETUID", "SYS_CHROOT"]
+_ROOT_FILES = {
+    "etc/passwd": "root:x:0:0:root:/root:/bin/sh\n",
+    "etc/group": "root:x:0:\n",
+    "etc/containers/policy.json": '{"default": [{"type": "insecureAcceptAnything"}]}',
+    "etc/containers/storage.conf": '[storage]\ndriver = "overlay"\ngraphroot = "/cache/store"\nrunroot = "/run/store"\n',
+    "etc/containers/containers.conf": f"""\
+[containers]
+default_capabilities = {_CAPABILITIES}
+default_sysctls = []
+[engine]
+cgroup_manager = "cgroupfs"
+events_logger = "none"
+runtime = "crun"
+static_dir = "/dev/shm/libpod"
+[network]
+network_backend = "netavark"
+""",
+}
+_ENVIRONMENT = {
+    "PATH": "/usr/local/bin:/usr/sbin:/usr/bin",
+    "TMPDIR": "/cache/tmp",
+    "PODMAN_IGNORE_CGROUPSV1_WARNING": "1",
+}
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class BuildJob:
+    """One build.
+
+    ``workspace`` holds ``context/`` and ``Dockerfile``, and receives an OCI layout in ``image/``. ``cache`` outlives
+    the build. ``bases`` maps names in the Dockerfile to the IDs of images on the node.
+    """
+
+    sandbox: Sandbox
+    workspace: Path
+    cache: Path
+    bases: Mapping[str, str]
+    args: Mapping[str, str]
+    target: str
+    no_cache: bool
+    limits: ResourceLimits
+    pod_files: Sequence[Mount]
+
+    def cached_image(self, image_id: str) -> Path:
+        """Return the directory in which the cache keeps an image's manifest and configuration."""
+        return self.cache / "store/overlay-images" / image_id
+
+
+class PodmanBuilder:
+    """Runs one build at a time."""
+
+    def __init__(self, socket_path: str, client: PodmanClient, groups: PodGroups, process: ProcessLimits) -> None:
+        self._socket_path = socket_path
+        self._client = client
+        self._groups = groups
+        self._process = process
+
+    async def build(self, job: BuildJob, on_output: Callable[[bytes], Awaitable[None]]) -> int:
+        """Run the build and return its exit code. Cancelling kills it. Raises OSError and runtime errors."""
+        for image_id in set(job.bases.values()):
+            if not await trio.Path(job.cached_image(image_id)).exists():
+                await self._export_image(image_id, job.workspace / f"{image_id}.tar")
+        await trio.to_thread.run_sync(_prepare_workspace, job, self._process)
+        body = self._container_body(job) | translate.in_group(await self._groups.parent(None), of_one_pod=False)
+        # A named pipe applies backpressure to a noisy build, which would otherwise fill a log file.
+        async with trio.lowlevel.FdStream(os.open(job.workspace / "output", os.O_RDONLY | os.O_NONBLOCK)) as output:
+            try:
+                with trio.CancelScope(shield=True):  # Podman would finish these calls after the removal below
+                    await self._client.call("POST", "/containers/create", body=body)
+                    await self._client.call("POST", f"/containers/{_CONTAINER}/start")
+                with trio.move_on_after(limits.IMAGE_UNPACK_SECONDS):
+                    await trio.lowlevel.wait_readable(output.fileno())  # a read returns EOF until the writer opens it
+                async for data in output:
+                    await on_output(bytes(data))
+            finally:
+                with trio.CancelScope(shield=True):
+                    try:
+                        await self.remove_container()
+                    except (RuntimeFailed, RuntimeUnavailable) as error:
+                        get_logger().warning("the builder will be removed with its pod", why=error.message)
+        return int(await trio.Path(job.workspace / "status").read_text() or KILLED)
+
+    async def remove_container(self) -> None:
+        """Kill and remove the builder, including one that an earlier worker process started."""
+        with contextlib.suppress(ContainerNotFound):
+            await self._client.call("DELETE", f"/containers/{_CONTAINER}", {"force": "true", "timeout": "0"})
+
+    async def _export_image(self, image_id: str, path: Path) -> None:
+        target = f"/images/{image_id}/get?format=docker-archive"
+        async with open_podman_response(self._socket_path, "GET", target) as (status, chunks):
+            if status >= 400:
+                reason = (await anext(chunks, b"")).decode(errors="replace")
+                raise RuntimeFailed(f"podman cannot export the base image {image_id[:12]}: {reason}")
+            async with await trio.open_file(path, "wb") as file:
+                async for chunk in chunks:
+                    await file.write(chunk)
+
+    def _container_body(self, job: BuildJob) -> dict[str, Any]:
+        host_paths = filter(os.path.exists, ("/usr", "/etc/ssl/certs"))
+        spec = ContainerSpec(
+            name="builder",
+            attempt=0,
+            image="",
+            command=("/bin/sh", "/work/build.sh"),
+            env=_ENVIRONMENT,
+            working_dir="/work",
+            mounts=(
+                *(Mount(source=path, target=path, read_only=True) for path in host_paths),
+                Mount(source=str(job.workspace), target="/work"),
+                Mount(source=str(job.cache), target="/cache"),
+                *job.pod_files,
+            ),
+            limits=job.limits,
+            pids_limit=limits.BUILD_PROCESSES,
+            oom_score_adj=1000,  # a node that runs out of memory loses the build before any application
+            security=ContainerSecurity(privileged=True),
+            stop_signal="SIGKILL",
+        )
+        # Without our labels, the agent does not mistake the builder for one of the pod's containers.
+        own = {"name": _CONTAINER, "labels": {}, "rootfs": str(job.workspace / "root")}
+        return translate.container_body(job.sandbox, spec, self._process) | own
+
+
+def _prepare_workspace(job: BuildJob, process: ProcessLimits) -> None:
+    root = job.workspace / "root"
+    for directory in (
+        job.cache / "tmp",
+        *(root / each for each in ("etc/containers", "root", "run", "tmp", "var/tmp")),
+    ):
+        directory.mkdir(parents=True, exist_ok=True)
+    for name in ("bin", "lib", "lib64", "sbin"):
+        (root / name).symlink_to(f"usr/{name}")
+    for name, text in _ROOT_FILES.items():
+        (root / name).write_text(text)
+    os.mkfifo(job.workspace / "output")
+    (job.workspace / "status").touch()
+    (job.workspace / "ignore").write_text("# The client has already applied the ignore file.\n")
+    (job.workspace / "build.sh").write_text(_build_script(job, process), encoding="utf-8")
+
+
+def _build_script(job: BuildJob, process: ProcessLimits) -> str:
+    build = [
+        *("podman", "--runtime-flag=cgroup-manager=disabled", "build", "--format=docker", "--layers", "--force-rm"),
+        "--network=host",  # the builder's own network, which is the pod's
+        *("--isolation=oci", "--pull=never", "--ignorefile=/work/ignore", "--iidfile=id", "--file=/work/Dockerfile"),
+        *(f"--ulimit={name}={value}:{value}" for name, value in process.rlimits.items()),
+        *(f"--build-arg={name}={value}" for name, value in job.args.items()),
+        *([f"--target={job.target}"] if job.target else []),
+        *(["--no-cache"] if job.no_cache else []),
+        "/work/context",
+    ]
+    lines = [
+        "set -e",
+        "exec >output 2>&1",
+        "trap 'echo $? >status' EXIT",
+        f"[ ! -e /cache/{_DIRTY} ] || podman ps -aq --external | xargs -r podman rm -f >/dev/null",
+        f": >/cache/{_DIRTY}",
+        *(f"podman load -q -i {each.name} >/dev/null" for each in job.workspace.glob("*.tar")),
+        *(shlex.join(["podman", "tag", image_id, name]) for name, image_id in job.bases.items()),
+        shlex.join(build),
+        'podman save -q --format=oci-dir --uncompressed -o image "$(cut -d: -f2 id)"',
+        f"rm /cache/{_DIRTY}",
+    ]
+    return "\n".join(lines) + "\n"
