@@ -7,7 +7,8 @@ from collections.abc import Mapping
 
 from orchestr8.master.apiserver.deps import AdminRoute, OwnRoute
 from orchestr8.master.audit.search import AuditSearch
-from orchestr8.master.dashboard import edit, live
+from orchestr8.master.dashboard import edit, join_token, live
+from orchestr8.master.dashboard.deploy import route as deploy_plan
 from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.master.explain import route as explain
 from orchestr8.master.history import route as history_route
@@ -46,6 +47,8 @@ def route_table(
         "session": sessions.answer,
         "live": live.answer,
         "edit": edit.answer,
+        "deploy-plan": deploy_plan.answer,
+        "join-token": join_token.answer,
         "sources": sources.answer,
         "wake": sources.wake,
         "whatif": WhatIf(cluster_cidr).answer,

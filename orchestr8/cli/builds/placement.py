@@ -37,7 +37,7 @@ def upgrade_needed(subject: str) -> Failure:
 
 
 def default_limits(node: Object) -> dict[str, str]:
-    """Allow half of the node's memory. All CPUs may be used, because the build's low weight lets other pods go first."""
+    """Allow half of the node's memory. Allow all CPUs, because the build's low weight lets other pods go first."""
     return {"memory": f"{_memory(node) // 2 >> 20}Mi", "cpu": node["status"]["allocatable"]["cpu"]}
 
 

@@ -40,7 +40,7 @@ _ROOT_FILES = {
     "etc/passwd": "root:x:0:0:root:/root:/bin/sh\n",
     "etc/group": "root:x:0:\n",
     "etc/containers/policy.json": '{"default": [{"type": "insecureAcceptAnything"}]}',
-    "etc/containers/storage.conf": '[storage]\ndriver = "overlay"\ngraphroot = "/cache/store"\nrunroot = "/run/store"\n',
+    "etc/containers/storage.conf": '[storage]\ndriver = "overlay"\ngraphroot = "/cache/store"\nrunroot = "/run/c"\n',
     "etc/containers/containers.conf": f"""\
 [containers]
 default_capabilities = {_CAPABILITIES}
