@@ -31,6 +31,7 @@ from orchestr8.worker.runtime.client import PodmanClient, open_podman_response
 from orchestr8.worker.runtime.isolation import ContainerSecurity, ProcessLimits, ResourceLimits
 from orchestr8.worker.runtime.pod_cgroups import PodGroups
 
+BUILD_CACHES = "orchestr8-build-cache"  # in Podman's storage directory
 KILLED = 137
 _CONTAINER = "o8-builder"  # a fixed name, so that two builders can never share a cache
 _DIRTY = "interrupted"

@@ -19,7 +19,9 @@ from orchestr8.api.images.loaded_image import ImageBlob
 from orchestr8.errors import BadRequest
 from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
 from orchestr8.worker.runtime.base import RuntimeFailed
-from orchestr8.worker.runtime.builder import BuildJob
+from orchestr8.worker.runtime.builder import BUILD_CACHES, BuildJob
+
+_DELETED = ".deleted"
 
 
 class BuildFiles:
@@ -27,7 +29,7 @@ class BuildFiles:
 
     def __init__(self, state: Path) -> None:
         self.workspace = state / "builds/workspace"
-        self.caches = state / "builds/caches"
+        self._caches = state / "builds/caches"  # a link, through which pruning needs no running Podman
         self._blobs = DirectoryBlobStore(state / BLOB_DIRECTORY)
         self._exported = self.workspace / "image/blobs/sha256"
 
@@ -39,6 +41,14 @@ class BuildFiles:
         (self.workspace / "Dockerfile").write_text(dockerfile, encoding="utf-8")
         self._exported.mkdir(parents=True)
         self._blobs.link_into(self._exported)  # Podman does not export the layers that it finds there
+
+    def open_cache(self, image_directory: str, namespace: str) -> Path:
+        """Return a namespace's cache. It is kept with Podman's images, whose file system is known to support layers."""
+        cache = Path(image_directory, BUILD_CACHES, namespace)
+        cache.parent.mkdir(mode=0o700, exist_ok=True)
+        self._caches.unlink(missing_ok=True)
+        self._caches.symlink_to(cache.parent)
+        return cache
 
     def store_image(self, job: BuildJob) -> BuildResult:
         """Add the built image to the node's blobs."""
@@ -60,14 +70,15 @@ class BuildFiles:
     def prune(self, keep_bytes: int) -> int:
         """Remove stale caches, and the least recently used ones above ``keep_bytes``. Return the bytes freed."""
         self.remove_workspace()
+        for leftover in self._caches.glob(f"*{_DELETED}"):
+            shutil.rmtree(leftover)
         freed = 0
-        for cache in sorted(self.caches.glob("*"), key=lambda each: each.stat().st_mtime, reverse=True):
+        for cache in sorted(self._caches.glob("*"), key=lambda each: each.stat().st_mtime, reverse=True):
             size = _disk_usage(cache)
             if size <= keep_bytes and time.time() - cache.stat().st_mtime < limits.BUILD_CACHE_SECONDS:
                 keep_bytes -= size
                 continue
-            cache.rename(self.workspace)  # so that a crash cannot leave half a cache
-            self.remove_workspace()
+            shutil.rmtree(cache.rename(cache.with_suffix(_DELETED)))  # a crash must not leave half a cache in use
             freed += size
         return freed
 

@@ -148,13 +148,15 @@ class BuildService:
         }
         await self._builder.remove_container()
         await trio.to_thread.run_sync(lambda: self._files.prepare(request.context, dockerfile.with_local_names()))
+        image_directory = await self._context.runtime.images.directory()
+        cache = await trio.to_thread.run_sync(self._files.open_cache, image_directory, pod.metadata.namespace)
         observed = task.observed
         if observed.sandbox is None or task.is_terminating or RESOLV_CONF not in observed.paths:
             raise Unavailable("the build pod was stopped: run the command again")
         job = BuildJob(
             sandbox=observed.sandbox,
             workspace=self._files.workspace,
-            cache=self._files.caches / pod.metadata.namespace,
+            cache=cache,
             bases=bases,
             args=request.args,
             target=request.target,
