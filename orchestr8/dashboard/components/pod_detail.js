@@ -338,7 +338,8 @@ async function yamlTab(view) {
     whole: "true",
     resourceVersion: "0",
   });
-  const draw = ({ text }) => h("pre", { class: "text", tabindex: 0, role: "region", "aria-label": "YAML" }, text);
+  const { yamlView } = await import("./yaml.js");
+  const draw = ({ text }) => yamlView(text, "YAML");
   const [box, refresh] = fetched(view.page, `/orchestr8/v1/edit?${query}`, draw);
   await view.follow((_, exists) => exists && refresh());
   return box;

@@ -19,9 +19,10 @@ export default async function (page) {
   const cards = problemList([], (problem) => {
     if (!isStuck(problem)) return null;
     const { kind, ...metadata } = problem.subject;
+    const revision = Number(problem.remedy.match(/--to-revision[ =](\d+)/)?.[1]) || undefined;
     const place = h("span");
     import("../components/workload_actions.js").then(({ rollBackButton }) =>
-      fill(place, rollBackButton({ kind: requireKind(kind).kind, metadata })),
+      fill(place, rollBackButton({ kind: requireKind(kind).kind, metadata }, revision)),
     );
     return place;
   });

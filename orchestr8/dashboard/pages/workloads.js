@@ -63,7 +63,7 @@ export default async function (page) {
     const all = [...byKind.values()].flatMap((each) => each ?? []).sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
     list.show(failingFirst(all.map(withProblem), rowState));
   };
-  page.problems((report) => {
+  const firstReport = page.problems((report) => {
     problems = Map.groupBy(report.problems.filter(hasFailingPods), ({ hurts }) => hurts);
     drawList();
   });
@@ -74,6 +74,7 @@ export default async function (page) {
     fill(refusal, refused.length > 0 && notice("idle", `You do not have permission to list: ${refused.join(", ")}.`));
   };
   await Promise.all(WORKLOAD_KINDS.map((kind) => page.live(path(kind, namespace), draw(kind), { optional: true })));
+  await firstReport; // otherwise the rows would be reordered just after they appear
   return [refusal, list];
 }
 
