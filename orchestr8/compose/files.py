@@ -238,6 +238,8 @@ def _find_compose_files(start: Path) -> list[Path]:
 
 def _make_absolute(model: Model, scope: Scope) -> None:
     for service in model.get("services", {}).values():
+        if "context" in service.get("build", {}):
+            service["build"]["context"] = str(scope.path(service["build"]["context"]))
         for env_file in service.get("env_file", ()):
             env_file["path"] = str(scope.path(env_file["path"]))
         if "label_file" in service:

@@ -29,6 +29,7 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import volume_failures
 from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, remove_generation
 from orchestr8.worker.agent.images import garbage_collection, pull_records
+from orchestr8.worker.agent.node.builds.files import BuildFiles
 from orchestr8.worker.main import known_masters
 from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime import apparmor, pod_cgroups
@@ -93,6 +94,11 @@ def unmount(settings: WorkerSettings) -> None:
     for directory in _own_mount_directories(settings):
         for target in reversed(kernel.mounted_below(directory)):
             kernel.detach(target)
+
+
+def remove_build_caches(settings: WorkerSettings) -> None:
+    """Delete the build caches, which are outside the state directory. Raises OSError."""
+    BuildFiles(Path(settings.worker.data_dir)).remove_caches()
 
 
 def remove_disks(settings: WorkerSettings) -> None:

@@ -1,6 +1,6 @@
 """Runs the host's Podman inside a pod's sandbox to build an image (docs/development/design/builds.md).
 
-The builder container is privileged, because it mounts layers and starts containers. Each RUN instruction gets an
+The builder container has CAP_SYS_ADMIN, because it mounts layers and starts containers. Each RUN instruction gets an
 unprivileged container inside it, which inherits its network and cgroup.
 """
 
@@ -37,6 +37,10 @@ _CONTAINER = "o8-builder"  # a fixed name, so that two builders can never share 
 _DIRTY = "interrupted"
 _CAPABILITIES = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE", "SETFCAP", "SETGID"]
 _CAPABILITIES += ["SETPCAP", "SETUID", "SYS_CHROOT"]
+# A privileged container would also give RUN instructions the host's devices and a writable cgroup.
+_SECURITY = ContainerSecurity(
+    capabilities_add=(*_CAPABILITIES, "SYS_ADMIN", "MKNOD"), seccomp="unconfined", apparmor="unconfined"
+)
 _ROOT_FILES = {
     "etc/passwd": "root:x:0:0:root:/root:/bin/sh\n",
     "etc/group": "root:x:0:\n",
@@ -152,11 +156,11 @@ class PodmanBuilder:
             limits=job.limits,
             pids_limit=limits.BUILD_PROCESSES,
             oom_score_adj=1000,  # a node that runs out of memory loses the build before any application
-            security=ContainerSecurity(privileged=True),
+            security=_SECURITY,
             stop_signal="SIGKILL",
         )
         # Without our labels, the agent does not mistake the builder for one of the pod's containers.
-        own = {"name": _CONTAINER, "labels": {}, "rootfs": str(job.workspace / "root")}
+        own = {"name": _CONTAINER, "labels": {}, "rootfs": str(job.workspace / "root"), "unmask": ["/proc/*"]}
         return translate.container_body(job.sandbox, spec, self._process) | own
 
 
@@ -181,6 +185,7 @@ def _build_script(job: BuildJob, process: ProcessLimits) -> str:
     build = [
         *("podman", "--runtime-flag=cgroup-manager=disabled", "build", "--format=docker", "--layers", "--force-rm"),
         "--network=host",  # the builder's own network, which is the pod's
+        "--volume=/sys/fs/cgroup:/sys/fs/cgroup:ro",  # Buildah's own mount would let a step change its limits
         *("--isolation=oci", "--pull=never", "--ignorefile=/work/ignore", "--iidfile=id", "--file=/work/Dockerfile"),
         *(f"--ulimit={name}={value}:{value}" for name, value in process.rlimits.items()),
         *(f"--build-arg={name}={value}" for name, value in job.args.items()),

@@ -89,6 +89,7 @@ def image_archive(
         "architecture": _OCI_ARCHITECTURES.get(platform.machine(), platform.machine()),
         "os": "linux",
         "config": configuration,
+        "history": [{"created": "1970-01-01T00:00:00Z"}],  # Buildah needs an entry for each layer of a base image
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
     }
     manifest = [{"Config": "config.json", "RepoTags": [reference], "Layers": ["layer.tar"]}]

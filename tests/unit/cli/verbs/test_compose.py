@@ -220,7 +220,7 @@ async def test_force_recreate_replaces_chosen_services_and_those_that_restart_wi
         assert await shop.changes("up") == ["deployment.apps/app configured"]
         assert await shop.changes("up --force-recreate job") == ["job.batch/job deleted", "job.batch/job created"]
         assert await shop.changes("up") == []
-        assert "podman build" in (await shop("up --build", code=2)).stderr
+        assert "require --build" in (await shop("up --local", code=2)).stderr
         assert "needs an upgraded node" in (await shop("pull", code=1)).stderr
 
 

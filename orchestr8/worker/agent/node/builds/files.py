@@ -82,6 +82,10 @@ class BuildFiles:
             freed += size
         return freed
 
+    def remove_caches(self) -> None:
+        if self._caches.exists():
+            shutil.rmtree(self._caches.resolve())
+
     def _docker_configuration(self, job: BuildJob) -> bytes:
         """Return the configuration as it was built. The export converts it, which drops HEALTHCHECK and SHELL."""
         image_id = (self.workspace / "id").read_text().strip().removeprefix("sha256:")
