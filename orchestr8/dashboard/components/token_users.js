@@ -38,7 +38,11 @@ export function userTable(viewer) {
     filter: false,
     compact: true,
     empty: "There are no token users yet.",
-    columns: [textColumn("Name", ({ metadata }) => metadata.name), ageColumn, { title: "", cell: buttons }],
+    columns: [
+      textColumn("Name", ({ metadata }) => metadata.name),
+      { ...ageColumn, class: "secondary" },
+      { title: "", cell: buttons },
+    ],
   });
 }
 

@@ -10,10 +10,14 @@ const LONG_LINE = /(^.{1000,}$)/m; // left plain, because Prism's patterns can t
 /** Returns the text as a list of strings and highlighted elements. */
 export function highlightYaml(text) {
   if (text.length > MAX_CHARS) return [text];
+  return text.split(LONG_LINE).flatMap((part, index) => (index % 2 ? part : tokenize(part).map(renderToken)));
+}
+
+/** Prism recognises a key only if white space follows its colon, which a single line of a diff may lack. */
+function tokenize(text) {
   const { Prism } = globalThis;
-  return text
-    .split(LONG_LINE)
-    .flatMap((part, index) => (index % 2 ? part : Prism.tokenize(part, Prism.languages.yaml).map(renderToken)));
+  const tokens = Prism.tokenize(text.endsWith(":") ? `${text}\n` : text, Prism.languages.yaml);
+  return text.endsWith(":") && tokens.at(-1) === "\n" ? tokens.slice(0, -1) : tokens;
 }
 
 function renderToken(token) {

@@ -1,6 +1,6 @@
 // The Settings page: shows and edits ClusterSettings. The fields and their help come from the API's schema.
 
-import { select, textArea, textInput } from "../components/inputs.js";
+import { clearFieldErrors, select, showFieldErrors, textArea, textInput } from "../components/inputs.js";
 import { editButton, muted } from "../components/object_parts.js";
 import { action, api, dialog, empty, facts, field, fill, h, missingPermission, notice, path } from "../lib/ui.js";
 
@@ -76,7 +76,7 @@ function areaCard(area, spec, editYaml) {
     "section",
     { class: "card", "aria-label": area.title },
     h("div", h("div", { class: "row spread" }, h("h2", area.title), button), muted(area.description)),
-    values.length ? facts(values) : h("p", "Nothing is configured."),
+    values.length ? facts(values) : h("p", "The defaults apply."),
   );
 }
 
@@ -84,6 +84,7 @@ function areaCard(area, spec, editYaml) {
 function editArea({ title, settings }, spec) {
   const controls = settings.filter(fitsInput).map((setting) => {
     const input = createInput(setting, readValue(spec, setting) ?? "");
+    input.name = `spec.${setting.keys.join(".")}`;
     return { ...setting, input, initial: input.value };
   });
   const others = settings.filter((each) => !fitsInput(each)).map(({ label }) => label);
@@ -100,13 +101,16 @@ function editArea({ title, settings }, spec) {
       others.length > 0 && ` Use Edit YAML for: ${others.join(", ")}.`,
     ),
   ];
-  const run = () => {
+  const run = (form) => {
+    clearFieldErrors(form);
     const patch = {};
     for (const { keys, type, input } of controls.filter(({ input, initial }) => input.value !== initial)) {
       const parent = keys.slice(0, -1).reduce((object, key) => (object[key] ??= {}), patch);
       parent[keys.at(-1)] = parseValue(type, input.value.trim());
     }
-    return api.patch(path(SETTINGS.kind, "", SETTINGS.name), { spec: patch });
+    return api.patch(path(SETTINGS.kind, "", SETTINGS.name), { spec: patch }).catch((error) => {
+      throw showFieldErrors(form, error) ? new Error("Nothing was saved. Correct the marked fields.") : error;
+    });
   };
   return dialog({ title: `${title} settings`, body, submit: "Save", wide: controls.length > 4, run });
 }

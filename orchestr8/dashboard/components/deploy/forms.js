@@ -56,7 +56,7 @@ export function composeForm(page) {
       editor,
       field("Variables", variables, "The content of the project's .env file."),
       field("Host name", host, HOST_HINT),
-      fieldRow(field("Service", service), field("Port", port)),
+      fieldRow(field("Service", service, "The service behind the host name."), field("Port", port, "Its HTTP port.")),
       namespaces,
     ],
     read: () => ({ ...read(), text: editor.textarea.value, variables: variables.value, service: trimmed(service) }),

@@ -28,7 +28,15 @@ function stepItem(step) {
   const content =
     action === "update" ? diffView(before, after, { label: title }) : yamlView(after || before, title, "group");
   const summary = h("summary", title, " ", status(ACTIONS[action].tone, ACTIONS[action].word));
-  return h("li", h("details", { open: action === "update" && object.kind !== "Secret" }, summary, content));
+  return h(
+    "li",
+    h(
+      "details",
+      { open: action === "update" && !["Secret", "ClusterSettings"].includes(object.kind) },
+      summary,
+      content,
+    ),
+  );
 }
 
 export function workloadLinks(workloads) {

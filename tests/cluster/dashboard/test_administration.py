@@ -1,0 +1,117 @@
+"""Tests of the pages for users and settings, and of what restricted users see on the pages with forms."""
+
+from __future__ import annotations
+
+from playwright.sync_api import expect
+
+from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
+from tests.cluster.dashboard.people import MEMBER_BINDING
+from tests.cluster.dashboard.workload_pages import button, expect_refused, fact, row
+
+SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"
+
+
+def _confirm(tab, name):
+    dialog = tab.page.get_by_role("dialog")
+    button(dialog, name).click()
+    expect(dialog).to_have_count(0)
+
+
+def test_new_user_logs_in_grants_a_role_and_is_removed(cluster, shop, visit):
+    tab = visit("admin", "access")
+    dialog = tab.page.get_by_role("dialog")
+    button(tab.page, "Add user").click()
+    dialog.get_by_label("Name", exact=True).fill("joanna")
+    dialog.get_by_label("Role").select_option("admin")
+    dialog.get_by_label("Scope").select_option("shop")
+    tab.screenshot("access-add")
+    button(dialog, "Add").click()
+    token = dialog.get_by_role("textbox", name="Token").input_value()
+    _confirm(tab, "Close")
+    expect(row(tab, "Roles", "joanna")).to_contain_text("Token useradminshop")
+    tab.check_accessibility()
+    tab.screenshot("access")
+
+    joanna = visit.open(f"{visit.server()}/ui/#/access")
+    joanna.page.get_by_label("Link or token").fill(token)
+    _confirm(joanna, "Log in")
+    expect_refused(joanna, button(joanna.page, "Add user"), "create serviceaccounts")
+    button(joanna.page, "Grant role").click()
+    form = joanna.page.get_by_role("dialog")
+    form.get_by_label("Name", exact=True).fill("Support Team")
+    form.get_by_label("Type").select_option("Group")
+    form.get_by_label("Role").select_option("cluster-admin")
+    button(form, "Grant").click()
+    expect(form.get_by_role("alert")).to_contain_text("forbidden")
+    form.get_by_label("Role").select_option("view")
+    _confirm(joanna, "Grant")
+    question = ("auth", "can-i", "list", "pods", "-n", "shop", "--as=sam", "--as-group=Support Team")
+    assert cluster.cli(*question) == "yes\n"
+    button(row(joanna, "Roles", "Support Team"), "Revoke").click()
+    _confirm(joanna, "Revoke")
+    assert cluster.cli(*question, check=False).startswith("no")
+
+    button(row(tab, "Token users", "joanna"), "Remove").click()
+    _confirm(tab, "Remove")
+    expect(row(tab, "Roles", "joanna")).to_have_count(0)
+    joanna.page.reload()
+    expect(joanna.page.get_by_label("Link or token")).to_be_visible()
+    cluster.api.request("DELETE", "/api/v1/namespaces/orchestr8-users")
+
+
+def test_revoking_keeps_the_other_subjects_of_a_binding(shop, visit):
+    subjects = [{"kind": "User", "name": name} for name in (HOSTILE, "stays")]
+    shop.create(MEMBER_BINDING | {"metadata": {"name": "pair"}, "subjects": subjects})
+    tab = visit("admin", "access")
+    button(row(tab, "Roles", HOSTILE_SHOWN), "Revoke").click()
+    _confirm(tab, "Revoke")
+    assert [each["name"] for each in shop.get("RoleBinding", "pair")["subjects"]] == ["stays"]
+    shop.delete("RoleBinding", "pair")
+
+
+def test_setting_is_validated_saved_and_reset(cluster, visit):
+    tab, before = visit("admin", "settings"), cluster.api.get(SETTINGS)["spec"]
+    dialog = tab.page.get_by_role("dialog")
+    tab.check_accessibility()
+    tab.screenshot("settings")
+    button(tab.page, "Edit Ingress").click()
+    dialog.get_by_label("HTTPS port").fill("70000")
+    button(dialog, "Save").click()
+    expect(dialog.locator(".field", has=tab.page.get_by_label("HTTPS port"))).to_contain_text("between 1 and 65535")
+    tab.screenshot("settings-edit")
+    cluster.cli("patch", "clustersettings", "cluster", "--type=merge", "-p", '{"spec":{"ingress":{"httpPort":8080}}}')
+    dialog.get_by_label("HTTPS port").fill("8443")
+    dialog.get_by_label("External names").fill("a.test\n\n b.test\n")
+    _confirm(tab, "Save")
+    expect(fact(tab, "HTTPS port")).to_have_text("8443")
+    changes = {"httpPort": 8080, "httpsPort": 8443, "externalNames": ["a.test", "b.test"]}
+    assert cluster.api.get(SETTINGS)["spec"]["ingress"] == before["ingress"] | changes
+
+    button(tab.page, "Edit Ingress").click()
+    for label in ("HTTP port", "HTTPS port", "External names"):
+        dialog.get_by_label(label).fill("")
+    _confirm(tab, "Save")
+    assert cluster.api.get(SETTINGS)["spec"] == before
+
+
+def test_restricted_users_are_told_what_they_lack(visit):
+    member, viewer = visit("member"), visit("viewer", "settings")
+    expect_refused(viewer, button(viewer.page, "Edit Ingress"), "patch clustersettings")
+    for tab, page, text in (
+        (viewer, "deploy", "permission to create deployments"),
+        (viewer, "add-node", "Only an administrator"),
+        (member, "access", "permission to list rolebindings"),
+        (member, "settings", "permission to list clustersettings"),
+        (member, "images", "the pods that you can see"),
+        (member, "deploy", "Click Preview"),
+    ):
+        tab.go(page)
+        expect(tab.page.locator("main")).to_contain_text(text)
+    member.page.get_by_role("textbox", name="Image").fill("localhost/restricted:1")
+    member.page.get_by_label("Port").fill("80")
+    button(member.page, "Preview").click()
+    expect(button(member.page, "Deploy")).to_be_enabled()
+    member.page.get_by_label("Host name").fill("restricted.test")
+    expect(button(member.page, "Deploy")).to_have_count(0)
+    button(member.page, "Preview").click()
+    expect(member.page.get_by_role("alert")).to_contain_text("Ask an administrator to enable it")

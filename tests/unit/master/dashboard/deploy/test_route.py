@@ -1,0 +1,77 @@
+"""Tests of the route that plans the changes for the Deploy page."""
+
+import pytest
+
+from orchestr8 import limits
+from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.apiserver.object_client import ObjectClient, path_of
+from orchestr8.master.dashboard import join_token
+from orchestr8.master.dashboard.deploy import compose_process, route
+from tests.support.apiserver.local_api import Api
+from tests.support.apiserver.samples import DEPLOYMENTS, deployment
+
+IMAGE, COMPOSE = (f"/orchestr8/v1/deploy-plan/default/{source}" for source in ("image", "compose"))
+WEB = {"name": "web", "image": "web:1", "port": 80}
+
+
+@pytest.fixture
+async def api():
+    api = Api()
+    object.__setattr__(api.deps, "routes", {"deploy-plan": route.answer, "join-token": join_token.answer})
+    return api
+
+
+def project(fields=""):
+    return {"name": "shop", "text": f"services: {{web: {{image: web, {fields}}}}}", "imageVolumes": {"web": []}}
+
+
+async def create_planned(api, path, form):
+    revision, plan = api.store.revision, await api.request("POST", path, form)
+    assert api.store.revision == revision
+    for each in (step["object"] for step in plan["steps"]):
+        target = ObjectClient(api.deps, None).target(each["apiVersion"], each["kind"], "default", "")
+        await api.request("POST", path_of(target), each)
+
+
+async def planned_changes(api, path, form):
+    steps = (await api.request("POST", path, form))["steps"]
+    return [f"{each['action']} {each['object']['kind']}" for each in steps if each["action"] != "keep"]
+
+
+@pytest.mark.parametrize("path", [IMAGE, COMPOSE, "/orchestr8/v1/join-token/worker"])
+async def test_permission_is_checked_before_the_body(api, path):
+    viewer = ClientCertificate("vera", ("orchestr8:viewers",))
+    assert (await api.call("POST", path, ["invalid"], who=viewer)).status == 403
+
+
+async def test_second_plan_for_an_image_lists_only_the_changes(api):
+    await create_planned(api, IMAGE, WEB)
+    assert await planned_changes(api, IMAGE, WEB) == []
+    assert await planned_changes(api, IMAGE, WEB | {"image": "web:2"}) == ["update Deployment"]
+
+
+@pytest.mark.slow
+async def test_second_plan_for_a_project_deletes_unused_objects_but_no_claim(api):
+    first = project("restart: always, ports: ['8080:80'], volumes: [/data]")
+    await create_planned(api, COMPOSE, first)
+    assert await planned_changes(api, COMPOSE, first) == []
+    changes = await planned_changes(api, COMPOSE, project("restart: always"))
+    assert changes == ["update NetworkPolicy", "update Deployment", "delete Service"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("path", "form"), [(IMAGE, WEB), (COMPOSE, project())])
+async def test_unrelated_object_is_never_overwritten(api, path, form):
+    await api.request("POST", DEPLOYMENTS, deployment())
+    answer = await api.call("POST", path, form)
+    assert answer.status == 409 and "Deployment web already exists" in answer.value["message"]
+
+
+@pytest.mark.slow
+async def test_size_and_cpu_time_of_a_project_are_limited(api, monkeypatch):
+    assert (await api.call("POST", COMPOSE, project(" " * limits.ROUTE_BODY_BYTES))).status == 413
+    monkeypatch.setattr(compose_process, "CPU_SECONDS", 0.2)
+    # Each service doubles the work, although the result is small.
+    chain = "".join(f"  s{n + 1}: {{image: web, volumes_from: [s{n}, 's{n}:ro']}}\n" for n in range(35))
+    answer = await api.call("POST", COMPOSE, {"name": "shop", "text": f"services:\n  s0: {{image: web}}\n{chain}"})
+    assert answer.status == 400 and "too large for the dashboard" in answer.value["message"]
