@@ -28,6 +28,7 @@ readlink realpath rm rmdir route sed seq sh sha256sum sleep sort stat stty sync 
 tr true tty udhcpc umount uname uniq unlink uptime usleep vi watch wc wget which whoami xargs yes
 """
 _MANIFEST = "application/vnd.oci.image.manifest.v1+json"
+_HISTORY_ENTRY = {"created": "2020-01-01T00:00:00Z"}  # Podman builds only on an image with one entry for each layer
 
 _WHO = """\
 #!/bin/sh
@@ -92,6 +93,7 @@ def build(
             "os": "linux",
             "config": {"Env": list(env), "Cmd": list(cmd), "WorkingDir": "/", **declared},
             "rootfs": {"type": "layers", "diff_ids": [_digest(layer_tar)]},
+            "history": [_HISTORY_ENTRY],
         }
     )
     manifest = _json(
@@ -115,6 +117,7 @@ def stack(name: str, tag: str, base: Image, more: Sequence[Mapping[str, tuple[by
         layer = gzip.compress(layer_tar, compresslevel=1, mtime=0)
         blobs[_digest(layer)] = layer
         config["rootfs"]["diff_ids"].append(_digest(layer_tar))
+        config["history"].append(_HISTORY_ENTRY)
         manifest["layers"].append(_descriptor("application/vnd.oci.image.layer.v1.tar+gzip", layer))
     encoded = _json(config)
     blobs[_digest(encoded)] = encoded
