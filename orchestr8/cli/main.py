@@ -35,6 +35,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
         "dashboard": ("dashboard", "Print a login link for the web dashboard"),
     },
     "Deploy applications": {
+        "deploy": ("deploy", "Build a directory and serve it over HTTPS"),
         "run": ("run", "Run an image in a single pod"),
         "expose": ("expose", "Create a Service for a workload or pod"),
         "scale": ("scale", "Set the number of replicas"),

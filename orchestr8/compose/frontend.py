@@ -106,12 +106,12 @@ def frontend_objects(
     # The proxies use their nodes' addresses, which no pod selector matches.
     allowed = [{"ports": [{"port": frontend.port, "protocol": "TCP"}]}]
     objects = []
-    for kind, spec, annotations in (
+    for kind, spec, recorded in (
         ("Service", {"selector": selector, "ports": ports}, {_BACKEND: frontend.service, _DECLARED: declared}),
         ("NetworkPolicy", {"podSelector": {"matchLabels": selector}, "ingress": allowed}, {}),
     ):
         base = live.get(kind) or new_object(kind, name, own, spec={})
-        added = filled(namespace=namespace, annotations=base["metadata"].get("annotations", {}) | annotations)
+        added = filled(namespace=namespace, annotations=base["metadata"].get("annotations", {}) | recorded)
         objects.append(base | {"metadata": base["metadata"] | added, "spec": base["spec"] | spec})
     ingress = https_ingress(name, namespace, frontend.host, PORT_NAME, own)
     return [*objects, updated_ingress(ingress, live["Ingress"]) if "Ingress" in live else ingress]

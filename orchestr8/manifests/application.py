@@ -12,7 +12,7 @@ import msgspec
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.well_known import FILL_FROM_IMAGE
+from orchestr8.api.well_known import ARCHITECTURE_LABEL, FILL_FROM_IMAGE
 from orchestr8.errors import AlreadyExists, Invalid
 
 Document = dict[str, Any]
@@ -27,6 +27,7 @@ PORT_NAME = "main"
 VOLUME_NAME = "data"
 _DEFAULT_VOLUME_SIZE = "1Gi"
 _STARTUP_SECONDS = 600
+_UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start is ready for a moment
 
 
 class ApplicationVolume(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
@@ -54,6 +55,7 @@ class Application(msgspec.Struct, frozen=True, kw_only=True, rename="camel", for
     volume: ApplicationVolume | None = None
     replicas: int | None = None
     health_path: str = ""
+    architecture: str = ""  # of an image that runs on only one
 
 
 def application_objects(app: Application) -> list[Document]:
@@ -184,6 +186,8 @@ def _deployment(app: Application) -> Document:
     metadata: Document = {"labels": _labels(app)}
     # Service links would set variables such as SHOP_PORT, which applications mistake for their own settings.
     pod: Document = {"containers": [_container(app)], "enableServiceLinks": False}
+    if app.architecture:
+        pod["nodeSelector"] = {ARCHITECTURE_LABEL: app.architecture}
     strategy = ROLLING_UPDATE
     if app.volume:
         strategy = {"type": "Recreate"}  # the old pod must release the volume first
@@ -191,6 +195,7 @@ def _deployment(app: Application) -> Document:
         pod["volumes"] = [{"name": VOLUME_NAME, "persistentVolumeClaim": {"claimName": claim_name(app.name)}}]
     spec = {
         **({} if app.replicas is None else {"replicas": app.replicas}),
+        **({"minReadySeconds": _UNPROBED_SECONDS} if app.port is None else {}),
         "selector": {"matchLabels": _labels(app)},
         "strategy": strategy,
         "template": {"metadata": metadata, "spec": pod},

@@ -129,6 +129,8 @@ def _update_deployment(app: Application, spec: Document, new: Document) -> None:
     if app.replicas is not None:
         spec["replicas"] = app.replicas
     template, pod = spec["template"], spec["template"]["spec"]
+    if app.architecture:
+        pod["nodeSelector"] = pod.get("nodeSelector", {}) | new["template"]["spec"]["nodeSelector"]
     for volume in new["template"]["spec"].get("volumes", ()):
         if all(each["name"] != volume["name"] for each in pod.setdefault("volumes", [])):
             pod["volumes"].append(volume)

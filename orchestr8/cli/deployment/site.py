@@ -39,7 +39,7 @@ class _Obstacle(NamedTuple):
     patience_seconds: float = float("inf")
 
 
-class Site:
+class HttpsSite:
     """A host name in the cluster's current namespace."""
 
     def __init__(self, cluster: Cluster, host: str) -> None:
@@ -51,7 +51,7 @@ class Site:
         self._unreachable: set[str] = set()
 
     def report(self) -> Document:
-        """Return the master's HostReport."""
+        """Return the master's IngressHostReport."""
         try:
             path = f"/orchestr8/v1/ingress-hosts/{quote(self._cluster.namespace)}/{self.host}"
             return dict(self._cluster.api.get(path))
@@ -84,7 +84,7 @@ class Site:
             message = "Ingress is disabled, and you do not have permission to enable it"
             raise Failure(message, f"ask an administrator to run: {_ENABLE}", DENIED) from None
 
-    def wait_until_served(self, ingress: str, deadline: float, *, err: bool = False) -> None:
+    def wait_until_served(self, ingress: str, deadline: float) -> None:
         """Wait until the application responds through every proxy, and print its URL. Raises Failure."""
         previous, since = None, 0.0
         with output.ProgressLine() as progress:
@@ -102,7 +102,7 @@ class Site:
         if self._unreachable:
             addresses = ", ".join(sorted(self._unreachable))
             output.print_warnings([f"this computer cannot reach {addresses}, so the site was not tested there"])
-        echo(self._summary(report), err=err)
+        echo(self._summary(report))
 
     def _find_obstacle(self, report: Document, ingress: str) -> _Obstacle | None:
         if report["taken"] or ingress not in report["problems"]:

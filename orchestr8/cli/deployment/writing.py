@@ -9,7 +9,7 @@ from orchestr8.cli.display import output
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.client.resources import with_query
 from orchestr8.compose.objects import API_VERSIONS
-from orchestr8.errors import Conflict, NotFound
+from orchestr8.errors import Conflict, Forbidden, NotFound
 from orchestr8.manifests.application import Document
 from orchestr8.manifests.export import as_manifest
 
@@ -33,6 +33,17 @@ def read_objects(cluster: Cluster, names: Mapping[str, str]) -> dict[str, Docume
         except NotFound:
             continue
     return found
+
+
+def ensure_namespace(cluster: Cluster, sender: ChangeSender) -> None:
+    names = {"Namespace": cluster.namespace}
+    try:
+        if read_objects(cluster, names):
+            return
+    except Forbidden:
+        return  # a user who may not read it may not create it either
+    document = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": cluster.namespace}}
+    write_objects(cluster, sender, names, lambda live: [live.get("Namespace", document)])
 
 
 def write_objects(cluster: Cluster, sender: ChangeSender, names: Mapping[str, str], plan: Planner) -> list[Document]:

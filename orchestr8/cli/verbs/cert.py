@@ -69,9 +69,9 @@ def ingress_ca(cluster: Cluster, hosts: tuple[str, ...]) -> None:
 
     The CA can sign only for these host names and their subdomains. It grants no access to the cluster.
     """
-    from orchestr8.cli.deployment.site import Site, ca_command
+    from orchestr8.cli.deployment.site import HttpsSite, ca_command
 
-    sites = [Site(cluster, host) for host in hosts]
+    sites = [HttpsSite(cluster, host) for host in hosts]
     report = sites[0].report()
     if not report["ca"]:
         reason = {"acme": "its certificate comes from ACME", "user": "its Secret holds a user's own certificate"}.get(

@@ -9,7 +9,8 @@ from typing import Any
 import click
 
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
-from orchestr8.cli.deployment.site import Site
+from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects
+from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.writing import write_objects
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import create_object, number_or_name, with_overrides
@@ -83,7 +84,7 @@ def expose(
         raise BadRequest("specify exactly one object to expose")
     if host is not None:
         _expose_host(
-            cluster, sender, selected[0][1], Site(cluster, host), duration_seconds(timeout), overrides, options
+            cluster, sender, selected[0][1], HttpsSite(cluster, host), duration_seconds(timeout), overrides, options
         )
         return
     service = service_for(selected[0][1], **options)
@@ -94,7 +95,7 @@ def _expose_host(
     cluster: Cluster,
     sender: ChangeSender,
     target: Document,
-    site: Site,
+    site: HttpsSite,
     wait_seconds: float,
     overrides: str | None,
     options: dict[str, Any],
@@ -114,7 +115,8 @@ def _expose_host(
     write_objects(cluster, sender, dict.fromkeys(("Service", "Ingress"), name), plan)
     if not sender.is_dry:
         site.enable_ingress()
-        site.wait_until_served(name, time.monotonic() + wait_seconds, err=sender.has_format)
+        with keeping_stdout_for_objects(sender):
+            site.wait_until_served(name, time.monotonic() + wait_seconds)
 
 
 def _check_reusable(service: Document, target: Document, overrides: str | None, options: dict[str, Any]) -> None:

@@ -32,7 +32,7 @@ from orchestr8.pki.user_certificates import host_names
 from orchestr8.store.view import View
 
 
-class HostReport(msgspec.Struct, kw_only=True, rename="camel"):
+class IngressHostReport(msgspec.Struct, kw_only=True, rename="camel"):
     """The state of one host name, as one namespace sees it."""
 
     enabled: bool  # whether Ingresses are served at all
@@ -56,11 +56,11 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     return json_response(host_report(deps.store.view(), namespace, host.lower(), deps.clock.now()))
 
 
-def host_report(view: View, namespace: str, host: str, now: dt.datetime) -> HostReport:
+def host_report(view: View, namespace: str, host: str, now: dt.datetime) -> IngressHostReport:
     settings, claims = cluster_settings(view).spec.ingress, hosts(view)
     naming = [each for each in summaries.served(view) if host in each.claimed]
     is_foreign = summaries.host_owners(naming).get(host, namespace) != namespace
-    report = HostReport(
+    report = IngressHostReport(
         enabled=bool(settings.enabled),
         acme=bool(settings.acme.directory),
         url=f"https://{host}" + ("" if settings.https_port in (None, HTTPS_PORT) else f":{settings.https_port}"),
@@ -78,7 +78,7 @@ def host_report(view: View, namespace: str, host: str, now: dt.datetime) -> Host
     return report
 
 
-def _add_certificate(report: HostReport, view: View, secret: Secret, host: str, now: dt.datetime) -> None:
+def _add_certificate(report: IngressHostReport, view: View, secret: Secret, host: str, now: dt.datetime) -> None:
     namespace, name, issuer = secret.metadata.namespace, secret.metadata.name, certificate_orders.issuer_of(secret)
     found = read_certificate(view, namespace, name)
     if isinstance(found, str):

@@ -42,6 +42,7 @@ LINES = {
     "certificate": "certificate approve x",
     "create": "create -f {home}/pod.yaml",
     "edit": "edit pod web",
+    "deploy": "deploy --image web --dry-run",
     "run": "run p --image=i",
     "expose": "expose pod web --port 80",
     "label": "label pod web a=b",

@@ -17,7 +17,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.manifests.application import USE_CLUSTER_CA
 from orchestr8.master.ingress.acme import certificate_orders
 from orchestr8.master.ingress.acme.issuer import run_issuer
-from orchestr8.master.ingress.host_route import HostReport, host_report
+from orchestr8.master.ingress.host_route import IngressHostReport, host_report
 from orchestr8.pki import ca, certificates
 from orchestr8.pki.ingress_ca import IngressCA, new_seed
 from orchestr8.util.clock import Clock
@@ -62,7 +62,7 @@ class World:
     def secret(self, namespace: str, name: str = "site") -> Any:
         return self.store.view().get(Secret, namespace, name)
 
-    def report(self, namespace: str = "shop") -> HostReport:
+    def report(self, namespace: str = "shop") -> IngressHostReport:
         return host_report(self.store.view(), namespace, HOST, NOW)
 
     def acme_orders(self) -> list[certificate_orders.CertificateOrder]:

@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from orchestr8.api.core.configuration import Secret
+from orchestr8.api.encoding import codec
 from orchestr8.master.ingress.acme.certificate_orders import RENEW_AT_ANNOTATION
 from orchestr8.master.ingress.acme.client import WebResponse
 from orchestr8.master.ingress.acme.issuer import run_issuer
@@ -21,7 +22,7 @@ from orchestr8.util.clock import Clock
 from orchestr8.util.names import system_name_generator
 from tests.support.ingress.acme.client import BASE, Authority, plain
 from tests.support.ingress.acme.issuer import cluster_with, proxy_answer
-from tests.support.ingress.classic.objects import AUTHORITY, NOW
+from tests.support.ingress.classic.objects import AUTHORITY, NOW, tls
 
 MINUTE, HOUR = 60, 3_600
 
@@ -131,3 +132,16 @@ async def test_certificate_is_renewed_in_the_window_that_the_ca_suggests(
     await trio.sleep(3 * HOUR)
     assert [order.get("replaces") for order in world.orders] == [None, first]
     assert certificate_id(world.secret.data["tls.crt"]) not in ("", first)
+
+
+async def test_secret_that_a_user_creates_during_an_order_is_kept(autojump_clock: trio.abc.Clock, world: World) -> None:
+    own, answer = codec.from_builtins("Secret", tls("t")), world.web
+
+    async def create_secret(method: str, url: str, *arguments: Any, **how: Any) -> WebResponse:
+        if url == f"{BASE}/certificate":
+            world.store.put(own)
+        return await answer(method, url, *arguments, **how)
+
+    world.web = create_secret
+    await trio.sleep(HOUR)
+    assert len(world.orders) == 1 and world.secret.data == own.data

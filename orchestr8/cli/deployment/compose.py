@@ -1,0 +1,103 @@
+"""Deploy a directory's Compose file: `compose up --build`, with rolling updates and a host name."""
+
+from __future__ import annotations
+
+import os
+import time
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import click
+
+from orchestr8.cli.builds.compose import build_project
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
+from orchestr8.cli.deployment.site import HttpsSite
+from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, write_objects
+from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects, key_of
+from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
+from orchestr8.compose import frontend as frontends
+from orchestr8.compose.convert import convert
+from orchestr8.compose.files import Options
+from orchestr8.compose.objects import object_name
+from orchestr8.compose.project import Project, load, read_local
+from orchestr8.compose.storage import BindSources
+from orchestr8.manifests.application_update import ingress_hosts
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProjectOptions:
+    """The flags of `deploy` that apply to a Compose file."""
+
+    name: str | None
+    host: str | None
+    service: str | None
+    port: int | None
+    local: bool
+    no_cache: bool
+
+
+def deploy_project(
+    cluster: Cluster, sender: ChangeSender, directory: Path, options: ProjectOptions, wait_seconds: float
+) -> None:
+    written = load(Options(name=options.name, directory=str(directory), environ=os.environ), ())
+    cluster.namespace = cluster.explicit_namespace or object_name(written.name)
+    objects, names = ProjectObjects(cluster, written.name), frontends.object_names(written)
+    frontend, project = _choose_frontend(cluster, written, options), written
+    site = HttpsSite(cluster, frontend.host) if frontend else None
+    if frontend and site:
+        site.check(names["Ingress"])
+        project = frontends.without_proxy_ports(written, frontend)
+    if sender.has_format:  # otherwise the next steps report the namespace
+        ensure_namespace(cluster, sender)
+    with keeping_stdout_for_objects(sender):
+        project, _ = build_project(
+            objects, project, dry_run=sender.is_dry, local=options.local, no_cache=options.no_cache
+        )
+    sources = BindSources(objects.bind_node(None), read_local)
+    conversion, adjust = convert(project, sources), partial(frontends.use_rolling_updates, written, frontend)
+    plan = partial(frontends.frontend_objects, written, conversion, frontend, cluster.namespace) if frontend else None
+    if plan:
+        plan(read_objects(cluster, names))  # refuses names that are in use before any service changes
+    deadline = time.monotonic() + wait_seconds
+    if sender.has_format:
+        adjust(conversion)
+        for each in conversion.objects:
+            placed = each | {"metadata": each["metadata"] | {"namespace": cluster.namespace}}
+            sender.show(objects.ref(*key_of(each)), placed, "")
+    up_options = UpOptions(
+        chosen=(),
+        wait_seconds=wait_seconds,
+        pull="policy",
+        force_recreate=False,
+        allow_data_loss=False,
+        remove_orphans=False,
+        dry_run=sender.is_dry,
+        adjust=adjust,
+    )
+    with keeping_stdout_for_objects(sender), showing_crash_logs(cluster, partial(objects.of_kinds, *WORKLOADS)):
+        ComposeUp(objects, project, sources, up_options).run()
+    if plan and site:
+        write_objects(cluster, sender, names, plan)
+        if not sender.is_dry:
+            site.enable_ingress()
+            with keeping_stdout_for_objects(sender):
+                site.wait_until_served(names["Ingress"], deadline)
+
+
+def _choose_frontend(cluster: Cluster, project: Project, options: ProjectOptions) -> frontends.Frontend | None:
+    live = read_objects(cluster, frontends.object_names(project))
+    own = {kind: each for kind, each in live.items() if frontends.belongs_to(project, each)}
+    builds = any("build" in each for each in project.services.values())
+    if options.host and not (own or builds or options.service) and (project.directory / "Dockerfile").is_file():
+        # Such a Compose file often holds only a database for development, which must not get the host name.
+        raise click.UsageError(
+            "the Compose file does not build the Dockerfile: add --dockerfile Dockerfile or --service"
+        )
+    if host := options.host or next(iter(ingress_hosts(own.get("Ingress"))), ""):
+        return frontends.choose_frontend(project, host, options.service or "", options.port, own.get("Service"))
+    if options.service or options.port:
+        raise click.UsageError("with a Compose file, --service and --port require --host")
+    return None

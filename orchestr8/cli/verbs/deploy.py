@@ -1,0 +1,130 @@
+"""The `deploy` command, which takes a directory with a Dockerfile or a Compose file to a URL."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from pathlib import Path
+from typing import Any
+
+import click
+
+from orchestr8.cli.builds.images import BuildRequest
+from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
+from orchestr8.cli.deployment.application import deploy_application
+from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.new_objects import container_name_for
+from orchestr8.compose.files import COMPOSE_FILE_NAMES
+from orchestr8.compose.objects import object_name
+from orchestr8.manifests.application import Application, ApplicationVolume
+
+_CONTAINER_OPTIONS = ("env", "env_from", "volume", "storage_class", "replicas", "health_path", "build_arg", "target")
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 deploy . --host shop.example.org  # Build it and serve HTTPS
+  orchestr8 deploy .                          # Roll out a new version
+  orchestr8 deploy . -e MODE=production --volume /data:10Gi
+  orchestr8 deploy . --dry-run -o yaml        # Only print the objects
+  orchestr8 deploy --image redis:7 --port 6379
+"""
+)
+@click.argument("directory", required=False, metavar="[DIR]", type=click.Path(True, file_okay=False, path_type=Path))
+@click.option("--host", metavar="HOSTNAME", help="Serve the application over HTTPS under this host name.")
+@click.option("--name", metavar="NAME", help="Name of the application; default: that of the directory or image.")
+@click.option("--port", type=click.IntRange(1, 65535), metavar="PORT", help="Container port; default: from EXPOSE.")
+@click.option("-e", "--env", multiple=True, metavar="NAME=VALUE", help="Set a variable; NAME alone copies yours.")
+@click.option("--env-from", multiple=True, metavar="SECRET", help="Set a variable for each key of this Secret.")
+@click.option("--volume", metavar="MOUNT[:SIZE]", help="Mount a persistent volume, such as /data:10Gi.")
+@click.option("--storage-class", metavar="CLASS", help="Storage class of the volume; use `disk` for a database.")
+@click.option("--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; 1 at first.")
+@click.option("--health-path", metavar="URLPATH", help="A pod is ready when this responds; default: its port is open.")
+@click.option("--image", metavar="IMAGE", help="Deploy this image instead of building a directory.")
+@click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
+@click.option("--build-arg", multiple=True, metavar="NAME=VALUE", help="Set an ARG of the Dockerfile.")
+@click.option("--target", metavar="STAGE", help="Stage of the Dockerfile to build; default: the last one.")
+@click.option("--no-cache", is_flag=True, help="Build every step again, with the newest base images.")
+@click.option("--local", is_flag=True, help="Build with this computer's Podman or Docker instead of on a node.")
+@click.option("--service", metavar="SERVICE", help="Service of the Compose file that --host leads to.")
+@click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait after the build.")
+@with_change_options
+@with_cluster
+def deploy(cluster: Cluster, directory: Path | None, sender: ChangeSender, timeout: str, **options: Any) -> None:
+    """Build a directory and serve it over HTTPS.
+
+    A node builds the Dockerfile, so you need no registry or container engine. If the directory has a Compose file, its
+    services are deployed instead. Run the command again for a rolling update; settings that you omit are kept.
+    """
+    wait_seconds, image = duration_seconds(timeout), options["image"]
+    for name in (name for name, value in options.items() if value == ""):
+        raise click.UsageError(f"{_flag(name)} must not be empty")
+    if (directory is None) == (image is None):
+        raise click.UsageError("specify either a directory, such as `.`, or --image")
+    if directory and not options["dockerfile"] and any((directory / each).is_file() for each in COMPOSE_FILE_NAMES):
+        from orchestr8.cli.deployment.compose import ProjectOptions, deploy_project
+
+        _refuse(options, _CONTAINER_OPTIONS, "a Compose file: set it in that file, or add --dockerfile Dockerfile")
+        chosen = ProjectOptions(**{field.name: options[field.name] for field in dataclasses.fields(ProjectOptions)})
+        deploy_project(cluster, sender, directory, chosen, wait_seconds)
+        return
+    _refuse(options, ("service",), "a single container")
+    if directory is None:
+        _refuse(options, ("dockerfile", "build_arg", "target", "no_cache", "local"), "--image")
+    default_name = object_name(
+        Path(os.path.normpath(directory.absolute())).name if directory else container_name_for(image)
+    )
+    app = Application(
+        name=options["name"] or default_name,
+        namespace=cluster.namespace,
+        image=image or "",
+        port=options["port"],
+        host=options["host"] or "",
+        env=_parse_variables(options, "env"),
+        env_secrets=options["env_from"],
+        volume=_parse_volume(options["volume"], options["storage_class"]),
+        replicas=options["replicas"],
+        health_path=options["health_path"] or "",
+    )
+    source = _build_request(app.name, directory, options) if directory else None
+    deploy_application(cluster, sender, app, source, wait_seconds)
+
+
+def _build_request(name: str, directory: Path, options: dict[str, Any]) -> BuildRequest:
+    return BuildRequest(
+        name=name,
+        directory=directory,
+        dockerfile=Path(options["dockerfile"]) if options["dockerfile"] else None,
+        args=_parse_variables(options, "build_arg"),
+        target=options["target"] or "",
+        local=options["local"],
+        no_cache=options["no_cache"],
+    )
+
+
+def _flag(name: str) -> str:
+    return f"--{name.replace('_', '-')}"
+
+
+def _refuse(options: dict[str, Any], names: tuple[str, ...], target: str) -> None:
+    for name in filter(options.get, names):
+        raise click.UsageError(f"{_flag(name)} does not apply to {target}")
+
+
+def _parse_variables(options: dict[str, Any], option: str) -> dict[str, str]:
+    variables = {}
+    for name, equals, value in (each.partition("=") for each in options[option]):
+        if not equals and name not in os.environ:
+            raise click.UsageError(f"{_flag(option)} {name}: write NAME=VALUE, or set the variable in your shell")
+        variables[name] = value if equals else os.environ[name]
+    return variables
+
+
+def _parse_volume(text: str | None, storage_class: str | None) -> ApplicationVolume | None:
+    if text is None:
+        if storage_class:
+            raise click.UsageError("--storage-class requires --volume")
+        return None
+    path, _, size = text.partition(":")
+    return ApplicationVolume(path=path, size=size, storage_class=storage_class or "")
