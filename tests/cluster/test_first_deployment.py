@@ -157,7 +157,7 @@ def test_compose_file_starts_in_order_and_the_command_line_can_update_it(fresh, 
     tab.check_accessibility()
     tab.screenshot("deploy-compose")
     button(panel, "Deploy").click()
-    expect(panel.get_by_role("alert")).to_contain_text(re.compile("Cannot pull .*typo"), timeout=ROLLOUT_MS)
+    expect(panel.get_by_role("alert")).to_contain_text(re.compile("pull.*stateful:typo"), timeout=ROLLOUT_MS)
     assert not blog.objects("Job")
 
     button(_preview(tab, {"Compose file": COMPOSE}), "Deploy").click()

@@ -20,6 +20,7 @@ import {
   tabs,
 } from "../lib/ui.js";
 
+const RETRY_ADVICE = "The cluster keeps trying. If the form has a mistake, correct it and click Preview again.";
 const SETTLE_MS = 2_000; // a container without a probe is ready at once, even if it is about to crash
 
 /** @param {Page} page */
@@ -109,7 +110,10 @@ class DeployForm {
   async deploy(request, reviewed) {
     const { namespace, signal, body } = request;
     const progress = h("div", { "aria-live": "polite" });
-    const report = (text, tone = "busy") => text === progress.textContent || fill(progress, notice(tone, text));
+    const report = (message, tone = "busy") => {
+      const text = tone === "bad" ? `${message}\n\n${RETRY_ADVICE}` : message;
+      if (text !== progress.textContent) fill(progress, notice(tone, text));
+    };
     const rollout = new Rollout(namespace, signal, report);
     const workloads = workloadsOf(reviewed);
     const problems = workloadProblems(workloads, signal);

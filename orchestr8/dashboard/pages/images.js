@@ -21,6 +21,7 @@ import {
 } from "../lib/ui.js";
 
 const KINDS = ["LoadedImage", "Node", "Pod"];
+const SYSTEM_IMAGE = /^localhost\/orchestr8-(haproxy|pause):/; // each node builds these for itself
 
 /** @param {Page} page */
 export default async function (page) {
@@ -90,7 +91,9 @@ function imageRows({ LoadedImage, Node, Pod }) {
     const isUsed = own.some(({ pods }) => pods.length);
     for (const row of own) Object.assign(row, { loaded, nodes, sizeBytes, isUsed });
   }
-  return [...rows.values()].sort((one, other) => one.name.localeCompare(other.name));
+  return [...rows.values()]
+    .filter(({ name }) => !SYSTEM_IMAGE.test(name))
+    .sort((one, other) => one.name.localeCompare(other.name));
 }
 
 function imageTable(seesCluster, mayDeploy) {
@@ -119,7 +122,7 @@ function imageTable(seesCluster, mayDeploy) {
       textColumn("Image", ({ name }) => name, { class: "wide" }),
       ...(seesCluster ? clusterColumns : []),
       { title: "Used by", cell: podsCell, sort: ({ pods }) => pods.length },
-      { title: "", cell: buttons },
+      { title: "", cell: buttons, class: "state" },
     ],
   });
 }

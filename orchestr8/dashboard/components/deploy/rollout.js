@@ -69,7 +69,7 @@ export class Rollout {
         const pod = await readLatest(objectPath(created));
         for (const { name, image } of plain.spec.containers) {
           const { waiting, terminated } = containerStatus(pod, name).state ?? {};
-          if (PULL_ERRORS.includes(waiting?.reason)) throw new Error(`Cannot pull ${image}: ${waiting.message}`);
+          if (PULL_ERRORS.includes(waiting?.reason)) throw new Error(waiting.message || `cannot pull ${image}`);
           if (!terminated) return [`Pulling ${image}: ${describePod(pod)}`];
           if (terminated.reason !== "ImageInspected") {
             throw new Error(`Node ${pod.spec.nodeName} could not inspect ${image}. Check that it has been upgraded.`);

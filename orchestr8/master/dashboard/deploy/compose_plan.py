@@ -25,8 +25,8 @@ from orchestr8.master.dashboard.deploy.messages import (
     ComposeRequest,
     Dependency,
     DeployPlan,
+    DeployStep,
     Document,
-    Step,
     write_step,
 )
 
@@ -87,11 +87,11 @@ class _Planner:
                 volumes[name] = volume_paths(self._form.image_volumes[service["image"]])
         return replace(state, image_volumes=volumes)
 
-    def _steps(self, conversion: ConvertedProject) -> Iterator[Step]:
-        yield from (Step("external", new_object(each.kind, each.name, {})) for each in conversion.externals)
+    def _steps(self, conversion: ConvertedProject) -> Iterator[DeployStep]:
+        yield from (DeployStep("external", new_object(each.kind, each.name, {})) for each in conversion.externals)
         wanted, services = set(map(_key, conversion.objects)), set(map(label_value, self._project.services))
         leftovers = [
-            Step("delete", each)
+            DeployStep("delete", each)
             for key, each in self._live.items()
             if key not in wanted and each["kind"] != CLAIM and service_of(each) in services
         ]
@@ -104,20 +104,20 @@ class _Planner:
             yield step
         yield from (each for each in leftovers if not _is_workload(each.object))
 
-    def _step(self, document: Document) -> Step:
+    def _step(self, document: Document) -> DeployStep:
         # The annotation lets a later `compose up` remove the fields that are no longer in the file.
         document = with_last_applied(document | {"metadata": document["metadata"] | {"namespace": self._namespace}})
         if (live := self._live.get(_key(document))) is None:
-            return Step("create", document)
+            return DeployStep("create", document)
         if live["kind"] == "Job" and _must_run_again(live, document):
-            return Step("recreate", document)
+            return DeployStep("recreate", document)
         if live["kind"] in (CLAIM, "Job"):
-            return Step("keep", live)
+            return DeployStep("keep", live)
         metadata, earlier = dict(live["metadata"]), last_applied(live).get("metadata", {})
         for field in ("labels", "annotations"):
             added = {key: text for key, text in metadata.get(field, {}).items() if key not in earlier.get(field, ())}
             metadata[field] = added | document["metadata"].get(field, {})
-        return Step("update", document | {"metadata": metadata})
+        return DeployStep("update", document | {"metadata": metadata})
 
     def _warnings(self, conversion: ConvertedProject) -> Iterator[str]:
         mounted = {name for objects in conversion.services.values() for name in claims_in(objects[-1])}

@@ -39,7 +39,7 @@ class Dependency(msgspec.Struct, frozen=True):
     required: bool
 
 
-class Step(msgspec.Struct, rename="camel"):
+class DeployStep(msgspec.Struct, rename="camel"):
     """The change to one object. ``before`` and ``after`` are YAML. An ``external`` object must already exist."""
 
     action: Literal["create", "update", "recreate", "delete", "keep", "external"]
@@ -52,11 +52,11 @@ class Step(msgspec.Struct, rename="camel"):
 class DeployPlan(msgspec.Struct, rename="camel"):
     """The steps in order. If there are ``inspection_pods``, the page runs one of them and then asks for a new plan."""
 
-    steps: list[Step]
+    steps: list[DeployStep]
     host: str = ""
     warnings: list[str] = []
     inspection_pods: list[Document] = []
 
 
-def write_step(document: Document) -> Step:
-    return Step("update" if "resourceVersion" in document["metadata"] else "create", document)
+def write_step(document: Document) -> DeployStep:
+    return DeployStep("update" if "resourceVersion" in document["metadata"] else "create", document)

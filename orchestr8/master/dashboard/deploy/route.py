@@ -28,8 +28,8 @@ from orchestr8.master.dashboard.deploy.messages import (
     ComposeForm,
     ComposeRequest,
     DeployPlan,
+    DeployStep,
     Document,
-    Step,
     write_step,
 )
 from orchestr8.master.dashboard.edit import to_yaml
@@ -131,7 +131,7 @@ class _Planner:
             if step.action == "update" and step.before == step.after:
                 step.action = "keep"
 
-    async def _dry_run(self, step: Step, target: ResourceTarget) -> Document:
+    async def _dry_run(self, step: DeployStep, target: ResourceTarget) -> Document:
         """Return the object to show. An update includes the defaults, so that they do not appear in its diff."""
         document, kind = step.object, target.kind.kind
         if step.action == "update":
