@@ -28,6 +28,7 @@ _RESPONSE_SECONDS = 15.0
 _PERSISTENT_SECONDS = 30.0  # enough for a proxy to reload, and for a node to update its Service rules
 _PROXY_ERRORS = (502, 503, 504)
 _ADDRESSES_SHOWN = 3
+_REFUSES = "does not accept HTTPS connections"
 _UNREACHABLE = "is unreachable"
 
 
@@ -117,6 +118,9 @@ class HttpsSite:
             results = dict(zip(addresses, pool.map(lambda each: _request(each, report), addresses), strict=True))
         self._unreachable.update(address for address, result in results.items() if result == _UNREACHABLE)
         for address, result in results.items():
+            if result == _REFUSES:
+                hint = "stop any other program on that node's ports 80 and 443. For details: orchestr8 status"
+                return _Obstacle(f"the proxy on {address} {result}", hint, _PERSISTENT_SECONDS)
             if result not in ("", _UNREACHABLE):
                 return _Obstacle(problems or f"the proxy on {address} {result}", "", _PERSISTENT_SECONDS)
         return None
@@ -178,7 +182,7 @@ def _request(address: str, report: Document) -> str:
     try:
         plain = socket.create_connection((address, url.port or http.client.HTTPS_PORT), _CONNECT_SECONDS)
     except ConnectionRefusedError:
-        return "does not accept HTTPS connections yet"
+        return _REFUSES
     except OSError:
         return _UNREACHABLE
     # This computer may not trust the issuer, so the certificate is compared with the expected one instead.

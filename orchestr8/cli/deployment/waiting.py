@@ -15,6 +15,7 @@ from orchestr8.cli.objects.rollouts import PodProblemFinder, revisions_of, rollo
 from orchestr8.manifests.application import Document
 
 _POLL_SECONDS = 0.1
+_PROPAGATION_SECONDS = 0.5  # nodes do not report when their Service rules have dropped the old pods
 _CRASHING_SECONDS = 12.0  # long enough for the node to have restarted the container
 _CLOSED_PORT_SECONDS = 15.0
 _CLOSED_PORT = (
@@ -46,6 +47,8 @@ def wait_for_new_pods(cluster: Cluster, item: ResourceRef, deadline: float) -> N
             progress.update(f"starting {item.name}", problem.get("cause", ""))
             time.sleep(_POLL_SECONDS)
     echo(text)
+    if deployment["metadata"]["generation"] > 1:
+        time.sleep(_PROPAGATION_SECONDS)
 
 
 def _consequences(cluster: Cluster, deployment: Document) -> str:

@@ -44,6 +44,8 @@ def ensure_namespace(cluster: Cluster, sender: ChangeSender) -> None:
         return  # a user who may not read it may not create it either
     document = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": cluster.namespace}}
     write_objects(cluster, sender, names, lambda live: [live.get("Namespace", document)])
+    if sender.is_dry:
+        sender.is_local = True  # the server cannot validate objects in a namespace that does not exist
 
 
 def write_objects(cluster: Cluster, sender: ChangeSender, names: Mapping[str, str], plan: Planner) -> list[Document]:

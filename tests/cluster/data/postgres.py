@@ -75,18 +75,20 @@ def count_rows(cluster: Cluster, here: Space, name: str) -> int:
     return int(intact)
 
 
-def _build_image() -> images.Image:
+def build_image(start_script: str = "") -> images.Image:
+    """Return the image, whose default command runs ``start_script``."""
     root = max(Path("/usr/lib/postgresql").iterdir(), key=lambda path: int(path.name))
-    programs = [root / "bin" / name for name in ("postgres", "initdb", "psql", "pg_dump")]
+    programs = [root / "bin" / name for name in ("postgres", "initdb", "psql", "pg_dump", "pg_isready")]
     programs += [root / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
     linked = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=True).stdout
     libraries = map(Path, re.findall(r"(/\S+) \(0x", linked))
     shared = [path for path in Path("/usr/share/postgresql", root.name).rglob("*") if "man" not in path.parts]
     paths = {*programs, *libraries, *filter(Path.is_file, shared), Path("/usr/share/zoneinfo/UTC")}
     files = {str(path).lstrip("/"): (path.read_bytes(), 0o755) for path in paths}
-    base = images.build("postgres", "1", {}, env=[f"PATH=/bin:{root}/bin", "PGHOST=/tmp", "PGUSER=postgres"])
+    env = [f"PATH=/bin:{root}/bin", "PGHOST=/tmp", "PGUSER=postgres"]
+    base = images.build("postgres", "1", {}, cmd=["sh", "-ec", start_script], env=env)
     return images.stack("postgres", "1", base, [images.busybox_files() | files])
 
 
 if __name__ == "__main__":
-    images.push(_build_image(), _REGISTRY)
+    images.push(build_image(), _REGISTRY)

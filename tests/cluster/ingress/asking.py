@@ -11,7 +11,7 @@ from types import TracebackType
 _SECONDS = 10
 
 
-def ask(address: str, host: str, path: str = "/", *, trust: str = "") -> tuple[int, str]:
+def ask(address: str, host: str, path: str = "/", *, trust: str = "", method: str = "GET") -> tuple[int, str]:
     """Return the status and body. If ``trust`` (a CA's PEM) is given, use HTTPS with ``host`` as the server name."""
     if trust:
         context = ssl.create_default_context(cadata=trust)
@@ -21,7 +21,7 @@ def ask(address: str, host: str, path: str = "/", *, trust: str = "") -> tuple[i
     else:
         connection = http.client.HTTPConnection(address, 80, timeout=_SECONDS)
     try:
-        connection.request("GET", path, headers={"Host": host})
+        connection.request(method, path, headers={"Host": host})
         answer = connection.getresponse()
         return answer.status, answer.read().decode(errors="replace")
     finally:
@@ -31,7 +31,8 @@ def ask(address: str, host: str, path: str = "/", *, trust: str = "") -> tuple[i
 class Asking:
     """Send requests continuously, each on a new connection: ``with Asking(address, host) as asking``."""
 
-    def __init__(self, address: str, host: str) -> None:
+    def __init__(self, address: str, host: str, **options: str) -> None:
+        self._options = options
         self.count = 0
         self.failures: list[str] = []
         self._address = address
@@ -54,7 +55,7 @@ class Asking:
     def _run(self) -> None:
         while not self._stop.is_set():
             try:
-                status, body = ask(self._address, self._host)
+                status, body = ask(self._address, self._host, **self._options)
                 self.count += 1
                 if status != 200:
                     self.failures.append(f"{status} {body}")

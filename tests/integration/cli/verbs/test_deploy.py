@@ -56,6 +56,7 @@ def test_dry_run_prints_the_objects_and_changes_nothing(admin: Cli, tmp_path: Pa
         "Ingress/app",
     ]
     assert objects["Service/app"]["spec"]["ports"][0]["port"] == 3000
+    assert "service/app created" in admin.ok(f"deploy {arguments} --dry-run=server")
     services = {"web": {"build": ".", "ports": ["80:3000"]}, "files": {"build": ".", "expose": [9], "volumes": ["/a"]}}
     (tmp_path / "compose.yaml").write_text(json.dumps({"services": services}))
     objects = previewed(admin, arguments)
