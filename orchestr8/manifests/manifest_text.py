@@ -239,11 +239,7 @@ def recognize_text(text: str) -> str:
     if text.startswith("{\\rtf"):
         return "this is a word processor document (RTF): save it as plain text"
     if _DOCKERFILE.match(text):
-        return (
-            "this is a Dockerfile, not a manifest: build the image with `podman build -t NAME:1 .`, load it onto "
-            "every node with `podman save -o FILE.tar NAME:1` and `orchestr8 image load FILE.tar`, then apply a "
-            "manifest that uses it"
-        )
+        return "this is a Dockerfile, not a manifest: build and run it with `orchestr8 deploy DIRECTORY`"
     if _NOMAD.search(text):
         return "this is a Nomad job: rewrite it as a Deployment, Job or CronJob"
     if "{{" in text:

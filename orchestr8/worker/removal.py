@@ -16,6 +16,7 @@ from typing import Any
 
 import trio
 
+from orchestr8.api.images.builds import BUILT_PREFIX
 from orchestr8.config import WorkerSettings
 from orchestr8.errors import CorruptState, DeadlineExceeded, Orchestr8Error, Unavailable
 from orchestr8.pki import certificates, files, tls_contexts
@@ -28,7 +29,7 @@ from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import volume_failures
 from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, remove_generation
-from orchestr8.worker.agent.images import garbage_collection, pull_records
+from orchestr8.worker.agent.images import garbage_collection, loaded_images, pull_records
 from orchestr8.worker.agent.node.builds.files import BuildFiles
 from orchestr8.worker.main import known_masters
 from orchestr8.worker.network.kernel import KernelNetwork
@@ -163,6 +164,9 @@ def podman_leftovers(settings: WorkerSettings) -> PodmanLeftovers:
     file = Path(settings.worker.data_dir) / garbage_collection.FILE
     pulled = pull_records.load(file.read_bytes() if file.is_file() else None).images.values()
     own_names = {name for entry in pulled for name in entry.names}
+    file = file.with_name(loaded_images.FILE)
+    loaded = loaded_images.load_records(file.read_bytes() if file.is_file() else None)
+    own_names |= {name for key, entry in loaded.items() if key.startswith(BUILT_PREFIX) for name in entry.names}
     present = {name for image in _podman_json("images") for name in image.get("Names") or ()}
     return PodmanLeftovers(pods, sorted(name for name in present if name in own_names or name.startswith(_OWN_IMAGES)))
 

@@ -25,6 +25,7 @@ from tests.install.looks import (
     wait_for_leader,
 )
 from tests.install.machine import Machine, addresses, machines
+from tests.support import build_probe
 
 Hosts = dict[str, Machine]
 
@@ -132,6 +133,8 @@ def test_quick_start_runs_a_container_and_uninstall_cleans_up(hosts: Hosts, bare
     host.wait_for("a pod responds", lambda: host.type_as("jo", curl).stdout.startswith("Hello from pod web-"))
     assert host.type("stat -c '%U %a' ~jo/.kube ~jo/.kube/config").splitlines() == ["jo 700", "jo 600"]
     assert [host.run(FILE, *words, check=False).returncode for words in (["up"], init.split()[1:])] == [2, 4]
+    host.write("/srv/built/Dockerfile", build_probe.dockerfile("localhost/orchestr8-example:1"))
+    build_probe.assert_confined(host.type("orchestr8 deploy /srv/built 2>&1"), host.type(build_probe.HOST_NETWORK))
     host.type_as("jo", "sudo orchestr8 uninstall --all --yes")
     host.type(f"test ! -e ~jo/.kube && rmdir $(dirname {FAULT % 'master'})")
     assert traces(host) == bare["w2"]

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from tests.install import readme
-from tests.vm.cluster import Cluster, Object
+from tests.support import build_probe
+from tests.vm.cluster import BUSYBOX, Cluster, Object
 from tests.vm.ingress import HOSTS, REQUESTS, assert_serves_only, ingress, ingress_enabled, proxy_restarts
 from tests.vm.qemu import until
 
@@ -36,6 +37,12 @@ def test_example_is_served_across_three_ingress_changes_and_a_reboot(cluster: Cl
         assert_serves_only(cluster, HOSTS[-1], PAGE)
         assert [cluster.get(30080)[0] for _ in range(REQUESTS)] == [200] * REQUESTS
         assert cluster.problems() == []
+
+
+def test_a_build_has_limits_and_a_pod_network(cluster: Cluster) -> None:
+    cluster.vm.run("mkdir built && cat >built/Dockerfile", input=build_probe.dockerfile(BUSYBOX))
+    output = cluster.vm.run("orchestr8 deploy built 2>&1")
+    build_probe.assert_confined(output, cluster.vm.run(build_probe.HOST_NETWORK))
 
 
 def has_restarted(pod: Object) -> bool:

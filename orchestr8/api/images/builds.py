@@ -11,6 +11,7 @@ from orchestr8.api.images.loaded_image import ImageBlob
 
 BUILD_FEATURE = "ImageBuilds"  # declared by a node that can build images
 BUILD_LABEL = "orchestr8.io/build"  # on a build pod, and on a LoadedImage that is deleted once nothing uses it
+BUILT_PREFIX = "build-"  # of the name of such a LoadedImage
 DETAILS = "orchestr8.io/build-details"  # on such a LoadedImage: its ImageDetails as JSON
 REQUESTED_AT = "orchestr8.io/build-requested-at"  # when a command last asked for the image
 PAUSE_IMAGE = "localhost/orchestr8-pause:1"  # every node creates this image for its infra containers

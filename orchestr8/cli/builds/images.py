@@ -10,7 +10,7 @@ import time
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api.images.builds import BUILD_LABEL, DETAILS, REQUESTED_AT, BuildResult, ImageDetails
+from orchestr8.api.images.builds import BUILD_LABEL, BUILT_PREFIX, DETAILS, REQUESTED_AT, BuildResult, ImageDetails
 from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.cli.builds import placement
@@ -112,7 +112,11 @@ class _ImageBuild:
                 "check the architecture of the base image, and any --platform in the Dockerfile",
             )
         annotations = {DETAILS: msgspec.json.encode(result.details).decode(), **_request_time()}
-        metadata = {"name": f"build-{_short_digest(name)}", "labels": {BUILD_LABEL: "true"}, "annotations": annotations}
+        metadata = {
+            "name": BUILT_PREFIX + _short_digest(name),
+            "labels": {BUILD_LABEL: "true"},
+            "annotations": annotations,
+        }
         spec = {"names": [name], "blobs": msgspec.to_builtins(result.blobs), "source": source}
         image: Object = {"apiVersion": "orchestr8.io/v1", "kind": "LoadedImage", "metadata": metadata, "spec": spec}
         try:

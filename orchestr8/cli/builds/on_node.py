@@ -13,7 +13,7 @@ import click
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api.images.builds import BUILD_LABEL, PAUSE_IMAGE, BuildEvent, BuildParams, BuildResult
+from orchestr8.api.images.builds import BUILD_LABEL, LOCAL_HINT, PAUSE_IMAGE, BuildEvent, BuildParams, BuildResult
 from orchestr8.cli.builds import placement
 from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.distribution import IMAGES_PATH, upload_blobs
@@ -22,7 +22,7 @@ from orchestr8.cli.cluster import Cluster, split_lines
 from orchestr8.cli.failures import Failure
 from orchestr8.client.image_archive import Part
 from orchestr8.compose.objects import Object
-from orchestr8.errors import NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.util.terminal_text import sanitized
 
 _SMALL_REQUESTS = {"cpu": "0", "memory": "0"}  # a build must also be possible on a node that is fully reserved
@@ -107,7 +107,11 @@ def _create_build_pod(cluster: Cluster, node: Object) -> Iterator[str]:
     }
     metadata = {"generateName": "build-", "labels": {BUILD_LABEL: "true"}}
     body = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
-    created = cluster.api.request("POST", f"{namespace}/pods", body).json()["metadata"]
+    try:
+        created = cluster.api.request("POST", f"{namespace}/pods", body).json()["metadata"]
+    except Forbidden as error:
+        hint = f"To lower its limits, set `max` in a LimitRange, or {LOCAL_HINT}"
+        raise Forbidden(f"cannot create the build pod: {error.message}. {hint}") from error
     try:
         yield created["uid"]
     finally:

@@ -198,6 +198,7 @@ def _build_script(job: BuildJob, process: ProcessLimits) -> str:
         "exec >output 2>&1",
         "trap 'echo $? >status' EXIT",
         f"[ ! -e /cache/{_DIRTY} ] || podman ps -aq --external | xargs -r podman rm -f >/dev/null",
+        "rm -rf /cache/tmp/buildah[0-9]*",
         f": >/cache/{_DIRTY}",
         *(f"podman load -q -i {each.name} >/dev/null" for each in job.workspace.glob("*.tar")),
         *(shlex.join(["podman", "tag", image_id, name]) for name, image_id in job.bases.items()),

@@ -85,7 +85,7 @@ STRANGERS = {
     "chart/Chart.yaml": ("apiVersion: v2\nname: web\nversion: 1.0.0\n", "`helm install NAME chart`"),
     "chart/values.yaml": ("replicaCount: 1\n", "helm install NAME CHART -f chart/values.yaml"),
     "chart/templates/web.yaml": ("apiVersion: v1\n{{- if .Values.x }}\nkind: Pod\n{{- end }}\n", "helm template"),
-    "Dockerfile": ("# syntax=docker/dockerfile:1\nARG V=1\nFROM debian:$V\nRUN a: b\n", "podman build"),
+    "Dockerfile": ("# syntax=docker/dockerfile:1\nARG V=1\nFROM debian:$V\nRUN a: b\n", "orchestr8 deploy"),
     "config": ("apiVersion: v1\nkind: Config\nclusters: []\n", "a kubeconfig.*`--kubeconfig config`"),
     "blob/main/web.yaml": ("\n<!DOCTYPE html>\n<html lang=en>{{ x }}\n", "a web page, .* the raw file"),
     "web.rtf": ("{\\rtf1\\ansi apiVersion: v1\\\nkind: Pod}", "save it as plain text"),

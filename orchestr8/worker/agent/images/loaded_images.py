@@ -85,7 +85,7 @@ class LoadedImages:
         self._expected.add(digest)
 
     async def run(self) -> None:
-        self._records = _load(await self._context.host.load(FILE))
+        self._records = load_records(await self._context.host.load(FILE))
         while True:
             assigned = {image.metadata.name: image for image in self._context.assignments().loaded_images()}
             settled = True
@@ -294,7 +294,7 @@ def _common_prefix(first: tuple[str, ...], second: tuple[str, ...]) -> int:
     return next((index for index, (left, right) in enumerate(pairs) if left != right), len(pairs))
 
 
-def _load(data: bytes | None) -> dict[str, LoadedRecord]:
+def load_records(data: bytes | None) -> dict[str, LoadedRecord]:
     """Decode the records. If the file is unreadable, the node loads its images again."""
     try:
         saved = msgspec.json.decode(data or b"{}", type=_Saved).images

@@ -21,6 +21,7 @@ from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.builder import BUILD_CACHES, BuildJob
 
+_DEPTH_MAX = 200
 _DELETED = ".deleted"
 
 
@@ -119,6 +120,8 @@ def unpack_context(archive: Path, directory: Path) -> None:
                 total_bytes += member.size
                 if total_bytes > limits.BUILD_CONTEXT_BYTES or count > limits.BUILD_CONTEXT_FILES:
                     raise ValueError("it is too large")
+                if len(name.parts) > _DEPTH_MAX:
+                    raise ValueError(f"it has more than {_DEPTH_MAX} levels of directories")
                 if name.parent not in directories or os.path.lexists(directory / name):
                     raise ValueError(f"{member.name!r} is outside the context or appears twice")
                 _extract_member(tar, member, directory / name)
