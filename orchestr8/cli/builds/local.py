@@ -17,15 +17,14 @@ from orchestr8.cli.failures import Failure
 from orchestr8.client.image_archive import Archive
 
 _STDERR = 2
+_VERSION_SECONDS = 30
 
 
 def build_locally(
     cluster: Cluster, request: BuildRequest, context: BuildContext, architecture: str
 ) -> tuple[BuildResult, str]:
     """Return the image and the node that has its blobs. Raises Failure."""
-    engine = next(filter(shutil.which, ("docker", "podman")), None)
-    if engine is None:
-        raise Failure("--local needs Docker or Podman on this machine", "install one of them, or omit --local")
+    engine = _choose_engine()
     tag = f"localhost/{cluster.namespace}/{request.name}:local-build"
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
@@ -46,6 +45,18 @@ def build_locally(
             details = read_details(archive.piece(image.parts[1], 0, image.parts[1].size_bytes))
             blobs = tuple(ImageBlob(digest=each.digest, size_bytes=each.size_bytes) for each in image.parts)
             return BuildResult(blobs=blobs, details=details), upload_image(cluster, archive, image)
+
+
+def _choose_engine() -> str:
+    """Prefer Docker, which supports the most syntax, unless its daemon is unavailable and Podman is installed."""
+    installed = list(filter(shutil.which, ("docker", "podman")))
+    if not installed:
+        raise Failure("--local needs Docker or Podman on this machine", "install one of them, or omit --local")
+    try:
+        subprocess.run([installed[0], "version"], capture_output=True, timeout=_VERSION_SECONDS, check=True)
+    except subprocess.SubprocessError:
+        return installed[-1]
+    return installed[0]
 
 
 def _copy_context(context: BuildContext, target: Path) -> None:

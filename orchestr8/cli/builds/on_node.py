@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+import re
 import tempfile
+import textwrap
 from collections.abc import Iterator
 from urllib.parse import quote
 
@@ -19,12 +21,15 @@ from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.distribution import IMAGES_PATH, upload_blobs
 from orchestr8.cli.builds.request import BuildRequest
 from orchestr8.cli.cluster import Cluster, split_lines
+from orchestr8.cli.display.wrapping import terminal_width
 from orchestr8.cli.failures import Failure
 from orchestr8.client.image_archive import Part
 from orchestr8.compose.objects import Object
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.util.terminal_text import sanitized
 
+_IMAGE_ID = re.compile(r"^(--> Using cache [0-9a-f]{12})[0-9a-f]{52}$")
+_PENDING_CHARS = 4096  # of output without a newline, such as a progress bar
 _SMALL_REQUESTS = {"cpu": "0", "memory": "0"}  # a build must also be possible on a node that is fully reserved
 _RESTRICTED = {
     "runAsNonRoot": True,
@@ -58,15 +63,26 @@ def build_on_node(cluster: Cluster, request: BuildRequest, context: BuildContext
 def _follow_build(cluster: Cluster, request: BuildRequest, params: BuildParams, node: str) -> BuildResult:
     path, body = f"{IMAGES_PATH}/builds?node={quote(node)}", msgspec.json.encode(params)
     chunks = cluster.api.stream(path, method="POST", body=body, silent_seconds=6 * limits.BUILD_HEARTBEAT_SECONDS)
-    event = BuildEvent()
+    event, pending = BuildEvent(), ""
     for line in split_lines(chunks):
         event = msgspec.json.decode(line, type=BuildEvent)
-        click.echo(sanitized(click.unstyle(event.output)), err=True, nl=False)
+        *complete, pending = (pending + event.output).split("\n")
+        if pending and (not event.output or len(pending) > _PENDING_CHARS):
+            complete, pending = [*complete, pending], ""
+        for text in complete:
+            _print_output(text)
     if event.error:
         raise Failure(f"the build of {request.name} failed on {node}: {event.error}")
     if event.result is None:
         raise Unavailable("the master closed the connection")
     return event.result
+
+
+def _print_output(text: str) -> None:
+    """Print a line of the build. A long line is wrapped rather than cut, because an error ends with its cause."""
+    width = terminal_width(err=True)
+    for line in _IMAGE_ID.sub(r"\1", sanitized(click.unstyle(text.rstrip("\r")))).split("\n"):
+        click.echo(textwrap.fill(line, width, break_on_hyphens=False) if width else line, err=True)
 
 
 def _upload_context(cluster: Cluster, context: BuildContext, node: str) -> str:

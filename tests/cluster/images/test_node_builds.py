@@ -160,5 +160,6 @@ def test_unsupported_syntax_suggests_a_local_build(cluster: Cluster, shop: Shop)
     assert re.search(r"line 2: .* does not support COPY --link.* --local", shop.up("--build", code=1))
     shop.write(f"FROM {WEB}\nCOPY . /app\n")
     (shop.source / ".containerignore").write_text("Dockerfile")
-    cluster.masters[0].run([*shop.command, "--build", "--local"], timeout_seconds=300)
+    no_docker = {"DOCKER_HOST": f"unix://{shop.source}/missing.sock"}
+    cluster.masters[0].run([*shop.command, "--build", "--local"], env=no_docker, timeout_seconds=300)
     assert shop.run("ls -A /app") == ".containerignore\n"

@@ -9,6 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from orchestr8.cli.builds.distribution import describe_progress
 from tests.cluster.images import archives, server
 
 PATH, OBJECTS = "/orchestr8/v1/images", "/apis/orchestr8.io/v1/loadedimages"
@@ -139,3 +140,12 @@ def test_load_failure_on_a_node_stops_the_wait(cli, api, file):
     api.canned[("GET", f"{OBJECTS}/{NAME}")] = (200, refused)
     result = cli(f"image load {file}")
     assert (result.exit_code, result.stderr) == (1, "error: w2 cannot load the image: a layer is no tar file\n")
+
+
+def test_progress_shows_each_pending_node_slowest_first():
+    image = loaded("w1", "down")
+    for node, count in (("w2", 2_000_000), ("w3", 500_000)):
+        image["status"]["nodes"].append({"node": node, "state": "Fetching", "bytesReceived": count})
+    assert (
+        describe_progress(image, ["w1", "w2", "w3", "w4"]) == "loaded on 1 of 4 nodes: w4 waiting, w3 25%, w2 unpacking"
+    )

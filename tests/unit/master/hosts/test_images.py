@@ -5,16 +5,20 @@ from __future__ import annotations
 import dataclasses
 
 import pytest
+import trio
 
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta
+from orchestr8.errors import Forbidden
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.apiserver.messages import ClientCertificate, StreamResponse
 from tests.support.apiserver.fakes import FakeWorker
 from tests.support.apiserver.local_api import Api
 
 DIGEST = f"sha256:{'a' * 64}"
 PATH = f"/orchestr8/v1/images/blobs/{DIGEST}"
+BUILDS = "/orchestr8/v1/images/builds?node=w1"
+BUILD = {"podUid": "u", "context": DIGEST, "dockerfile": "FROM scratch"}
 POD = {
     "apiVersion": "v1",
     "kind": "Pod",
@@ -60,3 +64,20 @@ async def test_pod_inherits_pull_secrets_unless_it_sets_its_own(api: Api) -> Non
     own = {**POD, "metadata": {"name": "own"}, "spec": {**spec, "imagePullSecrets": [{"name": "mine"}]}}
     made = await api.request("POST", "/api/v1/namespaces/default/pods", own)
     assert made["spec"]["imagePullSecrets"] == [{"name": "mine"}]
+
+
+async def test_build_requires_an_administrator_and_valid_parameters(api: Api) -> None:
+    worker, viewer = of_worker(api), ClientCertificate("jo", ("orchestr8:viewers",))
+    assert (await api.call("POST", BUILDS, BUILD, who=viewer)).status == 403
+    assert (await api.call("POST", BUILDS, {**BUILD, "args": {"A": "\0"}})).status == 400
+    assert not worker.opened
+
+
+async def test_build_through_a_released_master_asks_for_an_upgrade(api: Api) -> None:
+    worker = FakeWorker(failure=Forbidden("image.build is not a stream that masters relay"))
+    api.handler = ApiHandler(dataclasses.replace(api.deps, sessions=worker))
+    response = await api.ask("POST", BUILDS, BUILD)
+    assert isinstance(response, StreamResponse)
+    send, receive = trio.open_memory_channel[bytes](1)
+    await response.run(send.send)
+    assert b"orchestr8 upgrade" in receive.receive_nowait()

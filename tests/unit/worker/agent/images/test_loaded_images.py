@@ -9,6 +9,7 @@ import tarfile
 from typing import Any
 
 import msgspec
+import trio
 from trio.testing import MockClock
 
 from orchestr8.api.cluster.image_settings import ImageSettings
@@ -45,6 +46,7 @@ class Nodes:
         self.sent: list[tuple[str, int]] = []
         self.reported: list[LoadedOn] = []
         self.cut_after = 0
+        self.stall_after, self.is_stalled = 0, False
         self.gone: list[str] = []
 
     def service(self) -> RpcService:
@@ -53,6 +55,12 @@ class Nodes:
     async def _fetch(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         data = PARTS[params["digest"]]
         self.sent.append((params["digest"], params["offset"]))
+        if 0 < self.stall_after < len(data):
+            await stream.send(data[: self.stall_after])
+            self.is_stalled = True
+            await trio.sleep(10)
+            self.is_stalled = False
+            return
         if self.cut_after and len(data) > 1000:
             self.cut_after -= 1
             await stream.send(data[params["offset"] : params["offset"] + 1000])
@@ -212,3 +220,27 @@ async def test_names_with_and_without_library_are_the_same_image(autojump_clock:
         w.cluster.put(loaded(names=("docker.io/library/web:1",)))
         await w.cluster.until(lambda: any(on.state == "Loaded" for on in nodes.reported))
         assert len(w.runtime.images.loaded) == 1 and "docker.io/library/web:1" in w.runtime.images.here
+
+
+async def test_progress_is_reported_during_a_transfer(autojump_clock: MockClock) -> None:
+    async with world(agent=False) as w:
+        nodes = with_nodes(w)
+        nodes.stall_after = 1000
+        w.cluster.put(loaded())
+        await w.start_agent()
+        await w.cluster.until(lambda: bool(nodes.reported))
+        assert nodes.is_stalled
+        assert (nodes.reported[0].state, nodes.reported[0].bytes_received) == (
+            "Fetching",
+            len(MANIFEST + CONFIG) + 1000,
+        )
+
+
+async def test_layers_of_an_earlier_image_are_not_loaded_again(autojump_clock: MockClock) -> None:
+    async with world(agent=False) as w:
+        nodes = with_nodes(w)
+        w.cluster.put(loaded())
+        w.cluster.put(loaded("image-2", ("localhost/by-hand:2",)))
+        await w.start_agent()
+        await w.cluster.until(lambda: len(nodes.reported) >= 2)
+        assert [LAYER in each for each in w.runtime.images.loaded] == [True, False]

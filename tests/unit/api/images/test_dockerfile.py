@@ -1,0 +1,57 @@
+"""Tests of reading a Dockerfile."""
+
+from __future__ import annotations
+
+import pytest
+
+from orchestr8.api.images.builds import ImageDetails
+from orchestr8.api.images.dockerfile import Dockerfile
+from orchestr8.errors import BadRequest
+
+TEXT = """\
+ARG VERSION="1" OTHER
+from --platform=$BUILDPLATFORM \\
+  # a comment
+  r.lab/go:${OTHER:-$VERSION} as Build
+RUN --mount=type=bind,from=r.lab/tools:$TARGETARCH,target=/t python <<'END'
+from os import path
+END
+FROM r.lab/unused:1
+FROM node AS node
+ENV PORT 80
+EXPOSE $PORT 53/udp
+FROM node
+COPY --from=build /a /a
+VOLUME ["/data", "/logs"]
+"""
+
+
+def test_only_the_images_of_needed_stages_are_found_and_renamed() -> None:
+    dockerfile = Dockerfile(TEXT, {"VERSION": "2"}, "", "arm64")
+    assert {each.exact for each in dockerfile.base_images()} == {
+        "r.lab/go:2",
+        "r.lab/tools:arm64",
+        "docker.io/library/node:latest",
+    }
+    assert [line for line in dockerfile.with_local_names().splitlines() if line not in TEXT] == [
+        "  r.lab/go:2 as Build",
+        "RUN --mount=type=bind,from=r.lab/tools:arm64,target=/t python <<'END'",
+        "FROM docker.io/library/node:latest AS node",
+    ]
+    assert dockerfile.details() == ImageDetails(architecture="arm64", ports=(80,), volumes=("/data", "/logs"))
+
+
+def test_here_documents_need_a_newer_podman() -> None:
+    Dockerfile(TEXT, {}, "", "amd64").check_syntax("5.4.2")
+    Dockerfile("FROM a\nRUN echo 'a <<B c' $((1<<2)) --link", {}, "", "amd64").check_syntax("4.3.1")
+    with pytest.raises(BadRequest, match=r"line 5: .*4\.3\.1 does not support here-documents.*--local"):
+        Dockerfile(TEXT, {}, "", "amd64").check_syntax("4.3.1")
+
+
+@pytest.mark.parametrize(
+    ("text", "target", "message"),
+    [("", "", "no FROM"), ("FROM", "", "line 1"), ("\nFROM a:$UNSET", "", "line 2"), (TEXT, "x", "build, node")],
+)
+def test_mistakes_are_explained(text: str, target: str, message: str) -> None:
+    with pytest.raises(BadRequest, match=message):
+        Dockerfile(text, {}, target, "amd64").base_images()

@@ -1,0 +1,79 @@
+"""Tests of selecting, hashing and packing a build context."""
+
+from __future__ import annotations
+
+import io
+import os
+from pathlib import Path
+
+import pytest
+
+from orchestr8 import limits
+from orchestr8.cli.builds.context import BuildContext
+from orchestr8.cli.builds.ignore_rules import IgnoreRules
+from orchestr8.cli.failures import Failure
+from orchestr8.errors import BadRequest
+
+
+def context_of(directory: Path, files: dict[str, str]) -> BuildContext:
+    for name, text in {"Dockerfile": "FROM scratch", **files}.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text)
+    return BuildContext(directory, None)
+
+
+@pytest.mark.parametrize(
+    ("patterns", "excluded", "included"),
+    [
+        ("*.md", "a.md .md/x", "docs/a.md amd"),
+        (" /build/ \n./tmp/../out", "build build/x out", "src/build builder tmp"),
+        ("**/*.go", "a.go x/y/a.go", "a.goo"),
+        ("**.log", "a.log x/a.log", "log"),
+        ("a/**\nb/**/c", "a/x/y b/c b/x/y/c", "a b/xc"),
+        ("*/t?\n[a-c]1\n[^a]2\n\\*3", "x/ta b1 b2 *3", "ta x/y/ta d1 a2 x3"),
+        ("*.md\n!READ*\nREAD-secret.md", "a.md READ-secret.md", "README.md"),
+        ("#a\n\n.\n(b)+", "(b)+", "#a b"),
+    ],
+)
+def test_patterns_follow_dockers_rules(patterns: str, excluded: str, included: str) -> None:
+    assert list(filter(IgnoreRules(patterns).excludes, f"{excluded} {included}".split())) == excluded.split()
+
+
+def test_an_invalid_pattern_names_its_line() -> None:
+    with pytest.raises(BadRequest, match="ignore line 2"):
+        IgnoreRules("a\n[b", "ignore")
+
+
+def test_an_exception_restores_a_file_and_its_parents(tmp_path: Path) -> None:
+    files = {".containerignore": "\ufeff*\r\n!a/*/keep\r\n", ".dockerignore": "", "a/b/keep": "", "a/c/other": ""}
+    assert [each.name for each in context_of(tmp_path, files).entries] == ["a", "a/b", "a/b/keep"]
+
+
+def test_only_included_secrets_give_a_warning(tmp_path: Path) -> None:
+    files = dict.fromkeys((".env", ".env.example", ".git/HEAD", "api/.env.local", ".dockerignore"), ".env")
+    assert [each.split()[0] for each in context_of(tmp_path, files).warnings()] == [".git", "api/.env.local"]
+
+
+def test_digest_covers_content_and_modes_but_not_times_or_ignored_files(tmp_path: Path) -> None:
+    first = context_of(tmp_path, {"a": "1", ".dockerignore": "log"}).digest()
+    os.utime(tmp_path / "a", (1, 1))
+    os.mkfifo(tmp_path / "pipe")
+    assert context_of(tmp_path, {"log": "x"}).digest() == first
+    second = context_of(tmp_path, {"a": "2"}).digest()
+    (tmp_path / "a").chmod(0o755)
+    assert len({first, second, context_of(tmp_path, {}).digest()}) == 3
+
+
+def test_a_file_that_changes_after_hashing_is_an_error(tmp_path: Path) -> None:
+    context = context_of(tmp_path, {"a": "1"})
+    (tmp_path / "a").write_text("22")
+    with pytest.raises(Failure, match="a changed"):
+        context.pack(io.BytesIO())
+
+
+def test_an_oversized_context_names_its_largest_entry(tmp_path: Path) -> None:
+    context_of(tmp_path, {"videos/a": ""})
+    os.truncate(tmp_path / "videos/a", limits.BUILD_CONTEXT_BYTES)
+    with pytest.raises(Failure, match="1024 MiB") as raised:
+        BuildContext(tmp_path, None)
+    assert raised.value.hint.endswith("videos")

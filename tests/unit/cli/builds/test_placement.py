@@ -1,0 +1,36 @@
+"""Tests of choosing the architecture and the node of a build."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from orchestr8.api.images.builds import BUILD_FEATURE
+from orchestr8.cli.builds.placement import choose_architecture, choose_node
+from orchestr8.cli.failures import Failure
+
+
+def node(name: str, architecture: str = "amd64", memory: str = "1Gi", **spec: Any) -> dict[str, Any]:
+    status = {"conditions": [{"type": "Ready", "status": "True"}], "allocatable": {"memory": memory}}
+    metadata = {"name": name, "labels": {"kubernetes.io/arch": architecture}}
+    return {"metadata": metadata, "spec": spec, "status": {**status, "declaredFeatures": [BUILD_FEATURE]}}
+
+
+@pytest.mark.parametrize(("previous", "chosen"), [("", "arm64"), ("amd64", "amd64"), ("riscv64", "arm64")])
+def test_architecture_is_the_previous_or_most_common_one(previous: str, chosen: str) -> None:
+    assert choose_architecture([node("a"), node("b", "arm64"), node("c", "arm64")], previous) == chosen
+
+
+@pytest.mark.parametrize(("previous", "chosen"), [("", "big"), ("small", "small"), ("cordoned", "big"), ("pi", "big")])
+def test_node_is_the_previous_or_largest_one(previous: str, chosen: str) -> None:
+    nodes = [node("small"), node("big", memory="2Gi"), node("cordoned", unschedulable=True), node("pi", "arm64", "8Gi")]
+    assert choose_node(nodes, "amd64", previous)["metadata"]["name"] == chosen
+
+
+def test_released_workers_need_an_upgrade_or_a_local_build() -> None:
+    old = node("old")
+    del old["status"]["declaredFeatures"]
+    with pytest.raises(Failure, match="cannot build images") as raised:
+        choose_node([old], "amd64", "")
+    assert "orchestr8 upgrade" in raised.value.hint and "--local" in raised.value.hint

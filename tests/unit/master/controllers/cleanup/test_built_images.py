@@ -1,0 +1,47 @@
+"""Tests of deleting built images that nothing refers to."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any
+
+from orchestr8.api.encoding import codec
+from orchestr8.api.images.builds import BUILD_LABEL, REQUESTED_AT
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.cleanup import built_images
+from orchestr8.store.plan import Plan, Remove
+from tests.support.apiserver.local_api import LocalStore
+
+NOW = datetime(2026, 2, 1, tzinfo=UTC)
+
+
+def test_only_old_built_images_without_a_workload_or_revision_are_deleted() -> None:
+    store = LocalStore()
+    images: dict[str, Any] = {
+        **{name: {} for name in ("a", "a-unused", "revision")},
+        "loaded": {"labels": {}},
+        "new": {"creationTimestamp": "2026-02-01T00:00:00Z"},
+        "reused": {"annotations": {REQUESTED_AT: NOW.isoformat()}},
+    }
+    for name, own in images.items():
+        metadata = {"name": name, "labels": {BUILD_LABEL: "true"}, "creationTimestamp": "2026-01-01T00:00:00Z", **own}
+        store.put(
+            codec.from_builtins("LoadedImage", {"metadata": metadata, "spec": {"names": [f"localhost/n/w:{name}"]}})
+        )
+
+    def spec(tag: str) -> dict[str, Any]:
+        return {
+            "spec": {
+                "replicas": 0,
+                "template": {"spec": {"containers": [{"name": "w", "image": f"localhost/n/w:{tag}"}]}},
+            }
+        }
+
+    named = {"metadata": {"name": "web", "namespace": "other"}}
+    store.put(codec.from_builtins("ReplicaSet", {**named, **spec("a")}))
+    store.put(codec.from_builtins("ControllerRevision", {**named, "data": spec("revision")}))
+    view = store.view()
+    (key,) = built_images.all_keys(view)
+    plan, unused = built_images.decide(view, key, Moment(NOW, 0)), view.stored("LoadedImage", "", "a-unused")
+    assert unused is not None and plan.wake_at is not None
+    assert plan == Plan((Remove(unused.obj),), wake_at=plan.wake_at)
