@@ -1,8 +1,9 @@
 // Shows how to reach a workload: its URLs and ports.
 
+import { severityTone } from "../lib/problem_list.js";
 import { api, facts, fill, h, may, objectLink, path, status } from "../lib/ui.js";
 import { servedKinds } from "./gateways.js";
-import { lines, muted } from "./object_parts.js";
+import { keyOf, lines, muted } from "./object_parts.js";
 import { selects, templateOf } from "./workload_state.js";
 import { ingressUrls, routeUrls, serviceUrls } from "./workload_urls.js";
 
@@ -17,14 +18,20 @@ export async function accessView(page, namespace) {
   const unreadable = new Set();
   let template;
   let nodeAddress;
+  let problems = [];
+
+  function withProblem(owner, urls) {
+    const problem = problems.find(({ hurts }) => hurts === `${owner.kind.toLowerCase()} ${keyOf(owner)}`);
+    return urls.map((each) => ({ ...each, problem }));
+  }
 
   function draw() {
     if (!template) return;
     const services = lists.Service.filter((service) => selects(service, template));
     const names = services.map(({ metadata }) => metadata.name);
     const urls = [
-      ...lists.Ingress.flatMap((ingress) => ingressUrls(ingress, names, proxy)),
-      ...lists.HTTPRoute.flatMap((route) => routeUrls(route, names, lists.Gateway)),
+      ...lists.Ingress.flatMap((ingress) => withProblem(ingress, ingressUrls(ingress, names, proxy))),
+      ...lists.HTTPRoute.flatMap((route) => withProblem(route, routeUrls(route, names, lists.Gateway))),
       ...services.flatMap((service) => serviceUrls(service, nodeAddress)),
     ];
     const links = [...new Map(urls.map((each) => [each.url, each])).values()].map(urlLink);
@@ -54,6 +61,10 @@ export async function accessView(page, namespace) {
   }
 
   const [proxy] = await Promise.all([readProxySettings(page), follow("Service"), follow("Ingress"), followRoutes()]);
+  page.problems((report) => {
+    problems = report.problems;
+    draw();
+  });
   const show = (workload, pods) => {
     template = templateOf(workload);
     nodeAddress = pods.find((pod) => pod.status?.hostIP)?.status.hostIP;
@@ -69,9 +80,10 @@ async function readProxySettings({ signal }) {
   return settings?.spec?.ingress ?? {};
 }
 
-const urlLink = ({ url, isServed }) => [
+const urlLink = ({ url, isServed, problem }) => [
   url.includes("*") ? url : h("a", { class: "url", href: url, target: "_blank", rel: "noopener noreferrer" }, url),
-  !isServed && [" ", status("warn", "not served yet")],
+  !isServed && !problem && [" ", status("warn", "not served yet")],
+  problem && h("div", status(severityTone(problem), problem.summary ?? problem.cause)),
 ];
 
 /** @param {ApiObject} service */

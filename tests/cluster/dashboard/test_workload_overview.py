@@ -48,6 +48,8 @@ def test_page_opens_with_urls_ports_variables_volumes_and_usage(cluster, visit):
             here.create(ingress(name, f"{name}.example", ingressClassName="elsewhere", tls=[{"secretName": "wiki"}]))
         expect(fact(tab, "URL")).to_contain_text(re.compile("^https://wiki.example not served yet"))
         expect(fact(tab, "URL").get_by_role("link").first).to_have_attribute("href", "https://wiki.example")
+        here.patch("Ingress", "wiki", {"spec": {"ingressClassName": None}})
+        expect(fact(tab, "URL")).to_contain_text("ingress is disabled", timeout=90_000)
         expect(tab.page.get_by_role("img", name=re.compile("^Memory: mean .*iB"))).to_be_visible(timeout=120_000)
         here.patch("StatefulSet", "wiki", {"spec": {"template": {"spec": {"containers": [web | {"env": []}]}}}})
         expect(shown).to_have_text("No variables are set.")
