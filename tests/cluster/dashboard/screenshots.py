@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from tests.cluster.cluster import API_PORT, Cluster
 from tests.cluster.dashboard.browser import DESKTOP, PHONE, TMP, Tab, chromium, new_profile
 from tests.cluster.dashboard.people import SHOP, login_link
-from tests.cluster.dashboard.workload_pages import ingress, secret_variable
+from tests.cluster.dashboard.workload_pages import secret_variable
 from tests.cluster.lab import Lab, registry
 from tests.cluster.lab.inside import entered
 from tests.cluster.manifests import container, deployment, service, web_container
@@ -74,7 +74,6 @@ def _open_the_shop(cluster: Cluster) -> None:
         secret("db", password="example"),
         claim("uploads", "1Gi"),
         deployment("web", replicas=3, containers=[web], volumes=[of_claim("uploads")]),
-        ingress("web", "shop.example.org", tls=[{"hosts": ["shop.example.org"], "secretName": "web-tls"}]),
         service("web"),
         deployment("orders", replicas=2, containers=[container(_ORDERS)]),
         deployment("mailer", replicas=1, containers=[container(_MAILER)]),
@@ -82,6 +81,7 @@ def _open_the_shop(cluster: Cluster) -> None:
     ):
         shop.create_with_retry(each)
     shop.live_pods("web", 3, seconds=120)
+    cluster.cli("expose", "deployment/web", "--host=shop.example.org", "-n", SHOP, timeout_seconds=180)
     cluster.cli("set", "env", "deployment/web", "SALE=autumn", "-n", SHOP)
     cluster.cli("rollout", "status", "deployment/web", "-n", SHOP, timeout_seconds=180)
     cluster.cli("set", "image", "deployment/orders", f"main={registry.REGISTRY}/orders:2.0", "-n", SHOP)
