@@ -160,11 +160,12 @@ def stop_worker(settings: WorkerSettings, *, with_pods: bool) -> None:
 
 
 def remove_worker_from_kernel(settings: WorkerSettings) -> None:
-    """Remove the network, mounts, control groups, AppArmor profile and registry settings of a stopped worker."""
+    """Remove a stopped worker's network, mounts, cgroups, AppArmor profile, registry settings and build caches."""
     trio.run(removal.remove_network, settings)
     removal.unmount(settings)
     removal.remove_confinement()
     removal.forget_registries()
+    removal.remove_build_caches(settings)
 
 
 def _leave_as_master(cluster: Cluster, settings: MasterSettings, *, is_member: bool) -> None:
