@@ -142,8 +142,6 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
 
     tab.go("images")
     expect(row(tab, "Images", WEB)).to_contain_text("1 of 1 nodes", timeout=ROLLOUT_MS)
-    row(tab, "Images", WEB).get_by_role("link", name="Deploy").click()
-    expect(page.get_by_role("textbox", name="Image")).to_have_value(WEB)
 
 
 def test_compose_file_starts_in_order_and_the_command_line_can_update_it(fresh, tab):
@@ -175,15 +173,21 @@ def test_compose_file_starts_in_order_and_the_command_line_can_update_it(fresh, 
     assert [each["name"] for each in container["env"]] == ["CURRENT"]
 
 
-def test_loaded_image_is_listed_and_removed(fresh, tab):
+def test_loaded_image_is_listed_deployed_and_removed(fresh, tab):
     archive = fresh.lab.directory / "tool.tar"
-    archives.oci(archive, images.web2(), "localhost/tool:1")
+    archives.oci(archive, images.web2(), "localhost/tool:latest")
     tab.go("images")
     fresh.cli("image", "load", str(archive), timeout_seconds=180)
-    tool = row(tab, "Images", "localhost/tool:1")
+    tool = row(tab, "Images", "localhost/tool:latest")
     expect(tool).to_contain_text(re.compile("Loaded.*1 of 1 nodes.*no pod"))
     tab.check_accessibility()
     tab.screenshot("images")
+    tool.get_by_role("link", name="Deploy").click()
+    panel = _preview(tab, {})
+    button(panel, "Deploy").click()
+    expect(panel).to_contain_text("tool is deployed", timeout=ROLLOUT_MS)
+    tab.go("images")
     button(tool, "Remove").click()
+    expect(tab.page.get_by_role("dialog")).to_contain_text("Pods use this image")
     submit(tab, "Remove")
     assert not fresh.api.items("/apis/orchestr8.io/v1/loadedimages")

@@ -24,7 +24,9 @@ def named(shop):
     shop.delete("Deployment", "named")
 
 
-def test_each_page_shows_a_command_that_links_back(named, visit):
+def test_each_page_shows_a_command_that_links_back(named, visit, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "image.tar").touch()  # the parser checks that the file of `image load` exists
     pages = {each.stem for each in (STATIC_DIR / "pages").glob("*.js")}
     assert pages - {each.partition("/")[0] for each in ADDRESSES} == {"deploy"}
     tab = visit("admin", "deploy")

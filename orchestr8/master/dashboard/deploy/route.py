@@ -12,11 +12,13 @@ from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.images.loaded_image import LoadedImage
+from orchestr8.api.images.names import normalize
 from orchestr8.api.validation import syntax
 from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, label_value
 from orchestr8.errors import AlreadyExists, BadRequest, Cause, Invalid, NotFound
 from orchestr8.manifests.application import Application, check_application, host_problem, normalize_host
-from orchestr8.manifests.application_update import desired_objects, ingress_hosts, object_names
+from orchestr8.manifests.application_update import desired_objects, ingress_hosts, main_container, object_names
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected, is_autoscaled
@@ -78,7 +80,14 @@ class _Planner:
             warnings = []
         if app.volume and "Deployment" in live:
             warnings.append("An update causes a short outage, because the old pod must release the volume first.")
-        return DeployPlan(list(map(write_step, desired_objects(app, live))), normalize_host(app.host), warnings)
+        objects = desired_objects(app, live)
+        if any(
+            normalize(app.image) in each.spec.normalized_names for each in self._deps.store.view().list(LoadedImage)
+        ):
+            # The tag "latest" would default to Always, but a loaded image need not be in any registry.
+            deployment = next(each for each in objects if each["kind"] == "Deployment")
+            main_container(deployment)["imagePullPolicy"] = "IfNotPresent"
+        return DeployPlan(list(map(write_step, objects)), normalize_host(app.host), warnings)
 
     async def plan_compose(self, form: ComposeForm) -> DeployPlan:
         _check_field("name", "" if form.name else "must not be empty")
