@@ -70,7 +70,7 @@ _ENVIRONMENT = {
 class BuildJob:
     """One build.
 
-    ``workspace`` holds ``context/`` and ``Dockerfile``, and receives an OCI layout in ``image/``. ``cache`` outlives
+    ``workspace`` holds ``context`` and ``Dockerfile``, and receives an OCI layout in ``image``. ``cache`` outlives
     the build. ``bases`` maps names in the Dockerfile to the IDs of images on the node.
     """
 

@@ -117,7 +117,7 @@ def test_build_obeys_the_namespaces_limits_and_network_policies(shop: Shop) -> N
 @pytest.mark.usefixtures("registry")
 def test_private_base_image_needs_the_namespaces_own_secret(shop: Shop, settings: Settings) -> None:
     settings.set(registries=[INSECURE])
-    base, secrets = f"{PLAIN}/private/base:1", [{"name": "login"}]
+    base, secrets = f"{PLAIN}/private/layers:1", [{"name": "login"}]
     shop.write(f"FROM scratch\nCOPY --from={base} /bin /bin\nRUN exit 42\n")
     with space(shop.cluster.api, "base-owner") as owner:
         pods = [pod_with_image(node, base, node=node, imagePullSecrets=secrets) for node in ("w1", "w2")]
