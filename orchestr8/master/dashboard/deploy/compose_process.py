@@ -18,6 +18,7 @@ import trio
 import orchestr8
 from orchestr8 import limits
 from orchestr8.errors import BadRequest
+from orchestr8.master.apiserver.fairness.budget import account_of
 from orchestr8.master.dashboard.deploy.messages import ComposeRequest, DeployPlan
 from orchestr8.master.sources.processes import ChildLimits, DiskLimitExceeded, run_limited
 
@@ -26,14 +27,14 @@ _MAX_OBJECTS = 250  # each one is validated with a dry run, and a service has ab
 _LIMITS = ChildLimits(memory_bytes=192 * limits.MIB, disk_bytes=4 * limits.MIB, output_bytes=2 * limits.MIB)
 _TOO_LARGE = "This project is too large for the dashboard: deploy it with `orchestr8 compose up`"
 _SLOT = trio.CapacityLimiter(1)
-_TURNS = WeakValueDictionary[str, trio.Lock]()  # each user has at most one request waiting for the slot
+_TURNS = WeakValueDictionary[str, trio.Lock]()  # each account has at most one request waiting for the slot
 
 
 async def plan_in_child(request: ComposeRequest, user: str) -> DeployPlan:
     """Return the plan. Raises BadRequest."""
     command = (sys.executable, "-P", "-B", "-m", f"{__package__}.compose_plan", str(CPU_SECONDS))
     environment = {"HOME": "/", "PYTHONPATH": str(Path(orchestr8.__file__).parents[1])}
-    async with _TURNS.setdefault(user, trio.Lock()), _SLOT:
+    async with _TURNS.setdefault(account_of(user), trio.Lock()), _SLOT:
         with tempfile.TemporaryDirectory(prefix="orchestr8-compose-") as directory:
             try:
                 child = await run_limited(command, Path(directory), environment, _LIMITS, msgspec.json.encode(request))
