@@ -8,6 +8,7 @@ const LINES = 5_000;
 const LINE_CHARS = 10_000;
 const NOTES = 5;
 const PAINT_MS = 250;
+const DOWNLOAD_MS = 60_000; // how long the browser may take to start reading the file
 const TYPING_MS = 300;
 const LEVELS = {
   "": "Any",
@@ -55,7 +56,11 @@ export function logView({ namespace, pod, workload, selector, containers = [], s
     previous: check(chosen.previous),
     deleted: check(chosen.deleted),
   };
-  const lines = new Lines({ showsPod: !pod, showsContainer: containers.length !== 1 }, signal);
+  const lines = new Lines(
+    { showsPod: !pod, showsContainer: containers.length !== 1 },
+    `${(pod ?? workload ?? namespace).replace("/", "-")}.log`,
+    signal,
+  );
 
   function start() {
     if (signal.aborted) return;
@@ -126,12 +131,13 @@ class Lines {
     { type: "button", hidden: true, onclick: () => this.box.scrollTo(0, this.box.scrollHeight) },
     "Jump to latest",
   );
+  download = h("button", { type: "button", hidden: true, onclick: () => this.saveFile() }, "Download");
   messages = h("div", { class: "stack" });
   element = h(
     "div",
     { class: "stack" },
     this.box,
-    h("div", { class: "row log-state" }, this.state, this.count, this.newest),
+    h("div", { class: "row log-state" }, this.state, this.count, this.download, this.newest),
     this.messages,
   );
   /** @type {number | null} */
@@ -146,7 +152,8 @@ class Lines {
   /** @type {Error | null} */
   error = null;
 
-  constructor(columns, signal) {
+  constructor(columns, filename, signal) {
+    this.filename = filename;
     this.columns = columns;
     this.signal = signal;
     this.box.addEventListener("scroll", () => {
@@ -200,6 +207,7 @@ class Lines {
     for (let surplus = shown + added.length - LINES; surplus > 0; surplus--) box.firstChild?.remove();
     box.append(...added.map((line) => this.row(line)));
     this.shown = Math.min(LINES, shown + added.length);
+    this.download.hidden = !this.shown;
     if (!this.shown)
       box.append(
         this.error ? failure(this.error) : empty(this.sources.size ? "No log lines." : "No container has logs."),
@@ -211,6 +219,16 @@ class Lines {
       `${this.shown === LINES ? "the last " : ""}${counted(this.shown, "line")} from ${counted(this.sources.size, "container")}`,
     );
     if (this.error && this.shown) this.notes.set("", { code: "Error", message: this.error.message });
+  }
+
+  /** Saves the displayed lines with full timestamps. Control characters stay escaped, so the file is safe to print. */
+  saveFile() {
+    const lines = [...this.box.querySelectorAll("time")].map(
+      (time) => `${time.dateTime} ${time.parentElement?.textContent.slice(time.textContent.length)}\n`,
+    );
+    const url = URL.createObjectURL(new Blob(lines, { type: "text/plain" }));
+    h("a", { href: url, download: this.filename }).click();
+    setTimeout(() => URL.revokeObjectURL(url), DOWNLOAD_MS);
   }
 
   /** @param {ApiObject} line */

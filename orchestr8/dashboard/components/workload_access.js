@@ -74,7 +74,7 @@ export async function accessView(page, namespace) {
 }
 
 /** Resolves to the built-in proxy's settings. If they cannot be read, the standard ports are assumed. */
-async function readProxySettings({ signal }) {
+export async function readProxySettings({ signal }) {
   if (!(await may({ verb: "get", kind: "ClusterSettings", name: "cluster" }))) return {};
   const settings = await api.get(path("ClusterSettings", "", "cluster"), { signal }).catch(() => null);
   return settings?.spec?.ingress ?? {};

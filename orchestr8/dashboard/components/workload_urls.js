@@ -15,6 +15,13 @@ function formatUrl(scheme, host, port, path = "") {
   return `${scheme}://${host.includes(":") ? `[${host}]` : host}${isDefaultPort ? "" : `:${port}`}${prefix}`;
 }
 
+/** Returns the URL of one host and path of an Ingress, given the settings of the built-in proxy. */
+export function ingressUrl(ingress, host, path, proxy) {
+  const { tls = [], ingressClassName = "orchestr8" } = ingress.spec;
+  const scheme = tls.some(({ hosts = [host] }) => hosts.some((each) => covers(each, host))) ? "https" : "http";
+  return formatUrl(scheme, host, ingressClassName === "orchestr8" && proxy[`${scheme}Port`], path);
+}
+
 /**
  * Returns {url, isServed} for each rule of an Ingress that leads to one of the named Services.
  * @param {ApiObject} ingress
@@ -22,15 +29,13 @@ function formatUrl(scheme, host, port, path = "") {
  * @param {ApiObject} proxy The settings of the built-in proxy.
  */
 export function ingressUrls(ingress, services, proxy) {
-  const { rules = [], tls = [], defaultBackend, ingressClassName = "orchestr8" } = ingress.spec;
+  const { rules = [], defaultBackend } = ingress.spec;
   const [address] = balancerAddresses(ingress);
-  const ports = ingressClassName === "orchestr8" ? proxy : {};
   return (rules.length ? rules : [{}]).flatMap(({ host = address, http }) => {
     if (!host) return [];
-    const scheme = tls.some(({ hosts = [host] }) => hosts.some((each) => covers(each, host))) ? "https" : "http";
     return [...(http?.paths ?? []), { backend: defaultBackend }]
       .filter(({ backend }) => services.includes(backend?.service?.name))
-      .map(({ path }) => ({ url: formatUrl(scheme, host, ports[`${scheme}Port`], path), isServed: Boolean(address) }));
+      .map(({ path }) => ({ url: ingressUrl(ingress, host, path, proxy), isServed: Boolean(address) }));
   });
 }
 

@@ -1,8 +1,7 @@
 // Sends API requests as the user. A session consists of a cookie and a key (see logins.py); this module adds the key.
 
-import { h } from "./dom.js";
-
 export const KEY = "orchestr8.key";
+const AS_TABLE = { accept: "application/json;as=Table;g=meta.k8s.io;v=v1" };
 const PATCHES = {
   merge: "application/merge-patch+json",
   strategic: "application/strategic-merge-patch+json",
@@ -81,6 +80,9 @@ export const api = {
     return value("GET", path, undefined, undefined, options);
   },
 
+  /** Reads a list as the columns and rows that `orchestr8 get` prints. */
+  getTable: (path, signal) => api.get(path, { signal, headers: AS_TABLE }),
+
   async *lines(path, options) {
     const reader = (await request(path, options)).body.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
@@ -102,11 +104,5 @@ export const api = {
   socket(path, protocols = []) {
     const key = `session.orchestr8.${localStorage.getItem(KEY)}`;
     return new WebSocket(`wss://${location.host}${path}`, [protocols, key].flat());
-  },
-
-  async download(path, filename) {
-    const address = URL.createObjectURL(await (await request(path)).blob());
-    h("a", { href: address, download: filename }).click();
-    setTimeout(() => URL.revokeObjectURL(address), 60_000);
   },
 };

@@ -16,8 +16,9 @@ import {
   stateColumn,
   textColumn,
 } from "../components/object_parts.js";
+import { readProxySettings } from "../components/workload_access.js";
 import { failingFirst, podState, selects } from "../components/workload_state.js";
-import { balancerAddresses } from "../components/workload_urls.js";
+import { balancerAddresses, ingressUrl } from "../components/workload_urls.js";
 import { facts, fill, h, href, notice, objectLink, path, section, table, tabs } from "../lib/ui.js";
 
 const SERVICE_LABEL = "kubernetes.io/service-name";
@@ -237,15 +238,25 @@ const serviceFacts = (service) =>
     ],
   ]);
 
-function routesOf({ metadata, spec }) {
+function routesOf(ingress, proxy) {
+  const { metadata, spec } = ingress;
+  const hostLink = (host, prefix = "") =>
+    host.includes("*")
+      ? host + prefix
+      : h(
+          "a",
+          { href: ingressUrl(ingress, host, prefix, proxy), target: "_blank", rel: "noopener noreferrer" },
+          host + prefix,
+        );
   const route = (text, { service }) => [
-    `${text} to `,
+    text,
+    " to ",
     service
       ? serviceLink(metadata.namespace, service.name, `${service.name}:${service.port?.number ?? service.port?.name}`)
       : "a resource",
   ];
   const routes = (spec.rules ?? []).flatMap(({ host = "*", http }) =>
-    (http?.paths ?? []).map((each) => route(`${host}${each.path ?? ""}`, each.backend)),
+    (http?.paths ?? []).map((each) => route(hostLink(host, each.path), each.backend)),
   );
   return lines(spec.defaultBackend ? [...routes, route("everything else", spec.defaultBackend)] : routes);
 }
@@ -257,7 +268,7 @@ async function ingresses(page) {
     empty: "There are no Ingresses.",
     columns: [
       ...nameColumns(page.namespace),
-      { title: "Hosts and paths", cell: routesOf },
+      { title: "Hosts and paths", cell: (ingress) => routesOf(ingress, proxy) },
       {
         title: "Certificates",
         cell: ({ metadata, spec }) => lines((spec.tls ?? []).map((tls) => certificate(metadata.namespace, tls))),
@@ -266,7 +277,7 @@ async function ingresses(page) {
       { title: "", cell: editButton },
     ],
   });
-  const certificates = await certificatesOf(page, "ingress", list);
+  const [certificates, proxy] = await Promise.all([certificatesOf(page, "ingress", list), readProxySettings(page)]);
   await page.live(path("Ingress", page.namespace), (items) => list.show(certificates.rows(items)));
   return list;
 }

@@ -29,7 +29,7 @@ import {
 
 const RESOURCES = { cpuCores: "cpu", memoryBytes: "memory", diskBytes: "ephemeral-storage" };
 const TROUBLE = /Pressure$|Unavailable$/; // conditions that should be false
-const ROLE = "node-role.kubernetes.io/";
+const ROLES_SECONDS = 15;
 
 /** @param {Page} page */
 export default function (page) {
@@ -41,18 +41,14 @@ async function allNodes(page) {
   page.actions(h("a", { class: "button primary", href: href("add-node") }, "Add a node"));
   let nodes = [];
   let pods = null;
+  let roles = new Map();
   let days = new Map();
   /** @type {Map<string, ApiObject> | null} */
   let latest = null;
   const columns = [
-    {
-      title: "Name",
-      cell: ({ node }) => [
-        objectLink("node", "", node.metadata.name),
-        rolesOf(node).map((role) => [" ", h("span", { class: "badge" }, role)]),
-      ],
-    },
+    { title: "Name", cell: ({ node }) => objectLink("node", "", node.metadata.name) },
     { title: "State", cell: ({ node }) => h("div", { class: "row" }, statesOf(node)) },
+    { title: "Roles", cell: (row) => row.roles },
     ...Object.keys(RESOURCES).map((name) => ({
       title: SERIES[name].title,
       cell: (row) => usageCell(row, name),
@@ -72,6 +68,7 @@ async function allNodes(page) {
     list.show(
       nodes.map((node) => ({
         node,
+        roles: roles.get(node.metadata.name),
         day: days.get(node.metadata.name),
         now: latest?.get(node.metadata.name),
         isLoading: !latest,
@@ -98,6 +95,10 @@ async function allNodes(page) {
     return new Map(items.map((item) => [item.name, item]));
   };
   if (!list.hidden) {
+    await followRoles(page, "", (found) => {
+      roles = found;
+      drawList();
+    });
     page.every(300, async () => {
       days = await read("step=30");
       drawList();
@@ -153,6 +154,7 @@ async function oneNode(page, name) {
   let pods = [];
   /** @type {Drain | null} */
   let drain = null;
+  let roles = "";
   let isRefused = false;
   const head = h("div", { class: "stack" });
   const about = h("div");
@@ -203,7 +205,7 @@ async function oneNode(page, name) {
       node && isSilent(node) && notice("warn", "This node is not responding. The page shows its last reported state.");
     const missing = error ? `Cannot read the node: ${error.message}` : "Node not found.";
     fill(head, node ? [h("div", { class: "row" }, statesOf(node)), silence] : notice("idle", missing));
-    fill(about, node && factsOf(node));
+    fill(about, node && factsOf(node, roles));
     conditions.show(node?.status?.conditions ?? []);
     drawPods();
   };
@@ -224,6 +226,10 @@ async function oneNode(page, name) {
   );
   const podSection = section(namespace ? `Pods in ${namespace}` : "Pods", podList);
   if (!node) return [head, (isRefused || pods.length > 0) && podSection];
+  await followRoles(page, selector, (found) => {
+    roles = found.get(name);
+    fill(about, node && factsOf(node, roles));
+  });
   const capacities = Object.fromEntries(Object.keys(RESOURCES).map((each) => [each, capacityOf(node, each)]));
   return [
     head,
@@ -272,16 +278,23 @@ function statesOf(node) {
   ];
 }
 
-function rolesOf(node) {
-  return Object.keys(node.metadata.labels ?? {})
-    .filter((key) => key.startsWith(ROLE))
-    .map((key) => key.slice(ROLE.length));
+/** Calls `draw` with the roles by node name. It polls, because promoting a node does not change its Node object. */
+function followRoles(page, selector, draw) {
+  return page.every(ROLES_SECONDS, async () => {
+    const { columnDefinitions, rows } = await api.getTable(`${path("node")}?${selector}`, page.signal);
+    const column = columnDefinitions.findIndex(({ name }) => name === "Roles");
+    draw(new Map((rows ?? []).map(({ cells }) => [cells[0], cells[column].replaceAll(",", ", ")])));
+  });
 }
 
-/** @param {ApiObject} node */
-function factsOf({ metadata, spec = {}, status: { nodeInfo = {}, addresses = [] } = {} }) {
+/**
+ * @param {ApiObject} node
+ * @param {string} roles
+ */
+function factsOf({ metadata, spec = {}, status: { nodeInfo = {}, addresses = [] } = {} }, roles) {
   const badges = (texts) => texts.length > 0 && texts.map((text) => [h("span", { class: "badge" }, text), " "]);
   return facts([
+    ["Roles", roles],
     ["Version", nodeInfo.kubeletVersion ?? "unknown"],
     [
       "Addresses",

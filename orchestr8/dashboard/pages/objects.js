@@ -20,7 +20,6 @@ import {
 } from "../lib/ui.js";
 
 const READ_SECONDS = 5; // polls, because a watch would send whole objects
-const AS_TABLE = { accept: "application/json;as=Table;g=meta.k8s.io;v=v1" };
 const DELETE_WARNINGS = {
   namespaces: "Everything in it will be deleted too.",
   "customresourcedefinitions.apiextensions.k8s.io": "All objects of this kind will be deleted too.",
@@ -95,7 +94,7 @@ async function readTable(kind, namespace, page) {
   let columns = [];
   for (const scope of isSecret && !namespace ? page.namespaces : [namespace]) {
     const address = `${path(kind, scope)}?includeObject=${isSecret ? "None" : "Metadata"}`;
-    const answer = await api.get(address, { signal: page.signal, headers: AS_TABLE });
+    const answer = await api.getTable(address, page.signal);
     columns = answer.columnDefinitions ?? [];
     for (const { cells, object } of answer.rows ?? []) {
       rows.push({ namespace: object?.metadata.namespace ?? scope, name: object?.metadata.name ?? cells[0], cells });

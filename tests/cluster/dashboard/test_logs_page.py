@@ -41,6 +41,11 @@ def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, v
     expect(lines.locator("span.ansi-2")).to_have_text("green")
     expect(lines.locator("span.ansi-9")).to_have_text("bright")
     assert page.locator("main img").count() == 0
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download").click()
+    assert download.value.suggested_filename == "deployment-logs-talk.log"
+    saved = re.findall(rf"(?m)^\d{{4}}-\S+ {first}\S* (.*)$", download.value.path().read_text())
+    assert saved == [f"INFO green bright from {first}", SHOWN]
 
     shop.delete("Pod", first)
     expect(lines).to_have_count(5)  # its last line, and the lines of the replacement pod

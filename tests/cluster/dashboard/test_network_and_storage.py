@@ -84,6 +84,7 @@ def test_services_ingresses_peers_and_claims(cluster, till, visit, who):
     expect(row(tab, "Ingresses", "till.example/pay to till:80")).to_contain_text(
         re.compile("valid for.*no certificate")
     )
+    expect(tab.page.get_by_role("link", name="till.example/pay")).to_have_attribute("href", "https://till.example/pay")
     _try_edit(tab, who, button(row(tab, "Ingresses", "till.example"), "Edit"), "Ingress")
     check_accessibility_as_admin()
 

@@ -8,6 +8,7 @@ from playwright.sync_api import expect
 
 from tests.cluster.api import NODES
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
+from tests.cluster.dashboard.workload_pages import fact
 from tests.cluster.manifests import container, deployment, pod
 
 ON_W2 = {"nodeSelector": {"kubernetes.io/hostname": "w2"}, "terminationGracePeriodSeconds": 0}
@@ -27,7 +28,7 @@ def test_nodes_show_usage_and_can_be_cordoned_and_drained(cluster, shop, visit):
     shop.create(deployment("nodes-held", replicas=1, containers=[container()], **ON_W2), pod("nodes-alone", **ON_W2))
     shop.create(BUDGET)
     silent = {
-        "metadata": {"name": "nodes-silent"},
+        "metadata": {"name": "nodes-silent", "labels": {"node-role.kubernetes.io/edge": ""}},
         "status": {
             "nodeInfo": {"kubeletVersion": HOSTILE},
             "conditions": [{"type": "Ready", "status": "Unknown", "message": HOSTILE}],
@@ -52,6 +53,7 @@ def _check_read_only_views(shop, visit):
     expect(rows.filter(has_text="w2").locator(".sparkline .line").first).to_have_attribute("d", re.compile("^M"))
     expect(rows.filter(has_text="nodes-silent").locator(".use, .status")).to_have_text(["Unknown", *["unknown"] * 3])
     expect(rows.filter(has_text="nodes-silent")).to_contain_text(HOSTILE_SHOWN)
+    expect(rows.filter(has_text="nodes-silent").locator("[data-label=Roles]")).to_have_text("edge, worker")
     tile = tab.page.locator(".pod-grid li", has_text="w2")
     expect(tile).to_contain_text(re.compile(r"\d+ ready"))
     tab.check_accessibility()
@@ -63,6 +65,7 @@ def _check_read_only_views(shop, visit):
     expect(tab.page.locator(".graph strong")).to_have_text(["unknown"] * 3)
     expect(tab.page.locator(".problem", has_text="NodeNotReady")).to_be_visible()
     tab.go("nodes/w2")
+    expect(fact(tab, "Roles")).to_have_text("worker")
     for name in ("Cordon", "Drain"):
         expect(button(tab, name)).to_have_attribute("title", re.compile("permission to patch nodes"))
     expect(button(tab, "Edit")).to_have_attribute("title", re.compile("permission to update nodes"))
