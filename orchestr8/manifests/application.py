@@ -55,6 +55,7 @@ class Application(msgspec.Struct, frozen=True, kw_only=True, rename="camel", for
     volume: ApplicationVolume | None = None
     replicas: int | None = None
     health_path: str = ""
+    is_image_loaded: bool = False  # the cluster has the image, and no registry may have it
     architecture: str = ""  # of an image that runs on only one
 
 
@@ -205,6 +206,8 @@ def _deployment(app: Application) -> Document:
 
 def _container(app: Application) -> Document:
     container: Document = {"name": app.name, "image": app.image}
+    if app.is_image_loaded:
+        container["imagePullPolicy"] = "IfNotPresent"  # the tag `latest` would default to Always
     if app.env:
         # Nodes expand $(NAME) and $$ in values, which would corrupt a password.
         container["env"] = [

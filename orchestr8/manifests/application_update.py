@@ -148,8 +148,8 @@ def _update_deployment(app: Application, spec: Document, new: Document) -> None:
 
 def _update_container(app: Application, container: Document, new: Document) -> None:
     had_port = any(each.get("name") == PORT_NAME for each in container.get("ports", ()))
-    if container["image"] != app.image and app.image.startswith("localhost/"):
-        container.pop("imagePullPolicy", None)  # an earlier image may have defaulted to Always
+    if app.is_image_loaded:
+        container["imagePullPolicy"] = new["imagePullPolicy"]
     container["image"] = app.image
     for field in ("env", "ports", "volumeMounts"):
         for item in new.get(field, ()):

@@ -9,7 +9,9 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
+from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
+from orchestr8.cli.builds.distribution import LOADED_IMAGES, stored_names
 from orchestr8.cli.builds.images import BuildRequest, build_image
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
@@ -45,6 +47,7 @@ def deploy_application(
     hosts = ingress_hosts(own.get("Ingress"))
     if site := HttpsSite(cluster, app.host or hosts[0]) if app.host or hosts else None:
         site.check(app.name)
+    app = replace(app, is_image_loaded=source is not None or _is_loaded(cluster, app.image))
     ensure_namespace(cluster, sender)
     ports: Sequence[int] = ()
     volumes: Sequence[str] = ()
@@ -88,6 +91,16 @@ def _require_secrets(cluster: Cluster, app: Application) -> None:
             if not read_objects(cluster, {"Secret": name}):
                 hint = f"orchestr8 create secret generic {name} -n {app.namespace} --from-env-file FILE"
                 raise Failure(f"--env-from: secret {name} does not exist", hint, NOT_FOUND)
+
+
+def _is_loaded(cluster: Cluster, image: str) -> bool:
+    try:
+        name = complete(image)
+        return any(name in stored_names(each) for each in cluster.api.get(LOADED_IMAGES)["items"])
+    except InvalidImageName as error:
+        raise Failure(f"--image: {error.message}", exit_code=2) from error
+    except Forbidden:
+        return image.startswith("localhost/")
 
 
 def _for_same_nodes(source: BuildRequest, deployment: Document | None) -> BuildRequest:

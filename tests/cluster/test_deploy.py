@@ -1,0 +1,160 @@
+"""Tests of `deploy`, `expose --host` and the tutorial, on one host that starts with nothing but two base images."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.api import until
+from tests.cluster.cluster import ORCHESTR8
+from tests.cluster.conftest import MakeLab
+from tests.cluster.data import postgres
+from tests.cluster.images import archives
+from tests.cluster.ingress.asking import Asking, ask
+from tests.cluster.lab import Lab, images
+from tests.cluster.lab.inside import entered
+from tests.install import readme
+from tests.support.backup.servers import Garage
+
+TUTORIAL = "docs/guide/tutorial.md"
+BUSYBOX = "docker.io/library/busybox:musl"
+# The lab cannot pull the official image. This script gives a real PostgreSQL the same variables.
+START_POSTGRES = """
+mkdir -p $PGDATA; chown nobody $PGDATA; echo "$POSTGRES_PASSWORD" >/tmp/password
+as_nobody() { program=$(which $1); shift; exec busybox start-stop-daemon -S -c nobody -x $program -- "$@"; }
+if [ ! -e $PGDATA/PG_VERSION ]; then
+  (as_nobody initdb -N -A trust -U postgres --pwfile /tmp/password --no-locale)
+  echo 'host all all all scram-sha-256' >>$PGDATA/pg_hba.conf
+fi
+as_nobody postgres -h '*' -k /tmp -c shared_buffers=16MB -c dynamic_shared_memory_type=sysv
+"""
+# This server starts slowly, keeps connections alive, and drops them at once on SIGTERM.
+DOCKERFILE = f"""\
+FROM {BUSYBOX}
+EXPOSE 8080
+CMD trap exit TERM; sh /start || exit; sleep 1; nc -ll -p 8080 -e sh /serve & wait
+COPY serve start /
+"""
+SERVE = r"""
+body="VERSION $COLOR"
+while read -r line; do
+  [ ${#line} -gt 1 ] || { sleep 0.05; printf 'HTTP/1.1 200 OK\r\nContent-Length: %s\r\n\r\n%s' ${#body} "$body"; }
+done
+"""
+
+
+class Shell:
+    """A root shell on the host, in the directory ``name``."""
+
+    def __init__(self, lab: Lab, name: str) -> None:
+        self.host, self.directory = lab["h1"], lab.directory / name
+        self.directory.mkdir(exist_ok=True)
+
+    def run(self, script: str) -> subprocess.CompletedProcess[str]:
+        env = {"PATH": f"{Path(ORCHESTR8).parent}:{os.environ['PATH']}"}
+        return self.host.run(
+            ["bash", "-ec", script], check=False, env=env, cwd=str(self.directory), timeout_seconds=400
+        )
+
+    def __call__(self, script: str) -> str:
+        done = self.run(script)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def write_application(self, version: str, start: str = "") -> None:
+        for name, text in {
+            "Dockerfile": DOCKERFILE,
+            "serve": SERVE.replace("VERSION", version),
+            "start": start,
+        }.items():
+            (self.directory / name).write_text(text)
+
+    def trust_as_printed(self, printed: str) -> str:
+        (command,) = re.findall(r"orchestr8 certificate .*> ca.crt", printed)
+        return self(f"cd /tmp; {command}; cat ca.crt")
+
+    def wait_for_old_pods(self, namespace: str) -> None:
+        pods = f"orchestr8 get pods -n {namespace} -o json"
+        until(
+            "the old pods are gone", lambda: self(pods), holds=lambda text: "deletionTimestamp" not in text, seconds=90
+        )
+
+
+@pytest.fixture(scope="module")
+def lab(session_lab_of: MakeLab) -> Iterator[Lab]:
+    with session_lab_of("h1") as lab:
+        log = lab.directory / "up.log"
+        with log.open("wb") as file:
+            lab["h1"].popen([ORCHESTR8, "up"], stdout=file, stderr=file)
+        shell = Shell(lab, "images")
+        archives.oci(shell.directory / "a.tar", images.busybox(), BUSYBOX)
+        archives.oci(shell.directory / "b.tar", postgres.build_image(START_POSTGRES), "docker.io/library/postgres:17")
+        until("`up` is ready", log.read_text, holds=lambda text: "orchestr8 is ready" in text, seconds=120)
+        shell("orchestr8 wait node/h1 --for condition=Ready; orchestr8 image load a.tar; orchestr8 image load b.tar")
+        with entered(lab.segment):
+            yield lab
+
+
+def test_commands_of_the_tutorial(lab: Lab, tmp_path: Path) -> None:
+    headings = re.findall(r"^## (.*)", (readme.ROOT / TUTORIAL).read_text(), re.MULTILINE)
+    install, *blocks = [block for heading in headings for block in readme.blocks(heading, TUTORIAL)]
+    assert install == readme.blocks("One host")[0], "it needs systemd, so the installation tests run this command"
+    script = "\n".join(line for block in blocks for line in block)
+    with Garage(tmp_path, lab) as s3:
+        script = re.sub(r"s3://[^']+", s3.address, script)
+        assert "s3.example.org" not in script
+        printed = Shell(lab, "tutorial")(re.sub(r"(AWS_\w+)=\w+", lambda m: f"{m[1]}={s3.credentials[m[1]]}", script))
+        Shell(lab, "tutorial")("orchestr8 backup target remove")
+    assert "\nhttps://shop.example.org\n" in printed
+    assert "deployment.apps/shop configured" in printed
+    greetings, counts = zip(*re.findall(r"^(\w+), visitor (\d+)$", printed, re.MULTILINE), strict=True)
+    assert greetings[0] == greetings[2] == "Hello"  # on a busy node, either version may serve the second visit
+    assert int(counts[2]) == int(counts[1]) + 1 > 2
+
+
+def test_updates_and_rollback_lose_no_request_and_a_crash_is_explained(lab: Lab) -> None:
+    shell, host = Shell(lab, "My_Blog"), "blog.example.org"
+    shell.write_application("v1")
+    printed = shell(f"orchestr8 deploy . -n blog --host {host} -e 'COLOR=$$red$(HOME)'")
+    trust = shell.trust_as_printed(printed)
+    assert ask(shell.host.ip, host, trust=trust) == (200, "v1 $$red$(HOME)")
+    assert ask(shell.host.ip, host)[0] == 308
+    with Asking(shell.host.ip, host, trust=trust, method="POST") as load:  # the proxy never retries a POST
+        shell.write_application("v2")
+        on_terminal = shell("script -qec 'stty cols 80; orchestr8 deploy . -n blog' /dev/null")
+        shell.write_application("v3", start="echo the license has expired; exit 3")
+        failed = shell.run("orchestr8 deploy . -n blog")
+        assert ask(shell.host.ip, host, trust=trust) == (200, "v2 $$red$(HOME)")
+        shell("orchestr8 rollback deploy/my-blog -n blog --to-revision 1 --wait")
+        shell.wait_for_old_pods("blog")
+    assert load.count > 20 and not load.failures
+    assert ask(shell.host.ip, host, trust=trust) == (200, "v1 $$red$(HOME)")
+    assert failed.returncode == 1 and "the license has expired" in failed.stderr and "https://" not in failed.stdout
+    rows = re.sub(r"\x1b\[[0-9;]*[mK]", "", re.sub(r"\x1b\[1?G", "\r", on_terminal)).splitlines()
+    assert f"https://{host}" in rows and not [row for row in rows if len(row) > 80]
+
+    assert "imagePullPolicy: IfNotPresent" in shell(f"orchestr8 deploy --image {BUSYBOX} --dry-run -o yaml")
+    printed = shell("orchestr8 expose deploy/my-blog -n blog --name second --host second.example.org")
+    assert ask(shell.host.ip, "second.example.org", trust=shell.trust_as_printed(printed))[0] == 200
+
+
+def test_compose_project_is_served_and_updated_without_a_failed_request(lab: Lab) -> None:
+    shell, host = Shell(lab, "wiki"), "wiki.example.org"
+    shell.write_application("v1")
+    services = {"web": {"build": ".", "ports": ["80:8080"], "environment": {"COLOR": "blue"}}}
+    (shell.directory / "compose.yaml").write_text(json.dumps({"services": services}))
+    trust = shell.trust_as_printed(shell(f"orchestr8 deploy . --host {host}"))
+    with Asking(shell.host.ip, host, trust=trust, method="POST") as load:
+        shell.write_application("v2")
+        assert shell("orchestr8 deploy .").endswith(f"\nhttps://{host}\n")
+        shell.wait_for_old_pods("wiki")
+    assert load.count > 20 and not load.failures
+    assert ask(shell.host.ip, host, trust=trust) == (200, "v2 blue")
+    shell("orchestr8 compose down")
+    assert not shell("orchestr8 get ingress,service,networkpolicy -n wiki -o name")
