@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
-from orchestr8.cli.builds.distribution import LOADED_IMAGES, stored_names
+from orchestr8.cli.builds.distribution import LOADED_IMAGES
 from orchestr8.cli.builds.images import BuildRequest, build_image
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
@@ -96,7 +96,7 @@ def _require_secrets(cluster: Cluster, app: Application) -> None:
 def _is_loaded(cluster: Cluster, image: str) -> bool:
     try:
         name = complete(image)
-        return any(name in stored_names(each) for each in cluster.api.get(LOADED_IMAGES)["items"])
+        return any(name in map(complete, each["spec"]["names"]) for each in cluster.api.get(LOADED_IMAGES)["items"])
     except InvalidImageName as error:
         raise Failure(f"--image: {error.message}", exit_code=2) from error
     except Forbidden:
