@@ -33,13 +33,21 @@ Examples:
 )
 @click.argument("directory", required=False, metavar="[DIR]", type=click.Path(True, file_okay=False, path_type=Path))
 @click.option("--host", metavar="HOSTNAME", help="Serve the application over HTTPS under this host name.")
-@click.option("--name", metavar="NAME", help="Name of the application; default: that of the directory or image.")
+@click.option("--name", metavar="NAME", help="Application name; default: the directory or image name.")
 @click.option("--port", type=click.IntRange(1, 65535), metavar="PORT", help="Container port; default: from EXPOSE.")
-@click.option("-e", "--env", multiple=True, metavar="NAME=VALUE", help="Set a variable; NAME alone copies yours.")
+@click.option(
+    "-e",
+    "--env",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="Set an environment variable; without =VALUE, use your shell's value.",
+)
 @click.option("--env-from", multiple=True, metavar="SECRET", help="Set a variable for each key of this Secret.")
 @click.option("--volume", metavar="MOUNT[:SIZE]", help="Mount a persistent volume, such as /data:10Gi.")
 @click.option("--storage-class", metavar="CLASS", help="Storage class of the volume; use `disk` for a database.")
-@click.option("--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; 1 at first.")
+@click.option(
+    "--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; default: 1, or the current number."
+)
 @click.option("--health-path", metavar="URLPATH", help="A pod is ready when this responds; default: its port is open.")
 @click.option("--image", metavar="IMAGE", help="Deploy this image instead of building a directory.")
 @click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
@@ -47,7 +55,7 @@ Examples:
 @click.option("--target", metavar="STAGE", help="Stage of the Dockerfile to build; default: the last one.")
 @click.option("--no-cache", is_flag=True, help="Build every step again, with the newest base images.")
 @click.option("--local", is_flag=True, help="Build with this computer's Podman or Docker instead of on a node.")
-@click.option("--service", metavar="SERVICE", help="Service of the Compose file that --host leads to.")
+@click.option("--service", metavar="SERVICE", help="Compose service that receives the requests for --host.")
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait after the build.")
 @with_change_options
 @with_cluster
@@ -55,7 +63,8 @@ def deploy(cluster: Cluster, directory: Path | None, sender: ChangeSender, timeo
     """Build a directory and serve it over HTTPS.
 
     A node builds the Dockerfile, so you need no registry or container engine. If the directory has a Compose file, its
-    services are deployed instead. Run the command again for a rolling update; settings that you omit are kept.
+    services are deployed instead. Run the command again for a rolling update. Omitted settings are kept, but repeat
+    --name, --namespace and the build options.
     """
     wait_seconds, image = duration_seconds(timeout), options["image"]
     for name in (name for name, value in options.items() if value == ""):
