@@ -21,8 +21,9 @@ _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?::?([-+])([^${}]*))?\})")
 _SOURCE = re.compile(r"(?:--from=|--mount=(?:\S*,)?from=)([^,]+)")
 _BACKTICK_ESCAPE = re.compile(r"(?:#.*\n)*#\s*escape\s*=\s*`", re.IGNORECASE)
 _EXPANDED_CHARS, _NESTING = 1024, 4
-# The first Podman version that accepts each construct.
+# The first Podman version that supports each construct.
 _HEREDOC_SINCE = (4, 8)
+_BIND_CACHE_SINCE = (5, 4)
 _FLAGS_SINCE = {"--checksum": (4, 8), "--exclude": (5, 3), "--parents": (5, 5), "--link": (5, 6)}
 
 
@@ -89,7 +90,7 @@ class Dockerfile:
 
     def check_syntax(self, podman_version: str) -> None:
         """Raise BadRequest if this version of Podman would reject or misread an instruction."""
-        version = tuple(int(each) for each in re.findall(r"\d+", podman_version)[:2])
+        version = _parse_version(podman_version)
         for each in self._instructions:
             flags = (flag.partition("=")[0] for flag in each.flags)
             missing = [f"{each.keyword} {flag}" for flag in flags if version < _FLAGS_SINCE.get(flag, ())]
@@ -98,6 +99,12 @@ class Dockerfile:
             if missing:
                 problem = f"the node's Podman {podman_version} does not support {missing[0]}"
                 raise _line_error(each, f"{problem}. Rewrite the line, or {LOCAL_HINT}")
+
+    def is_cacheable(self, podman_version: str) -> bool:
+        """Return False if this Podman would reuse a step although the files that it bind-mounts have changed."""
+        mounts = (flag for each in self._instructions for flag in each.flags if flag.startswith("--mount="))
+        has_bind = any("type=bind" in each or "type=" not in each for each in mounts)
+        return not has_bind or _parse_version(podman_version) >= _BIND_CACHE_SINCE
 
     def _read_instruction(self, instruction: _Instruction) -> None:
         keyword, words = instruction.keyword, instruction.words
@@ -146,6 +153,10 @@ class Dockerfile:
 def local_name(image: Reference) -> str:
     """Return a base image's name in the build cache. Copying an image changes its digest, so that becomes a tag."""
     return f"{image.name}:{image.digest.replace(':', '-')[:128] or image.tag}"
+
+
+def _parse_version(text: str) -> tuple[int, ...]:
+    return tuple(int(each) for each in re.findall(r"\d+", text)[:2])
 
 
 def _line_error(instruction: _Instruction, problem: str) -> BadRequest:

@@ -48,6 +48,11 @@ def test_here_documents_need_a_newer_podman() -> None:
         Dockerfile(TEXT, {}, "", "amd64").check_syntax("4.3.1")
 
 
+def test_bind_mounts_disable_the_cache_of_an_old_podman() -> None:
+    assert [Dockerfile(TEXT, {}, "", "amd64").is_cacheable(each) for each in ("4.3.1", "5.4.2")] == [False, True]
+    assert Dockerfile("FROM a\nRUN --mount=type=cache,target=/c b", {}, "", "amd64").is_cacheable("4.3.1")
+
+
 @pytest.mark.parametrize(
     ("text", "target", "message"),
     [("", "", "no FROM"), ("FROM", "", "line 1"), ("\nFROM a:$UNSET", "", "line 2"), (TEXT, "x", "build, node")],

@@ -142,7 +142,8 @@ class BuildService:
         dockerfile = await trio.to_thread.run_sync(
             Dockerfile, request.dockerfile, request.args, request.target, architecture
         )
-        dockerfile.check_syntax(await self._context.runtime.version())
+        version = await self._context.runtime.version()
+        dockerfile.check_syntax(version)
         bases = {
             local_name(each): await self._ensure_base(each.exact, pod, request.no_cache, stream)
             for each in dockerfile.base_images()
@@ -161,7 +162,7 @@ class BuildService:
             bases=bases,
             args=request.args,
             target=request.target,
-            no_cache=request.no_cache,
+            no_cache=request.no_cache or not dockerfile.is_cacheable(version),
             limits=container_limits(pod, pod.spec.containers[0]),
             pod_files=[Mount(source=observed.paths[each], target=each) for each in (HOSTS, RESOLV_CONF)],
         )
