@@ -3,7 +3,7 @@
 There are limits on the time for the TLS handshake and the headers, the size of the headers and the body, the total
 memory for bodies, the number of connections (especially unauthenticated ones, see rpc/network.py), and how long a
 client may stop reading. When ``stopping`` is set, idle connections and streams are closed and in-flight requests are
-completed. ALPN only offers HTTP/1.1, which WebSockets require and which is enough for everything else.
+completed. ALPN prefers HTTP/2. Clients open a separate HTTP/1.1 connection for WebSockets and SPDY.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import ssl
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -26,6 +27,9 @@ from orchestr8.master.apiserver.messages import BeforeBodyCheck, ClientCertifica
 from orchestr8.master.apiserver.transport.connection import HttpConnection
 from orchestr8.rpc.network import UnauthenticatedConnections, listen
 from orchestr8.rpc.tls import TlsStream
+
+if TYPE_CHECKING:
+    from orchestr8.master.apiserver.transport.http2.connection import Http2Connection
 
 _ACCEPT_BACKLOG = 1_024
 AccountOf = Callable[[Request], str]
@@ -79,7 +83,7 @@ async def serve_http(
     ``gate`` is called before a body is read. It raises to reject the request, or returns True to discard the body.
     With ``account``, each account gets only a share of the memory for bodies.
     """
-    tls.set_alpn_protocols(["http/1.1"])
+    tls.set_alpn_protocols(["h2", "http/1.1"])
     server = HttpServer(handler, gate, stopping, account)
     listeners = await listen(address, port, backlog=_ACCEPT_BACKLOG)
     bound = listeners[0].socket.getsockname()
@@ -125,7 +129,8 @@ class HttpServer:
         self.account_bytes = Counter[str]()
         self.check_before_body = gate
         self._stopping = stopping
-        self._connections: dict[HttpConnection, None] = {}
+        self._connections: dict[HttpConnection | Http2Connection, None] = {}
+        self._http2_streams = Counter[bool]()
         self.handshakes = trio.CapacityLimiter(_CONCURRENT_HANDSHAKES)
         self._unauthenticated = UnauthenticatedConnections()
         self._body_bytes = 0
@@ -163,11 +168,20 @@ class HttpServer:
         remote: str = "",
         on_authenticated: Callable[[], None] = lambda: None,
     ) -> None:
-        """Serve a connection's requests in sequence until either side closes it.
+        """Serve a connection's requests until either side closes it.
 
         ``on_authenticated`` is called once the client has authenticated.
         """
-        connection = HttpConnection(_AccountShare(self), stream, certificate, remote, on_authenticated)
+        connection: HttpConnection | Http2Connection
+        if isinstance(stream, TlsStream) and stream.protocol == "h2":
+            from orchestr8.master.apiserver.transport.http2 import connection as http2  # saves memory until it is used
+
+            new_share = functools.partial(_AccountShare, self)
+            connection = http2.Http2Connection(
+                new_share, self._http2_streams, stream, certificate, remote, on_authenticated
+            )
+        else:
+            connection = HttpConnection(_AccountShare(self), stream, certificate, remote, on_authenticated)
         self._connections[connection] = None
         try:
             if len(self._connections) > limits.HTTP_CONNECTIONS:
@@ -217,7 +231,7 @@ class HttpServer:
 
 
 class _AccountShare:
-    """The server as one connection sees it. It also charges a large body to the account that sends it.
+    """The server as one connection or HTTP/2 stream sees it. It also charges a large body to its sender's account.
 
     Otherwise one user who uploads slowly could hold all the memory for bodies, and block everyone's writes.
     """

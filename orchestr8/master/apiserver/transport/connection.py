@@ -45,7 +45,6 @@ from orchestr8.master.apiserver.transport.headers import (
 from orchestr8.master.apiserver.transport.streaming import StreamWriter
 from orchestr8.master.apiserver.transport.websocket import RawSocket, serve_socket
 
-_TOO_LARGE_MESSAGE = f"the body is longer than {limits.HTTP_BODY_BYTES} bytes"
 # A chunk can be a single byte, so the size of a body does not bound the work of parsing it.
 MAX_CHUNKS = 8_192
 _CHUNKS_PER_STEP = 256
@@ -195,7 +194,7 @@ class HttpConnection:
         if head.method == b"CONNECT":  # any successful response would turn the connection into a tunnel
             raise HttpError(405, "MethodNotAllowed", "CONNECT is not supported: this server is not a proxy")
         method, target = head.method.decode("ascii"), head.target.decode("ascii")
-        request = build_request(method, target, parse_headers(head), b"", self._certificate, self._remote)
+        request = build_request(method, target, parse_headers(head.headers), b"", self._certificate, self._remote)
         drops_body = False
         if has_body(head):
             drops_body = self._server.check_before_body(request)
@@ -204,15 +203,14 @@ class HttpConnection:
 
     def _mark_authenticated(self, request: Request) -> None:
         """Mark the client as authenticated, unless the request had no credentials, like a health check."""
-        if self._on_authenticated and (request.certificate is not None or request.headers.get("authorization")):
+        if self._on_authenticated and has_credentials(request):
             self._on_authenticated()
             self._on_authenticated = None
 
     async def _read_body(self, head: h11.Request, reserve: ReserveBytes | None) -> bytes:
         """Read the body. If ``reserve`` is None, discard it."""
         length = next((value for name, value in head.headers if name == b"content-length"), b"0")
-        if int(length) > limits.HTTP_BODY_BYTES:
-            raise HttpError(413, "RequestEntityTooLarge", _TOO_LARGE_MESSAGE)
+        check_body_size(int(length))
         if self._http.they_are_waiting_for_100_continue:
             interim = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
             await self._client.send(self._http.send(interim))
@@ -223,8 +221,7 @@ class HttpConnection:
             if reserve is not None:
                 reserve(len(event.data))
                 body += event.data
-            if size_bytes > limits.HTTP_BODY_BYTES:
-                raise HttpError(413, "RequestEntityTooLarge", _TOO_LARGE_MESSAGE)
+            check_body_size(size_bytes)
             if event.chunk_start:
                 chunks += 1
                 if chunks > MAX_CHUNKS:
@@ -309,6 +306,15 @@ class HttpConnection:
         with trio.move_on_after(limits.HTTP_CLOSE_SECONDS):
             while await self._client.receive():
                 pass
+
+
+def check_body_size(size_bytes: int) -> None:
+    if size_bytes > limits.HTTP_BODY_BYTES:
+        raise too_large(f"the body is longer than {limits.HTTP_BODY_BYTES} bytes")
+
+
+def has_credentials(request: Request) -> bool:
+    return request.certificate is not None or bool(request.headers.get("authorization"))
 
 
 async def _send_empty_body(send: Send) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import urllib.parse
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from http import HTTPStatus
 from typing import NamedTuple
 
@@ -99,10 +99,10 @@ def has_body(head: h11.Request) -> bool:
     )
 
 
-def parse_headers(head: h11.Request) -> dict[str, str]:
+def parse_headers(fields: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
     headers: dict[str, str] = {}
     try:
-        for raw_name, raw_value in head.headers:
+        for raw_name, raw_value in fields:
             name, value = raw_name.decode("ascii"), raw_value.decode("utf-8")
             separator = VALUE_SEPARATOR if name.startswith("impersonate-") else ", "
             headers[name] = f"{headers[name]}{separator}{value}" if name in headers else value

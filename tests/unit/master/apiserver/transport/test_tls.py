@@ -68,7 +68,7 @@ async def listening(authority: ca.Authority, seen: Seen) -> AsyncIterator[int]:
 
 def _client(authority: ca.Authority, identity: TlsIdentity | None, directory: Path) -> ssl.SSLContext:
     context = ssl.create_default_context(cadata=authority.certificate_pem.decode())
-    context.set_alpn_protocols(["h2", "http/1.1"])
+    context.set_alpn_protocols(["http/1.1"])
     if identity is not None:
         (directory / "pair.pem").write_bytes(identity.certificate_pem + b"\n" + identity.key_pem)
         context.load_cert_chain(directory / "pair.pem")

@@ -1,0 +1,141 @@
+"""Tests of HTTP/2 over a real TLS connection: multiplexing, flow control, errors, limits and shutdown."""
+
+from __future__ import annotations
+
+import pytest
+from h2.errors import ErrorCodes
+from hyperframe.frame import ContinuationFrame, DataFrame, HeadersFrame, PingFrame, RstStreamFrame
+
+from orchestr8 import limits
+from orchestr8.master.apiserver.transport.http2 import connection, frames
+from tests.support.apiserver.http2 import connected
+
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+
+
+async def test_request_overtakes_a_slow_one_and_has_the_headers_of_http_1():
+    async with connected() as (routes, client):
+        slow = client.start("/slow")
+        assert (await client.finish(client.start("/a%20b?c=d", ("cookie", "a=1"), ("cookie", "b=2")))).body == b"{}"
+        request = routes.requests[-1]
+        assert (request.path, request.query.text("c")) == ("/a b", "d")
+        assert request.headers == {"host": "m1", "cookie": "a=1; b=2"}
+        routes.proceed.set()
+        assert (await client.finish(slow)).status == 200
+
+
+async def test_stalled_watch_delays_no_other_stream_and_loses_nothing_when_the_server_stops():
+    async with connected() as (routes, client):
+        client.stalled.add(watch := client.start("/watch"))
+        await client.until(lambda: client.responses[watch].body)
+        assert routes.senders[0].offer(b"second\n") is None
+        assert routes.senders[0].offer(b"x" * 100_000) == b""
+        assert (await client.finish(client.start("/"))).status == 200
+        routes.stopping.set()
+        client.state.increment_flow_control_window(100_000, watch)
+        response = await client.finish(watch)
+        assert (response.end, response.body) == ("complete", b"first\nsecond\n" + b"x" * 100_000)
+
+
+async def test_reset_ends_a_watch_and_discards_an_incomplete_body():
+    async with connected() as (routes, client):
+        watch, upload = client.start("/watch"), client.start("/upload", method="PUT", end=False)
+        client.state.send_data(upload, b"half")
+        await client.until(lambda: client.responses[watch].body)
+        client.state.reset_stream(watch)
+        client.state.reset_stream(upload)
+        await client.finish(client.start("/"))
+        await routes.watch_ended.wait()
+        assert [each.path for each in routes.requests] == ["/watch", "/"]
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status", "end"),
+    [
+        ("GET", "/fail-early", 403, "complete"),
+        ("GET", "/fail-late", 200, "INTERNAL_ERROR"),
+        ("GET", "/bug", None, "INTERNAL_ERROR"),
+        ("HEAD", "/watch", 200, "complete"),
+        ("GET", "/%ff", 400, "complete"),
+        ("GET", "/a HTTP/1.1", 400, "complete"),
+        ("GET /a", "/", 400, "complete"),
+    ],
+)
+async def test_unusual_request_affects_only_its_own_stream(method, path, status, end):
+    async with connected() as (_, client):
+        response = await client.finish(client.start(path, method=method))
+        assert (response.status, response.end) == (status, end)
+        assert (await client.finish(client.start("/"))).status == 200
+
+
+@pytest.mark.parametrize(
+    ("path", "limit", "value", "status"),
+    [
+        ("/denied", "HTTP_BODY_BYTES", 10, 401),
+        ("/", "HTTP_BODY_BYTES", 10, 413),
+        ("/", "HTTP_BODIES_BYTES", 10, 429),
+        ("/", "HTTP_BODY_SECONDS", 0, 408),
+    ],
+)
+async def test_body_is_rejected_before_its_end_and_its_memory_is_released(monkeypatch, path, limit, value, status):
+    monkeypatch.setattr(limits, limit, value)
+    async with connected() as (routes, client):
+        upload = client.start(path, method="POST", end=False)
+        for _ in range(2):
+            client.state.send_data(upload, b"12345678")
+        assert (await client.finish(upload)).status == status and not routes.requests
+        monkeypatch.setattr(limits, "HTTP_BODY_SECONDS", 60)
+        client.state.send_data(retry := client.start("/", method="POST", end=False), b"12345678", end_stream=True)
+        assert (await client.finish(retry)).body == b"12345678"
+
+
+@pytest.mark.parametrize("limit", ["MAX_STREAMS", "MAX_SERVER_STREAMS"])
+async def test_reset_streams_count_until_their_handlers_finish(monkeypatch, limit):
+    monkeypatch.setattr(connection, limit, 5)
+    async with connected() as (routes, client):
+        for _ in range(20):
+            client.state.reset_stream(client.start("/slow"))
+        assert (await client.finish(client.start("/"))).end == "REFUSED_STREAM"
+        assert len(routes.requests) == 5
+
+
+async def test_headers_that_expand_beyond_the_limit_close_the_connection():
+    async with connected() as (routes, client):
+        client.start("/", *[("a", "x" * 1_000)] * 100)
+        await client.until(lambda: client.go_away)
+        assert client.go_away.error_code == ErrorCodes.ENHANCE_YOUR_CALM and not routes.requests
+
+
+async def test_stopping_server_completes_requests_and_refuses_new_ones():
+    async with connected() as (routes, client):
+        slow, last = client.start("/slow"), client.start("/")
+        await client.finish(last)
+        routes.stopping.set()
+        await client.until(lambda: client.go_away)
+        assert (client.go_away.error_code, client.go_away.last_stream_id) == (0, last)
+        assert (await client.finish(client.start("/"))).end == "REFUSED_STREAM"
+        routes.proceed.set()
+        assert (await client.finish(slow)).body == b"{}"
+
+
+@pytest.mark.parametrize("frame", [RstStreamFrame(1), PingFrame(0), DataFrame(1)], ids=["reset", "ping", "empty data"])
+def test_control_frames_are_limited_in_each_period(frame):
+    splitter, allowed = frames.FrameSplitter(), frame.serialize() * frames.MAX_CONTROL_FRAMES
+    assert b"".join(splitter.split(PREFACE + allowed[:-1], 0)) == PREFACE + allowed[: -len(frame.serialize())]
+    assert list(splitter.split(allowed[-1:], 0)) == [frame.serialize()]
+    assert b"".join(splitter.split(allowed, frames.CONTROL_PERIOD_SECONDS)) == allowed
+    with pytest.raises(frames.FrameLimitExceeded, match="more than 2000 resets"):
+        list(splitter.split(frame.serialize(), frames.CONTROL_PERIOD_SECONDS))
+
+
+@pytest.mark.parametrize(
+    ("data", "message"),
+    [
+        (DataFrame(1, b"x" * 16_385).serialize()[:9], "a frame exceeds"),
+        (HeadersFrame(1).serialize() + ContinuationFrame(1, b"x" * 16_384).serialize() * 4, "the headers exceed"),
+    ],
+    ids=["frame", "headers"],
+)
+def test_oversized_input_is_rejected_before_it_is_complete(data, message):
+    with pytest.raises(frames.FrameLimitExceeded, match=message):
+        list(frames.FrameSplitter().split(PREFACE + data, 0))
