@@ -16,6 +16,7 @@ timestamps.
 
 from __future__ import annotations
 
+import sys
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -215,7 +216,9 @@ class State:
                 self._fingerprint_sum = snapshot.add_fingerprint(self._fingerprint_sum, each, sign)
         if before is not None:
             self._decoded.retire(before)
-        self._history.append(Change(self.revision, key, before, stored, txn.author, txn.unix_millis))
+        if (version := stored or before) is not None:
+            key = version.key  # its strings are shared, and the histories keep tens of thousands of keys
+        self._history.append(Change(self.revision, key, before, stored, sys.intern(txn.author), txn.unix_millis))
 
     def _describe(self, key: Key) -> str:
         """Format an object's name for a message.

@@ -143,7 +143,7 @@ def _with_resource_version(data: bytes, revision: int) -> bytes:
     metadata = _members.decode(members["metadata"])
     metadata["resourceVersion"] = msgspec.Raw(b'"%d"' % revision)
     members["metadata"] = msgspec.Raw(msgspec.json.encode(dict(sorted(metadata.items()))))
-    return msgspec.json.encode(members)
+    return bytes(memoryview(msgspec.json.encode(members)))  # the copy drops up to 50% of spare capacity
 
 
 def _new_stored_object(key: Key, revision: int, json: bytes, obj: Object, decoded: DecodedCache) -> StoredObject:
