@@ -12,11 +12,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.bench.client import TooLate
-from tests.bench.machine import command_line
+from tests.bench.machine import command_line, host_cpu_seconds
 from tests.bench.objects import IMAGE, LONG_SLEEP
 from tests.cluster.lab import Host
 
 _POLL_SECONDS = 0.004
+_IDLE_SAMPLE_SECONDS, _IDLE_CORES = 0.5, 0.1
 # Measure nanoseconds inside the host, to exclude the time spent entering its namespaces.
 _TIMED = 'a=$(date +%s%N); "$@" >/dev/null || exit 1; b=$(date +%s%N); echo $((b-a))'
 _LOOP = 'n=$1; shift; while [ $n -gt 0 ]; do "$@" >/dev/null || exit 1; n=$((n-1)); done'
@@ -66,6 +67,22 @@ def remove_all(host: Host) -> None:
     listed = json.loads(host.run(["podman", "ps", "-a", "--format", "json", "--filter", "label=bare=yes"]).stdout)
     if listed:
         host.run(["podman", "rm", "-f", "-t", "0", *(container["Id"] for container in listed)], timeout_seconds=180)
+    wait_until_idle([host])
+
+
+def wait_until_idle(hosts: Sequence[Host], seconds: float = 300) -> float:
+    """Wait until the hosts have no containers and use almost no CPU. Return their total CPU time at that point.
+
+    Podman removes containers for seconds after the API lists their pods as gone, which would slow the next round.
+    """
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        used = sum(map(host_cpu_seconds, hosts))
+        time.sleep(_IDLE_SAMPLE_SECONDS)
+        is_quiet = sum(map(host_cpu_seconds, hosts)) - used < _IDLE_CORES * _IDLE_SAMPLE_SECONDS
+        if is_quiet and not any(host.run(["podman", "ps", "-aq"]).stdout.strip() for host in hosts):
+            return used
+    raise TooLate(f"the workers were not idle within {seconds:g} s")
 
 
 def kill_and_see(command: Sequence[str], seconds: float = 30) -> float:

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
+from tests.bench import bare
 from tests.bench.client import MERGE, Requests, Way, watching
 from tests.bench.figures import Figure, Series
 from tests.bench.objects import CONFIG_MAPS, DEPLOYMENTS, PODS, deployment, is_running
@@ -42,7 +43,6 @@ def leader_killed(cluster: Cluster, way: Way, repetitions: int, beside: Sequence
             target=KILLED_TARGET_SECONDS,
             beside=beside,
             published="etcd 1.54 s, Docker Swarm 11.1 s",
-            is_set_by_timers=True,
         )
     ]
 
@@ -61,7 +61,7 @@ def leader_cut_off(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]
         host.boot()
         _back(cluster, leader)
     name = "leader's power cut to next acknowledged write"
-    return [Figure(name, "s", taken, published="Docker Swarm 13.7 s (link cut)", is_set_by_timers=True)]
+    return [Figure(name, "s", taken, published="Docker Swarm 13.7 s (link cut)")]
 
 
 def handed_over(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
@@ -98,7 +98,6 @@ def worker_lost(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             [replaced for _, replaced, _ in losses],
             target=WORKER_TARGET_SECONDS,
             published="Docker Swarm 18.0 s, Kubernetes 340-350 s by its defaults",
-            is_set_by_timers=True,
             details={
                 "seconds_to_not_ready": [silent for silent, _, _ in losses],
                 "pods_lost": [count for _, _, count in losses],
@@ -128,6 +127,7 @@ def _lose_a_worker(cluster: Cluster, way: Way, app: str, replicas: int = 4) -> t
         cluster.start_worker(host.name)
         nodes.wait(_node(host.name, ready=True), f"{host.name} Ready again")
         remove_deployment(ask, way, app, replicas)
+        bare.wait_until_idle(cluster.workers)
     return silent, replaced - started, lost
 
 

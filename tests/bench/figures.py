@@ -28,7 +28,6 @@ class Figure:
     - ``values``: one per repetition. If ``judged`` is "max", one per process, and the worst must meet the target.
     - ``at_least``: the target is a minimum (for rates) instead of a maximum.
     - ``peer``: if it has as many values as the figure, the two were measured in alternating rounds.
-    - ``is_set_by_timers``: the result depends on timeouts, so a faster machine does not improve it.
     - ``details``: additional data for interpreting the result.
     """
 
@@ -41,7 +40,6 @@ class Figure:
     peer: Series | None = None
     beside: Sequence[Series] = ()
     published: str = ""
-    is_set_by_timers: bool = False
     details: dict[str, Any] = field(default_factory=dict)
 
     @property
@@ -79,7 +77,6 @@ def as_json(figure: Figure) -> dict[str, Any]:
         "ratio": None if figure.ratio is None else _rounded(figure.ratio),
         "beside": [{"label": series.label, **_summary(series.values)} for series in figure.beside],
         "published": figure.published,
-        "is_set_by_timers": figure.is_set_by_timers,
         "details": figure.details,
     }
 

@@ -10,6 +10,7 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
+from tests.bench import bare
 from tests.bench.client import Requests, Way, watching
 from tests.bench.figures import Figure, Series
 from tests.bench.machine import children, command_line, cpu_percent, memory_mb
@@ -45,6 +46,7 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
     podman = {name: memory_mb(pid) for name, pid in services.items()}
     with Requests(way, way.servers[0]) as ask:
         remove_deployment(ask, way, "idle", _PODS)
+        bare.wait_until_idle(cluster.workers)
 
     masters = [name for name in roles if name.endswith("-master")]
     workers = [name for name in roles if name.endswith("-worker")]

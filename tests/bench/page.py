@@ -1,7 +1,6 @@
 """``python -m tests.bench.page RESULTS.json``: copy the figures of a run into docs/development/benchmarks.md.
 
 A table row names its figure in a comment in the first cell, and only its "result" and "comparison" cells are rewritten.
-The run also becomes the baseline for later runs (regressions.py).
 """
 
 from __future__ import annotations
@@ -13,7 +12,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.bench import regressions
 from tests.bench.figures import spread
 from tests.bench.machine import ROOT
 
@@ -44,4 +42,3 @@ def _describe_run(results: Mapping[str, Any]) -> str:
 if __name__ == "__main__":
     document = json.loads(Path(sys.argv[1]).read_text())
     PAGE.write_text(filled(PAGE.read_text(), document))
-    regressions.record(document)

@@ -35,9 +35,11 @@ def one(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
         for number in range(repetitions):
             with running_pod(ask, way, f"one-{number}") as (seconds, _):
                 taken.append(seconds)
+            bare.wait_until_idle(cluster.workers)
             podman.append(bare.run_seconds(worker))
         for number in range(3):
             cli.append(_by_command_line(cluster, ask, way, f"cli-{number}"))
+            bare.wait_until_idle(cluster.workers)
     return [
         Figure(
             "one pod, apply to Running",
@@ -68,20 +70,20 @@ def shown(cluster: Cluster, repetitions: int) -> list[Figure]:
 def fifty(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
     """Measure the time from the POST of a Deployment until a watch reports its last pod as Running."""
     replicas, server = 50, way.servers[0]
-    taken, podman, used = [], [], []
-    hosts = [*cluster.masters, *cluster.workers]
+    taken, podman, starting, removing = [], [], [], []
     with Requests(way, server) as ask:
         for number in range(repetitions):
             name = f"fifty-{number}"
             with watching(way, server, PODS) as watch:
-                before = [host_cpu_seconds(host) for host in hosts]
+                before = sum(map(host_cpu_seconds, cluster.workers))
                 started = time.monotonic()
                 ask("POST", DEPLOYMENTS, deployment(name, replicas))
                 taken.append(until_running(watch, replicas) - started)
-                after = [host_cpu_seconds(host) for host in hosts]
-                used.append({host.name: round(b - a, 2) for host, a, b in zip(hosts, before, after, strict=True)})
+                after = sum(map(host_cpu_seconds, cluster.workers))
+                starting.append(after - before)
                 remove_deployment(ask, way, name, replicas)
-        podman.append(bare.run_many_seconds(cluster.workers, replicas // len(cluster.workers)))
+            removing.append(bare.wait_until_idle(cluster.workers) - after)
+            podman.append(bare.run_many_seconds(cluster.workers, replicas // len(cluster.workers)))
     return [
         Figure(
             "50 replicas on two workers, apply to all Running",
@@ -90,8 +92,8 @@ def fifty(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
             target=FIFTY_TARGET_SECONDS,
             peer=Series("25 podman run on each of the two", podman),
             published="Docker Swarm 7.6 s",
-            details={"cpu_seconds_of_hosts": used},
-        )
+        ),
+        Figure("removing 50 replicas, CPU time of the workers", "s", removing, peer=Series("starting them", starting)),
     ]
 
 
@@ -110,6 +112,7 @@ def killed(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
                 started = time.monotonic()
                 on_node.append(bare.kill_and_see(command))
                 by_api.append(watch.wait(again, f"{name} runs again") - started)
+            bare.wait_until_idle(cluster.workers)
             podman.append(bare.restart_seconds(worker, number))
     peer = Series("podman --restart=always", podman)
     published = "Docker Swarm 5.55 s"

@@ -1,71 +1,55 @@
-"""Detection of regressions against the last committed run, corrected for the speed of the machine.
+"""Compare this checkout with another commit: ``python -m tests.bench.regressions COMMIT MODULE [OPTION ...]``.
 
-A figure with a peer is compared by its ratio to that peer. Other times and rates are corrected by the median slowdown
-of all peers. Sizes and timer-bound durations are compared without correction.
+Both run the benchmark MODULE with their own code and libraries, in the order base, ours, ours, base, so that a drift in
+the machine's speed affects them equally. A figure has regressed only if both of our runs are worse than both others.
 """
 
 from __future__ import annotations
 
 import json
-import statistics
-from collections.abc import Collection, Mapping
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping, Sequence
+from itertools import product
 from pathlib import Path
-from typing import Any
 
-_DIRECTORY = Path(__file__).with_name("committed")
+from tests import ROOT
+
 _TOLERATED = 1.1
-_RATES = ("/s", "1/s", "MB/s")
-_BY_SPEED = (*_RATES, "s", "ms", "us", "µs", "%", "% of a core")
-_MORE_IS_BETTER = (*_RATES, "ratio")
+_MORE_IS_BETTER = ("/s", "1/s", "MB/s", "ratio")
 
-Medians = Mapping[str, Mapping[str, Any]]  # figure name -> unit, ours, peer
+Medians = Mapping[tuple[str, str], float]  # by the figure's name and unit
 
 
-def record(results: Mapping[str, Any]) -> None:
-    """Save a run as the baseline for later runs, keeping the figures that it did not measure."""
-    medians = {**_committed(results["program"]), **medians_of(results)}
-    lines = [f" {json.dumps(name)}: {json.dumps(each)}" for name, each in medians.items()]
-    _DIRECTORY.mkdir(exist_ok=True)
-    (_DIRECTORY / f"{results['program']}.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
+def report(base: Sequence[Medians], ours: Sequence[Medians]) -> str:
+    shared = [key for key in ours[0] if all(run.get(key) for run in (*base, *ours))]
+    lines = []
+    for key in shared:
+        exponent = -1 if key[1] in _MORE_IS_BETTER else 1
+        factor = min((after[key] / before[key]) ** exponent for before, after in product(base, ours))
+        if factor > _TOLERATED:
+            lines.append(f"  {factor:.2f} x  {key[0]}")
+    return "\n".join([f"{len(lines)} of {len(shared)} figures are more than 10% worse than at the base commit", *lines])
 
 
-def report(results: Mapping[str, Any]) -> str:
-    before, now = _committed(results["program"]), medians_of(results)
-    worse = worse_by(before, now, {each["name"] for each in results["figures"] if each["is_set_by_timers"]})
-    head = (
-        f"worse than in the last committed run by more than a tenth: {len(worse)} of {len(before.keys() & now.keys())}"
-    )
-    return "\n".join([head, *(f"  {factor:.2f} x  {name}" for name, factor in worse.items())])
+def _measure(checkout: Path, command: Sequence[str], output: Path) -> Medians:
+    subprocess.run([checkout / ".venv/bin/python", "-m", *command, "--output", output], cwd=checkout, check=True)
+    return {(each["name"], each["unit"]): each["median"] for each in json.loads(output.read_text())["figures"]}
 
 
-def medians_of(results: Mapping[str, Any]) -> Medians:
-    return {
-        each["name"]: {"unit": each["unit"], "ours": each["median"], "peer": each["peer"] and each["peer"]["median"]}
-        for each in results["figures"]
-    }
+def main(commit: str, *command: str) -> None:
+    commit = subprocess.check_output(["git", "rev-parse", "--verify", commit], cwd=ROOT, text=True).strip()
+    with tempfile.TemporaryDirectory() as directory:
+        base = Path(directory, "base")
+        subprocess.run(["git", "clone", "-q", "--shared", "--no-checkout", ROOT, base], check=True)
+        subprocess.run(["git", "checkout", "-q", commit], cwd=base, check=True)
+        (ROOT / ".tmp").mkdir(exist_ok=True)
+        (base / ".tmp").symlink_to(ROOT / ".tmp")  # has the peers' programs
+        subprocess.run(["make", "venv"], cwd=base, check=True)
+        first, *ours, last = (_measure(each, command, Path(directory, "run.json")) for each in (base, ROOT, ROOT, base))
+    print(report((first, last), ours))
 
 
-def worse_by(before: Medians, now: Medians, set_by_timers: Collection[str]) -> dict[str, float]:
-    """Return the figures that regressed by more than 10%, each with its factor."""
-    ours, peers = _factors(before, now, "ours"), _factors(before, now, "peer")
-    by_speed = {name for name, each in now.items() if each["unit"] in _BY_SPEED and name not in set_by_timers}
-    peers = {name: factor for name, factor in peers.items() if name in by_speed}
-    machine = statistics.median(peers.values()) if peers else 1.0
-    corrected = {
-        name: factor / peers.get(name, machine) if name in by_speed else factor for name, factor in ours.items()
-    }
-    return {name: factor for name, factor in corrected.items() if factor > _TOLERATED}
-
-
-def _factors(before: Medians, now: Medians, whose: str) -> dict[str, float]:
-    """Return the regression factor of each figure that is in both runs."""
-    return {
-        name: (each[whose] / before[name][whose]) ** (-1 if each["unit"] in _MORE_IS_BETTER else 1)
-        for name, each in now.items()
-        if name in before and each[whose] and before[name][whose]
-    }
-
-
-def _committed(program: str) -> Medians:
-    file = _DIRECTORY / f"{program}.json"
-    return json.loads(file.read_text()) if file.exists() else {}
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.bench import machine, regressions
+from tests.bench import machine
 from tests.bench.client import TooLate
 from tests.bench.figures import Figure, as_json, table
 from tests.cluster.api import Refused, Unreachable
@@ -89,7 +89,6 @@ class Run:
         output.parent.mkdir(parents=True, exist_ok=True)
         output.write_text(json.dumps(document, indent=1) + "\n")
         print(table(self.figures))
-        print(regressions.report(document))
         for peer in self.peers:
             print(f"peer: {peer}")
         for name, why in self._failed.items():

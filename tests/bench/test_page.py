@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import json
+import ast
+import re
 from pathlib import Path
 
 from tests.bench.figures import Figure, Series, as_json
@@ -47,9 +48,18 @@ def test_a_run_updates_only_its_own_rows_and_description() -> None:
     assert filled(BEFORE, run) == AFTER
 
 
-def test_every_row_names_a_figure_of_a_committed_run() -> None:
-    runs = Path(__file__).with_name("committed").iterdir()
-    committed = {name for run in runs for name in json.loads(run.read_text())}
-    rows = {row["name"] for row in ROW.finditer(PAGE.read_text())}
-    assert rows
-    assert rows - committed == set()
+def figure_name_patterns():
+    """Yield a pattern for each long string in the benchmarks. The fields of an f-string match any text."""
+    for file in Path(__file__).parent.rglob("*.py"):
+        for node in () if file.name.startswith("test_") else ast.walk(ast.parse(file.read_text())):
+            parts = node.values if isinstance(node, ast.JoinedStr) else [node]
+            texts = [str(each.value) if isinstance(each, ast.Constant) else "" for each in parts]
+            if len("".join(texts)) > 12:
+                yield "".join(re.escape(text) or ".+" for text in texts)
+
+
+def test_every_row_names_a_figure_of_a_benchmark() -> None:
+    known = re.compile("|".join(figure_name_patterns()))
+    rows = [row["name"] for row in ROW.finditer(PAGE.read_text())]
+    assert rows and not known.fullmatch("a figure, since renamed: p99")
+    assert [name for name in rows if not known.fullmatch(name)] == []

@@ -5,6 +5,7 @@ Memory is measured as PSS, so shared pages count only once. The pods' own proces
 
 from __future__ import annotations
 
+from tests.bench import bare
 from tests.bench.client import Requests, Way, watching
 from tests.bench.figures import Figure
 from tests.bench.idle import podman_service
@@ -37,6 +38,7 @@ def measure(cluster: Cluster, way: Way) -> list[Figure]:
             figures.append(Figure(f"worker with {count} pods, PSS", "MB", [memory_mb(pid)["pss"]], details=details))
             if count:
                 remove_deployment(ask, way, name, count, 300)
+                bare.wait_until_idle(cluster.workers)
     return figures
 
 

@@ -180,7 +180,7 @@ def moves(repetitions: int) -> tuple[list[Figure], list[str]]:
             here.create(deployment("web", replicas=2), service("web", type="LoadBalancer"))
             taken = [_moved(cluster, here) for _ in range(repetitions)]
     name = "a load balancer's address answers again after its host lost power"
-    return [Figure(name, "s", taken, target=_MOVED_SECONDS, judged="max", is_set_by_timers=True)], traces(lab.id)
+    return [Figure(name, "s", taken, target=_MOVED_SECONDS, judged="max")], traces(lab.id)
 
 
 def _moved(cluster: Cluster, here: Space) -> float:

@@ -29,6 +29,7 @@ def measure(cluster: Cluster, way: Way, repetitions: int) -> list[Figure]:
                     ask("POST", DEPLOYMENTS, deployment(name, count, nodeName=worker.name))
                     rates.append(count / (until_running(watch, count, 180) - started))
                 remove_deployment(ask, way, name, count)
+                bare.wait_until_idle(cluster.workers)
                 podman.append(count / bare.run_at_once_seconds(worker, count, min(count, _IN_FLIGHT)))
             beside = [Series(f"podman run --net none, {_IN_FLIGHT} at a time", podman)]
             figures.append(Figure(f"pods started on one node, {count} at once", "/s", rates, beside=beside))
