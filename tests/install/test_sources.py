@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 from pathlib import Path
@@ -55,3 +56,9 @@ def test_master_renders_and_decrypts_in_its_sandbox(machine: Machine, tmp_path: 
         repository.commit({"apps/one/kustomization.yaml": stolen})
         assert "permission denied" in machine.run("orchestr8", "source", "sync", "shop", check=False).stderr
     assert machine.shown("orchestr8-master", "NRestarts") == {"NRestarts": "0"}
+
+    # The dashboard converts Compose files in a child process under the same unit.
+    form = json.dumps({"name": "shop", "text": "services: {web: {image: web}}"})
+    route = "/orchestr8/v1/deploy-plan/default/compose"
+    plan = json.loads(machine.text("sh", "-c", f"echo '{form}' | orchestr8 kubectl create --raw {route} -f -"))
+    assert "Deployment" in {step["object"]["kind"] for step in plan["steps"]}
