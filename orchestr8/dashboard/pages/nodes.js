@@ -38,7 +38,7 @@ export default function (page) {
 
 async function allNodes(page) {
   page.command("orchestr8 top nodes --history");
-  page.actions(h("a", { class: "button primary", href: href("add-node") }, "Add a node"));
+  page.actions(h("a", { class: "button primary", href: href("add-node") }, "Add node"));
   let nodes = [];
   let pods = null;
   let roles = new Map();
