@@ -24,6 +24,6 @@ def test_update_waits_for_the_lock_until_the_deadline(
         fcntl.lockf(lock, fcntl.LOCK_EX)
         monkeypatch.setattr(time, "sleep", lambda _: None)
         # release the lock once the wait is reported
-        monkeypatch.setattr(packages.click, "echo", lambda _: lock.close())
+        monkeypatch.setattr(packages, "echo", lambda _: lock.close())
         done = packages.run_when_unlocked(time.monotonic() + seconds, *update)
     assert done.returncode == code, done.stderr
