@@ -28,7 +28,7 @@ _PROGRAMS = (
 _COMMAND = rf"(?:{_PROGRAMS}) (?!(?:is|was|has|does|did|cannot|can|will|and|on|to|from|failed|needs|runs)\b|\d+\.)"
 _QUOTED = r"""'[^']*'|"(?:[^"\\]|\\.)*\""""
 _SHELL_WORD = rf"(?:{_QUOTED}|\\.|\S)+"
-# The command runs to the end of the line, or to its remark. A comma or full stop means that the sentence goes on.
+# The command runs to the end of the line, or to its remark. A comma or full stop continues the sentence.
 _FINAL_COMMAND = rf"(?:^ *|(?<=:) +)({_COMMAND}(?:{_QUOTED}|(?![,.] |  # ).)*)"
 _PROSE_WORD = rf"(?:`[^`]*`|\({_COMMAND}[^()]*\)|(?<=: ){_COMMAND}(?:{_QUOTED}|(?![,.;] ).)*|\S)+"
 

@@ -1,6 +1,6 @@
 """Add the last log lines of crashed containers to a notice, with the permissions of the channel's owner.
 
-Whoever can write a channel's Secret chooses where its alerts go, and that does not imply permission to read logs. The
+A user who can write a channel's Secret chooses where its alerts go, but may lack permission to read logs. The
 user who vouched for a channel is therefore recorded in a ConfigMap that only administrators can write. The record
 covers one version of the Secret, so that nobody can redirect the logs by editing the URL.
 """

@@ -1,4 +1,4 @@
-// Carries out a deployment plan with the user's permissions, and waits for the result.
+// Applies a deployment plan with the user's permissions, and waits for the result.
 
 import { api, path } from "../../lib/ui.js";
 import { conditionOf, podState, selectorOf, workloadState } from "../workload_state.js";
