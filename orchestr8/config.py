@@ -105,6 +105,7 @@ class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     taints: tuple[str, ...] = ()
     devices: dict[str, tuple[str, ...]] = {}
     kubelet_port: int = 10250
+    kubelet_dir: str = "/var/lib/kubelet"
     static_pod_dir: str = str(CONFIG_DIR / "manifests")
     max_pods: int = limits.PODS_PER_NODE
     reserved_cpu_millis: int | None = None

@@ -46,6 +46,7 @@ from orchestr8.master.controllers.node.failure_detector import (
     HostEvidenceSource,
 )
 from orchestr8.master.controllers.storage import (
+    attachments,
     csi_nodes,
     ephemeral_claims,
     volume_attributes,
@@ -78,6 +79,7 @@ _SCALABLE_KINDS = ("Deployment", "ReplicaSet", "ReplicationController", "Statefu
 _STORAGE = ("PersistentVolumeClaim", "PersistentVolume", "StorageClass", "Pod", "Node")
 # These controllers watch every pod, so they are skipped in the many clusters that have none of these kinds.
 _SUBJECTS = {
+    attachments: ("PersistentVolume",),
     custom_resource_definitions: ("CustomResourceDefinition",),
     daemonset: ("DaemonSet",),
     deployment: ("Deployment",),
@@ -193,6 +195,7 @@ def controllers(
         _controller(snapshot_binding.NAME, snapshot_binding, *snapshot_binding.WATCHED_KINDS),
         _controller("volume-protection-controller", volume_lifecycle, *_STORAGE),
         _controller("volumeattributesclass-protection-controller", volume_attributes, *volume_attributes.WATCHED_KINDS),
+        _controller("attachdetach-controller", attachments, *attachments.WATCHED_KINDS),
         _controller("csinode-controller", csi_nodes, "Node", "CSINode"),
         _controller("resource-slice-controller", resource_slices, *resource_slices.WATCHED_KINDS),
         _controller("resource-claim-controller", resource_claims, *resource_claims.WATCHED_KINDS),

@@ -72,6 +72,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                     labels=worker.labels,
                     taints=worker.taints,
                     kubelet_port=worker.kubelet_port,
+                    kubelet_dir=worker.kubelet_dir and str(Path("/", worker.kubelet_dir)),
                     static_pod_dir=worker.static_pod_dir,
                     max_pods=worker.max_pods,
                     reserved_cpu_millis=worker.reserved_cpu_millis,

@@ -285,6 +285,15 @@ def _check_mounts(errors: FieldErrors, container: Container, path: str, volumes:
                 f"{item_path}.subPathExpr", mount.sub_path_expr, "subPathExpr and subPath are mutually exclusive"
             )
         _check_mount_modes(errors, container, mount, item_path)
+    for index, device in enumerate(container.volume_devices):
+        item_path = f"{path.removesuffix('volumeMounts')}volumeDevices[{index}]"
+        if device.name not in volumes:
+            errors.not_found(f"{item_path}.name", device.name)
+        if not device.device_path:
+            errors.required(f"{item_path}.devicePath")
+        elif device.device_path in mount_paths or ".." in device.device_path.split("/"):
+            errors.invalid(f"{item_path}.devicePath", device.device_path, "must be unique and must not contain '..'")
+        mount_paths.add(device.device_path)
 
 
 def _check_mount_modes(errors: FieldErrors, container: Container, mount: VolumeMount, path: str) -> None:

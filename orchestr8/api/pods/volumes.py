@@ -239,7 +239,7 @@ class Volume(ApiStruct, frozen=True, kw_only=True):
     cephfs: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
     cinder: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
     config_map: Annotated[ConfigMapVolumeSource | None, about("Files from a ConfigMap.")] = None
-    csi: Annotated[dict[str, Any] | None, about("Storage from a CSI driver. Not supported yet.")] = None
+    csi: Annotated[dict[str, Any] | None, about("A volume that a CSI driver creates for this pod.")] = None
     downward_api: Annotated[DownwardAPIVolumeSource | None, about("Files from the pod's own fields.")] = None
     empty_dir: Annotated[EmptyDirVolumeSource | None, about("A temporary directory for the pod.")] = None
     ephemeral: Annotated[EphemeralVolumeSource | None, about("Storage claimed for this pod only.")] = None

@@ -62,7 +62,7 @@ class PersistentVolumeClaimSpec(ApiStruct, frozen=True, kw_only=True):
         about('StorageClass of the volume. Unset selects the default class, and "" means no class.', zero_matters=True),
     ] = None
     volume_attributes_class_name: Annotated[
-        str | None, about("Name of a VolumeAttributesClass. Has no effect.", zero_matters=True)
+        str | None, about("Name of a VolumeAttributesClass of the CSI driver.", zero_matters=True)
     ] = None
     volume_mode: Annotated[str | None, about("Filesystem, or Block for a raw device.", zero_matters=True)] = None
     volume_name: Annotated[str | None, about("Name of the volume that the claim is bound to.")] = None

@@ -1,6 +1,6 @@
 """The kinds by which CSI drivers describe themselves: CSIDriver, CSINode and CSIStorageCapacity.
 
-The scheduler reads them, but nodes do not call any driver. Source: the Kubernetes API reference, storage.k8s.io/v1.
+Source: the Kubernetes API reference, storage.k8s.io/v1.
 """
 
 from __future__ import annotations

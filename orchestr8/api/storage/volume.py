@@ -102,7 +102,7 @@ class PersistentVolumeSpec(ApiStruct, frozen=True, kw_only=True):
     cephfs: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
     cinder: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
     claim_ref: Annotated[ObjectReference | None, about("Claim that the volume is bound to.", atomic=False)] = None
-    csi: Annotated[dict[str, Any] | None, about("Storage from a CSI driver. Not supported.")] = None
+    csi: Annotated[dict[str, Any] | None, about("Storage from a CSI driver.")] = None
     fc: Annotated[dict[str, Any] | None, about("A Fibre Channel disk. Not supported.")] = None
     flex_volume: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
     flocker: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
@@ -127,7 +127,7 @@ class PersistentVolumeSpec(ApiStruct, frozen=True, kw_only=True):
     storage_class_name: Annotated[str | None, about("StorageClass that the volume belongs to.")] = None
     storageos: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None
     volume_attributes_class_name: Annotated[
-        str | None, about("Name of a VolumeAttributesClass. Has no effect.", zero_matters=True)
+        str | None, about("Name of a VolumeAttributesClass of the CSI driver.", zero_matters=True)
     ] = None
     volume_mode: Annotated[str | None, about("Filesystem, or Block for a raw device.", zero_matters=True)] = None
     vsphere_volume: Annotated[dict[str, Any] | None, about("A legacy volume type. Not supported.")] = None

@@ -16,6 +16,7 @@ from orchestr8.api.pods.volume_validation import check_host_path, check_nfs
 from orchestr8.api.storage import claim as claims
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimSpec, storage_of
+from orchestr8.api.storage.csi_volume import check_persistent_source
 from orchestr8.api.storage.layout import BTRFS, EXT4
 from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeSpec, StorageClass
 from orchestr8.api.validation import syntax
@@ -73,7 +74,7 @@ def _with_finalizer(obj: K, finalizer: str) -> K:
 
 ACCESS_MODES = ("ReadWriteOnce", "ReadOnlyMany", "ReadWriteMany", "ReadWriteOncePod")
 VOLUME_MODES = ("Filesystem", "Block")
-MOUNTED = ("hostPath", "local", "nfs")
+MOUNTED = ("csi", "hostPath", "local", "nfs")
 # Fields of a volume's spec that are not volume sources.
 _NOT_SOURCES = frozenset(
     (
@@ -152,6 +153,8 @@ def check_volume(errors: FieldErrors, volume: PersistentVolume) -> None:
         errors.forbidden(f"spec.{extra}", "may not specify more than 1 volume type")
     if spec.host_path is not None:
         check_host_path(errors, spec.host_path, "spec.hostPath")
+    if spec.csi is not None:
+        check_persistent_source(errors, spec.csi, "spec.csi")
     if spec.nfs is not None:
         check_nfs(errors, spec.nfs, "spec.nfs")
     if spec.local is not None:

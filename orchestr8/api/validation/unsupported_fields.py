@@ -108,14 +108,7 @@ _POD = (
     UnsupportedField("evictionResponders", "warn", "eviction responders are not notified"),
     UnsupportedField("schedulingGroup", "warn", "pods are scheduled individually"),
     *(UnsupportedField(f"volumes[].{source}", "refuse", "this volume type cannot be mounted") for source in _SOURCES),
-    UnsupportedField("volumes[].csi", "warn", "nodes do not call CSI drivers, so the pod will not start"),
     UnsupportedField("volumes[].emptyDir.medium", "refuse", "huge pages cannot be mounted", _other_than("Memory")),
-    UnsupportedField(
-        "volumes[].ephemeral.volumeClaimTemplate.spec.volumeMode",
-        "refuse",
-        "volumes are directories",
-        _other_than("Filesystem"),
-    ),
     UnsupportedField("volumes[].emptyDir.mode", "warn", "an emptyDir is accessible to every user in the pod"),
 )
 
@@ -127,7 +120,6 @@ _CONTAINER = (
         lambda value: value == "::1",
     ),
     UnsupportedField("securityContext.seLinuxOptions", "warn", _SELINUX),
-    UnsupportedField("volumeDevices", "refuse", "block devices are not passed to containers yet"),
     UnsupportedField("volumeMounts[].bindMountOptions", "warn", "mounts always use the default options"),
     UnsupportedField("env[].valueFrom.fileKeyRef", "refuse", "values cannot be read from files in a volume yet"),
     UnsupportedField("restartPolicyRules", "warn", "only the pod's restartPolicy applies"),
@@ -140,17 +132,11 @@ _INIT_CONTAINER = (
 )
 _MAIN_CONTAINER = (UnsupportedField("restartPolicy", "warn", "only the pod's restartPolicy applies"),)
 
-_CLAIM = (
-    UnsupportedField(
-        "volumeMode", "refuse", "volumes are directories, not raw block devices", _other_than("Filesystem")
-    ),
-    UnsupportedField("dataSourceRef.namespace", "refuse", "a data source must be in the claim's own namespace"),
-    UnsupportedField("volumeAttributesClassName", "warn", "volumes have no modifiable attributes"),
+_CLAIM = (UnsupportedField("dataSourceRef.namespace", "refuse", "a data source must be in the claim's own namespace"),)
+_WITHOUT_DRIVER = (
+    UnsupportedField("volumeMode", "refuse", "only CSI volumes can be raw block devices", _other_than("Filesystem")),
 )
 _PERSISTENT_VOLUME = (
-    UnsupportedField(
-        "volumeMode", "refuse", "volumes are directories, not raw block devices", _other_than("Filesystem")
-    ),
     UnsupportedField(
         "persistentVolumeReclaimPolicy",
         "refuse",
@@ -158,7 +144,7 @@ _PERSISTENT_VOLUME = (
         _other_than("Retain", "Delete"),
     ),
     *(
-        UnsupportedField(source, "refuse", "only local, hostPath and nfs volumes can be mounted")
+        UnsupportedField(source, "refuse", "only csi, local, hostPath and nfs volumes can be mounted")
         for source in volume_validation.unsupported_sources()
     ),
 )
@@ -233,7 +219,9 @@ def _check_object(obj: Object) -> tuple[tuple[str, ...], tuple[Cause, ...]]:
         case HorizontalPodAutoscaler():
             return _apply_rules(_AUTOSCALER, obj.spec, "spec")
         case PersistentVolume():
-            return _apply_rules(_PERSISTENT_VOLUME, obj.spec, "spec")
+            return _apply_rules(
+                _PERSISTENT_VOLUME + (_WITHOUT_DRIVER if obj.spec.csi is None else ()), obj.spec, "spec"
+            )
     return (), ()
 
 

@@ -118,13 +118,19 @@ def merged_status(old: NodeStatus, new: NodeStatus, now: dt.datetime) -> NodeSta
     """Return the new status with the conditions of both. A transition time only changes with its condition's status.
 
     A worker that has just started does not report its overlay yet, so the old one is kept. Its keys are still in use,
-    and without them the other nodes would tear down its tunnels.
+    and without them the other nodes would tear down its tunnels. The lists of CSI volumes have other writers.
     """
     conditions = {condition.type: condition for condition in old.conditions}
     for condition in new.conditions:
         conditions[condition.type] = _with_transition_time(conditions.get(condition.type), condition, now)
     overlay = new.overlay if new.overlay is not None else old.overlay
-    return msgspec.structs.replace(new, conditions=tuple(conditions.values()), overlay=overlay)
+    return msgspec.structs.replace(
+        new,
+        conditions=tuple(conditions.values()),
+        overlay=overlay,
+        volumes_in_use=old.volumes_in_use,
+        volumes_attached=old.volumes_attached,
+    )
 
 
 def _with_transition_time(old: NodeCondition | None, new: NodeCondition, now: dt.datetime) -> NodeCondition:

@@ -21,8 +21,9 @@ from orchestr8.api.cluster.node import Node, NodeStatus
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
+from orchestr8.api.storage import csi_messages
 from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid, NotFound, Unavailable
-from orchestr8.master.nodes import registration, reports
+from orchestr8.master.nodes import csi_grants, csi_reports, registration, reports
 from orchestr8.master.nodes.feed import Feeds
 from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.nodes.loaded_images import LoadedImageService
@@ -109,6 +110,9 @@ class NodeService:
                 "node.usage": self._record_usage,
                 "node.events": self._events,
                 "node.volumes": self._volumes,
+                csi_messages.ACQUIRE: self._acquire_csi_volume,
+                csi_messages.EXPANDED: self._record_csi_expansion,
+                csi_messages.REPORT: self._record_csi_report,
             },
             {"node.assignments": self._assignments},
             roles=(NODES,),
@@ -229,6 +233,18 @@ class NodeService:
         )
         return {}
 
+    async def _acquire_csi_volume(self, peer: RpcPeer, params: Any) -> Any:
+        name, request = node_name(peer), msgspec.convert(params, csi_messages.VolumeRequest)
+        return await self._write_and_respond(lambda view: csi_grants.decide_grant(view, name, request))
+
+    async def _record_csi_report(self, peer: RpcPeer, params: Any) -> Any:
+        name, report = node_name(peer), msgspec.convert(params, csi_messages.CsiReport)
+        return await self._write_and_respond(lambda view: csi_reports.decide_report(view, name, report))
+
+    async def _record_csi_expansion(self, peer: RpcPeer, params: Any) -> Any:
+        name, request = node_name(peer), msgspec.convert(params, csi_messages.VolumeRequest)
+        return await self._write_and_respond(lambda view: ({}, csi_grants.expansion_step(view, name, request)))
+
     async def _assignments(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         # A partitioned master would send stale state, which could make the worker stop pods.
         await self._store.read_barrier()
@@ -274,6 +290,18 @@ class NodeService:
             except _CONFLICTS:
                 continue
         return await self._write_once(decide)
+
+    async def _write_and_respond(self, decide: Callable[[View], tuple[object, TransactionStep | None]]) -> Any:
+        """Write a step, and return the response that is decided on the state after it.
+
+        Deciding again also notices objects that were created concurrently, which no precondition can cover.
+        """
+        await self._store.read_barrier()
+        await self._write(lambda view: decide(view)[1])
+        response, unwritten = decide(self._store.view())
+        if unwritten is not None:
+            raise Unavailable("the state changed during the request")
+        return msgspec.to_builtins(response)
 
     async def _write_once(self, decide: StepDecider) -> RejectedReport | None:
         decided = decide(self._store.view())

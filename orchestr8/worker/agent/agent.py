@@ -8,6 +8,7 @@ Each component may import only those listed below it (pyproject.toml enforces th
     pods/            one task per pod: sync.py decides, executor.py executes, status.py reports
     images/          image pulls, manually loaded images and garbage collection
     volumes/         pod volumes
+    plugins/         CSI drivers, device plugins and DRA plugins
     deleted_logs.py  log tails of deleted pods
     host/            host access: files, mounts, measurements and probes
 
@@ -27,71 +28,45 @@ import trio
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.doctor.exchange import Instruments
-from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.clock import Clock
-from orchestr8.util.wakeup import Wakeup
-from orchestr8.worker.agent.assignments import Assignments, AssignmentStore
-from orchestr8.worker.agent.context import AgentContext, AgentSettings
-from orchestr8.worker.agent.deleted_logs import DeletedLogs
+from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.components import (
+    STARTUP_WAIT_SECONDS,
+    AgentCore,
+    NetworkComponents,
+    NodeComponents,
+    open_core,
+)
+from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.eviction.local_storage import LocalStorageEviction
-from orchestr8.worker.agent.eviction.manager import EvictionManager
-from orchestr8.worker.agent.eviction.thresholds import DISK
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.linux import open_host
-from orchestr8.worker.agent.images.garbage_collection import ImageGarbageCollector
 from orchestr8.worker.agent.images.loaded_blobs import blob_service
-from orchestr8.worker.agent.images.loaded_images import LoadedImages
-from orchestr8.worker.agent.images.manager import ImageManager
-from orchestr8.worker.agent.images.tag_updates import NewestImages
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat, HeartbeatThread
-from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_addresses
 from orchestr8.worker.agent.masters.session import Session
 from orchestr8.worker.agent.node import shutdown
 from orchestr8.worker.agent.node.allocatable_limit import enforce_allocatable
-from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
+from orchestr8.worker.agent.node.builds.service import BuildTools
 from orchestr8.worker.agent.node.ca_rotation import NodeIdentity, NodeTrust
-from orchestr8.worker.agent.node.capacity import allocatable
 from orchestr8.worker.agent.node.dns_data import dns_data
 from orchestr8.worker.agent.node.doctor import examination_service
-from orchestr8.worker.agent.node.host_checks import HostFitness, peer_service
-from orchestr8.worker.agent.node.kubelet_api.paths import KubeletPaths
-from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
-from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
-from orchestr8.worker.agent.node.network import NodeNetwork, NodeNetworkReport
-from orchestr8.worker.agent.node.policies import NodeNetworkPolicies
-from orchestr8.worker.agent.node.runtime_health import RuntimeHealth
-from orchestr8.worker.agent.node.services import NodeServices
+from orchestr8.worker.agent.node.host_checks import peer_service
 from orchestr8.worker.agent.node.shutdown import Shutdown
-from orchestr8.worker.agent.node.static_pods import StaticPods, TasksByApiUid
-from orchestr8.worker.agent.node.status import NodeStatusManager
-from orchestr8.worker.agent.node.usage import UsageReporter
-from orchestr8.worker.agent.node.usage_history import UsageHistory
-from orchestr8.worker.agent.outbox import Outbox
+from orchestr8.worker.agent.node.static_pods import TasksByApiUid
 from orchestr8.worker.agent.pods import runtime_events
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate, adopt_links
 from orchestr8.worker.agent.pods.devices import DeviceManager, device_patterns
 from orchestr8.worker.agent.pods.log_search import log_search_service
 from orchestr8.worker.agent.pods.manager import PodManager
-from orchestr8.worker.agent.pods.node_resources import NodeResources
-from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
 from orchestr8.worker.agent.volumes.backups import VolumeBackupService
-from orchestr8.worker.agent.volumes.certificates import PodCredentials
-from orchestr8.worker.agent.volumes.persistent_volumes import VolumeDirectoryCleanup
-from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
-from orchestr8.worker.agent.volumes.snapshots import SnapshotService
 from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, VolumeTransferService
-from orchestr8.worker.agent.volumes.trash_keeper import TrashKeeper
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork
 from orchestr8.worker.runtime.base import Runtime
-from orchestr8.worker.timings import Timings, timed
-
-_LOG_DIR = Path("/var/log")
-_STARTUP_WAIT_SECONDS = 1.0  # how long startup waits for an unresponsive runtime; masters wait 5 s for a node
 
 
 async def run_on(
@@ -112,16 +87,17 @@ async def run_on(
     task_status: trio.TaskStatus[Shutdown] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run the agent on any ``Host``. ``task_status`` receives the object that stops the pods on host shutdown."""
-    core = await _open_core(host, settings, runtime, clock, random)
+    core = await open_core(host, settings, runtime, clock, random)
     context, assignments = core.context, core.context.assignments
     addresses, gate = Addresses(on_change=core.services_due.set), PolicyGate()
     devices = DeviceManager(device_patterns(settings.devices))
     await adopt_links(pod_network, addresses, assignments())
-    networking = _Networking(core, pod_network, addresses, gate)
-    node = _Node(core, networking, devices, build_tools)
+    networking = NetworkComponents(core, pod_network, addresses, gate)
+    node = NodeComponents(core, networking, devices, build_tools)
     await node.initialize()
     async with trio.open_nursery() as nursery:
         await nursery.start(node.image_collector.run)
+        await core.plugins.resume(nursery)
         pods = await _create_pod_manager(core, node, nursery)
         agent = _Agent(core, networking, node, pods, names)
         agent.reconcile(assignments(), confirmed=False)
@@ -138,10 +114,12 @@ async def run_on(
             on_heartbeat=on_heartbeat,
         )
         agent.start_tasks(nursery, session)
-        with trio.move_on_after(_STARTUP_WAIT_SECONDS):
+        with trio.move_on_after(STARTUP_WAIT_SECONDS):
             await pods.adopted.wait()
         hold, announce = pods.stop_starting_pods, node.status.announce_stop
-        task_status.started(Shutdown(host, context.outbox, assignments, core.tasks, hold, announce, session.leave))
+        task_status.started(
+            Shutdown(host, context.outbox, assignments, core.tasks, core.plugins, hold, announce, session.leave)
+        )
 
 
 async def run_agent(
@@ -189,150 +167,7 @@ async def run_agent(
         )
 
 
-class _Core:
-    """The state that all other components share, and the wakeups through which they notify each other."""
-
-    def __init__(self, context: AgentContext, store: AssignmentStore, link: MasterLink) -> None:
-        self.context = context
-        self.store = store
-        self.link = link
-        self.tasks: dict[str, PodTask] = {}  # by pod uid
-        self.status_due, self.services_due, self.limit_due = Wakeup(), Wakeup(), Wakeup()
-        self.static_pods = StaticPods(context, self.connection)
-
-    def connection(self) -> RpcConnection | None:
-        return self.link.connection
-
-    def allocatable(self) -> Mapping[str, str]:
-        """Return the node's allocatable resources. They are computed here because masters do not send them."""
-        context = self.context
-        return allocatable(context.facts, context.settings, context.assignments().settings().spec.nodes)
-
-    def on_node_ip_change(self) -> None:
-        """Replace the connection to the master, which would hang, and update the pods' status."""
-        self.link.reconnect()
-        for task in self.tasks.values():
-            task.update(task.pod)
-
-
-async def _open_core(host: Host, settings: AgentSettings, runtime: Runtime, clock: Clock, random: Random) -> _Core:
-    """Load the saved assignments, the master addresses and the static pods."""
-    store, outbox = await AssignmentStore.open(host), Outbox()
-    facts, timings = await host.facts(), Timings()
-    context = AgentContext(
-        settings=settings,
-        facts=facts,
-        host=host,
-        runtime=timed(runtime, timings, clock),
-        outbox=outbox,
-        clock=clock,
-        assignments=store.assignments,
-        timings=timings,
-    )
-    link = MasterLink(settings.masters, load_addresses(await host.load(MASTERS_FILE)), clock, random)
-    core = _Core(context, store, link)
-    # Load the static pods before any pod is adopted, or running ones would look like orphans.
-    store.use_static(await core.static_pods.read() or {})
-    return core
-
-
-class _Networking:
-    """The components that manage the node's routes, Services and network policies."""
-
-    def __init__(self, core: _Core, pod_network: PodNetwork, addresses: Addresses, gate: PolicyGate) -> None:
-        settings, assignments, masters = core.context.settings, core.context.assignments, core.link.addresses
-        self.pod_network = pod_network
-        self.addresses = addresses
-        self.gate = gate
-        self.network = network = NodeNetwork(
-            settings, pod_network, addresses, assignments, on_change=core.status_due.set, on_move=core.on_node_ip_change
-        )
-        self.fitness = HostFitness(
-            pod_network, network.ready, assignments, network.node_ips, masters, on_change=core.status_due.set
-        )
-        self.services = NodeServices(
-            settings,
-            core.context.host,
-            pod_network,
-            addresses,
-            assignments,
-            masters=masters,
-            in_touch=core.link.in_touch,
-            ready=network.ready,
-            woken=core.services_due,
-        )
-        self.policies = NodeNetworkPolicies(pod_network, gate, assignments, addresses, network.node_ips, masters)
-
-    def report(self) -> NodeNetworkReport:
-        return self.fitness.with_findings(self.network.report())
-
-
-class _Node:
-    """The components that manage the node's images, volumes, eviction, status and metrics."""
-
-    def __init__(self, core: _Core, networking: _Networking, devices: DeviceManager, tools: BuildTools | None) -> None:
-        context, node_ips, on_change = core.context, networking.network.node_ips, core.status_due.set
-        host, runtime, clock, assignments = context.host, context.runtime, context.clock, context.assignments
-        images = ImageManager(runtime.images, assignments, clock, host.own_image)
-        self.image_collector = ImageGarbageCollector(context, images)
-        self.loaded_images = LoadedImages(context, images, core.connection)
-        self.builds = BuildService(context, tools, images, core.tasks, self.loaded_images.keep) if tools else None
-        self.deleted_logs = DeletedLogs(host.deleted_logs, runtime, clock, lambda: DISK in self.eviction.conditions)
-        self.trash = TrashKeeper(
-            host.volumes.trash, context.settings.node_name, context.outbox, lambda: assignments().settings().spec.nodes
-        )
-        self.eviction: EvictionManager = EvictionManager(
-            context, core.allocatable, collect=self._free_disk, on_change=on_change, evict_trash=self.trash.evict_oldest
-        )
-        self.newest_images = NewestImages(runtime.images, assignments, on_change=on_change)
-        self.runtime_health = RuntimeHealth(runtime, clock, on_change=on_change)
-        self.status = NodeStatusManager(
-            context,
-            devices,
-            self.runtime_health,
-            node_ips=node_ips,
-            pressures=lambda: self.eviction.conditions,
-            network=networking.report,
-            newest=self.newest_images.report,
-            woken=core.status_due,
-        )
-        self.credentials = PodCredentials(host, clock, core.connection)
-        self.volume_cleanup = VolumeDirectoryCleanup(context)
-        self.snapshots = SnapshotService(context)
-        self.resources = NodeResources(
-            images=images,
-            volumes=PodVolumes(host, runtime, context.outbox, assignments, core.allocatable, self.credentials),
-            devices=devices,
-            deleted_logs=self.deleted_logs,
-            network=networking.pod_network,
-            addresses=networking.addresses,
-            policy_gate=networking.gate,
-            node_ips=node_ips,
-            allocatable=core.allocatable,
-        )
-        self.history = UsageHistory(host, clock, assignments)
-        self.usage = UsageReporter(
-            host, runtime, context.outbox, clock, lambda uid: assignments().api_uid(uid), self.history
-        )
-        snapshots = SnapshotTaker(context, core.tasks, lambda: self.usage.latest)
-        self.kubelet_paths = KubeletPaths(snapshots, core.tasks, context.timings, _LOG_DIR)
-        self.kubelet_server = KubeletServer(self.kubelet_paths, core.connection, clock)
-
-    async def initialize(self) -> None:
-        """Load the saved records and build the first node status."""
-        await self.image_collector.load_records()
-        await self.history.load()
-        await self.eviction.measure()  # before the first pod is admitted
-        with trio.move_on_after(_STARTUP_WAIT_SECONDS):
-            await self.status.list_images()
-        await self.status.refresh()
-
-    async def _free_disk(self, missing_bytes: int) -> int:
-        freed = await self.builds.free_disk() if self.builds else 0
-        return freed or await self.deleted_logs.free() or await self.image_collector.free(missing_bytes)
-
-
-async def _create_pod_manager(core: _Core, node: _Node, nursery: trio.Nursery) -> PodManager:
+async def _create_pod_manager(core: AgentCore, node: NodeComponents, nursery: trio.Nursery) -> PodManager:
     return PodManager(
         core.context,
         node.resources,
@@ -347,7 +182,9 @@ async def _create_pod_manager(core: _Core, node: _Node, nursery: trio.Nursery) -
 class _Agent:
     """Connects the components to each other and to the session with the masters."""
 
-    def __init__(self, core: _Core, networking: _Networking, node: _Node, pods: PodManager, names: NodeDns) -> None:
+    def __init__(
+        self, core: AgentCore, networking: NetworkComponents, node: NodeComponents, pods: PodManager, names: NodeDns
+    ) -> None:
         self._core = core
         self._networking = networking
         self._node = node
@@ -372,6 +209,7 @@ class _Agent:
         addresses = self._networking.addresses
         self._names.update(dns_data(assignments(), node_name, network.node_ips(), network.service_cidr, addresses))
         self._pods.reconcile(before=before, confirmed=confirmed)
+        core.plugins.on_assignments()
         node.volume_cleanup.changed()
         core.static_pods.changed.set()
 
@@ -391,6 +229,7 @@ class _Agent:
 
     def on_session(self) -> None:
         self._node.loaded_images.changed()
+        self._core.plugins.on_session()
         self._node.kubelet_server.session_began.set()
 
     def build_rpc_service(

@@ -221,6 +221,10 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
         claim = self.objects.get(("PersistentVolumeClaim", namespace, name))
         return claim if isinstance(claim, PersistentVolumeClaim) else None
 
+    def claim_of(self, volume: PersistentVolume) -> PersistentVolumeClaim | None:
+        reference = volume.spec.claim_ref
+        return self.claim(reference.namespace or "", reference.name or "") if reference is not None else None
+
     def resource_claim(self, namespace: str, name: str) -> ResourceClaim | None:
         claim = self.objects.get(("ResourceClaim", namespace, name))
         return claim if isinstance(claim, ResourceClaim) else None

@@ -43,6 +43,7 @@ class AgentSettings(msgspec.Struct, frozen=True, kw_only=True):
     - ``seccomp_dir``: the directory of the pods' ``localhostProfile`` files.
     - ``service_cidr``: used until a master sends the cluster's Service CIDR.
     - ``kubelet_port``: the port of the kubelet API; 0 disables it.
+    - ``kubelet_dir``: the directory for the sockets and mounts of node plugins; "" disables them.
     - ``static_pod_dir``: the directory of static pod manifests; "" disables them.
     """
 
@@ -54,6 +55,7 @@ class AgentSettings(msgspec.Struct, frozen=True, kw_only=True):
     labels: Mapping[str, str] = {}
     taints: tuple[str, ...] = ()
     kubelet_port: int = 0
+    kubelet_dir: str = ""
     static_pod_dir: str = ""
     max_pods: int = limits.PODS_PER_NODE
     reserved_cpu_millis: int | None = None

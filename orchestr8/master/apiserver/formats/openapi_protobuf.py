@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.openapi import swagger
-from orchestr8.master.apiserver.formats.protobuf_encoding import delimited, integer, varint
+from orchestr8.util.protobuf_wire import delimited, integer, varint
 
 Encode = Callable[[int, Any], bytes]  # encodes a JSON value as the field with this number
 Fields = Mapping[str, tuple[int, Encode]]

@@ -13,8 +13,7 @@ from __future__ import annotations
 import base64
 import datetime as dt
 import math
-import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from orchestr8.api.encoding import codec
@@ -24,6 +23,15 @@ from orchestr8.master.apiserver.formats import protobuf_schema
 from orchestr8.master.apiserver.formats.json_size import check_json_size
 from orchestr8.master.apiserver.formats.protobuf_schema import ProtobufField
 from orchestr8.master.apiserver.messages import HttpError, too_large
+from orchestr8.util.protobuf_wire import (
+    MalformedMessage,
+    WireValue,
+    as_bytes,
+    as_integer,
+    as_text,
+    read_fields,
+    read_varint,
+)
 
 CONTENT_TYPE = "application/vnd.kubernetes.protobuf"
 
@@ -40,17 +48,6 @@ _ENVELOPE: _Table = {
     **dict.fromkeys((2, 3, 4), _TEXT),
 }
 
-# The value of a field on the wire: a varint, a fixed-width number, or bytes.
-_Raw = int | float | bytes
-
-
-class _Malformed(Exception):
-    """An invalid body. ``path`` holds the names of the enclosing fields, innermost first."""
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.path: list[str] = []
-
 
 def decode(body: bytes) -> dict[str, Any]:
     """Decode a body into the value that the equivalent JSON would have.
@@ -63,14 +60,16 @@ def decode(body: bytes) -> dict[str, Any]:
     envelope, is_large = body[len(MAGIC) :], len(body) > MAX_FIELDS * _MIN_FIELD_BYTES
     try:
         fields_left = _count_fields(envelope, _ENVELOPE, MAX_FIELDS) if is_large else MAX_FIELDS
-        parts = dict(_fields(envelope))
-        type_meta = _message(protobuf_schema.META, "TypeMeta", _bytes(parts.get(1, b"")), 1)
+        parts = dict(read_fields(envelope))
+        type_meta = _message(protobuf_schema.META, "TypeMeta", as_bytes(parts.get(1, b"")), 1)
         kind, api_version = type_meta.get("kind", ""), type_meta.get("apiVersion", "")
         schema_version = protobuf_schema.api_version_of(api_version, kind)
         if schema_version and is_large:
-            _count_fields(_bytes(parts.get(2, b"")), protobuf_schema.message_fields(schema_version, kind), fields_left)
-        value = _message(schema_version, kind, _bytes(parts.get(2, b"")), 1) if schema_version else None
-    except _Malformed as error:
+            _count_fields(
+                as_bytes(parts.get(2, b"")), protobuf_schema.message_fields(schema_version, kind), fields_left
+            )
+        value = _message(schema_version, kind, as_bytes(parts.get(2, b"")), 1) if schema_version else None
+    except MalformedMessage as error:
         location = f" at {'.'.join(reversed(error.path))}" if error.path else ""
         raise BadRequest(f"invalid protobuf body{location}: {error}") from error
     if not isinstance(value, dict):  # an unknown message, or one that only occurs inside objects
@@ -86,11 +85,11 @@ def decode(body: bytes) -> dict[str, Any]:
 
 def _message(schema_version: str, name: str, data: bytes, depth: int) -> Any:
     if depth > JSON_DEPTH:
-        raise _Malformed(f"nested deeper than {JSON_DEPTH} levels")
+        raise MalformedMessage(f"nested deeper than {JSON_DEPTH} levels")
     table = protobuf_schema.message_fields(schema_version, name)
     value: dict[str, Any] = {}
     replacement: Any = None
-    for number, raw in _fields(data):
+    for number, raw in read_fields(data):
         field = table.get(number)
         if field is None:
             if not _is_unset(raw):
@@ -102,7 +101,7 @@ def _message(schema_version: str, name: str, data: bytes, depth: int) -> Any:
                 value.setdefault(field.name, {})[key] = decoded
                 continue
             decoded = _value(field, raw, depth)
-        except _Malformed as error:
+        except MalformedMessage as error:
             if not (field.inline or field.instead):
                 index = f"[{len(value.get(field.name, ()))}]" if field.repeated else ""
                 error.path.append(field.name + index)
@@ -123,82 +122,63 @@ def _message(schema_version: str, name: str, data: bytes, depth: int) -> Any:
     return value
 
 
-def _map_entry(field: ProtobufField, raw: _Raw, depth: int) -> tuple[str, Any]:
-    parts = dict(_fields(_bytes(raw)))
-    return _text(parts.get(1, b"")), _value(field, parts.get(2, b""), depth)
+def _map_entry(field: ProtobufField, raw: WireValue, depth: int) -> tuple[str, Any]:
+    parts = dict(read_fields(as_bytes(raw)))
+    return as_text(parts.get(1, b"")), _value(field, parts.get(2, b""), depth)
 
 
-def _value(field: ProtobufField, raw: _Raw, depth: int) -> Any:
+def _value(field: ProtobufField, raw: WireValue, depth: int) -> Any:
     if field.api_version:
-        return _message(field.api_version, field.type, _bytes(raw), depth + 1)
+        return _message(field.api_version, field.type, as_bytes(raw), depth + 1)
     match field.type:
         case "text":
-            return _text(raw)
+            return as_text(raw)
         case "integer":
-            return _integer(raw)
+            return as_integer(raw)
         case "flag":
-            return bool(_integer(raw))
+            return bool(as_integer(raw))
         case "number":
             if not isinstance(raw, float) or not math.isfinite(raw):
-                raise _Malformed("expected a finite number")
+                raise MalformedMessage("expected a finite number")
             return raw
         case "bytes":
-            return base64.b64encode(_bytes(raw)).decode()
+            return base64.b64encode(as_bytes(raw)).decode()
         case "json":
-            check_json_size(_bytes(raw))
+            check_json_size(as_bytes(raw))
             try:
-                return codec.load_json(_bytes(raw))[0]
+                return codec.load_json(as_bytes(raw))[0]
             except BadRequest as error:
-                raise _Malformed(error.message) from error
-    parts = dict(_fields(_bytes(raw)))
+                raise MalformedMessage(error.message) from error
+    parts = dict(read_fields(as_bytes(raw)))
     match field.type:
         case "Quantity":
-            return _text(parts.get(1, b"")) or "0"
+            return as_text(parts.get(1, b"")) or "0"
         case "IntOrString":
-            return _text(parts.get(3, b"")) if parts.get(1) else _integer(parts.get(2, 0))
+            return as_text(parts.get(3, b"")) if parts.get(1) else as_integer(parts.get(2, 0))
         case "MicroTime":
             return _time(parts, "microseconds")
     return _time(parts, "seconds")
 
 
-def _time(parts: dict[int, _Raw], precision: str) -> str | None:
+def _time(parts: dict[int, WireValue], precision: str) -> str | None:
     """Format a timestamp. An empty message means that it is unset."""
     if not parts:
         return None
     try:
-        seconds, nanoseconds = _integer(parts.get(1, 0)), _integer(parts.get(2, 0))
+        seconds, nanoseconds = as_integer(parts.get(1, 0)), as_integer(parts.get(2, 0))
         moment = _EPOCH + dt.timedelta(seconds=seconds, microseconds=nanoseconds // 1000)
     except OverflowError as error:
-        raise _Malformed("the time is out of range") from error
+        raise MalformedMessage("the time is out of range") from error
     return moment.isoformat(timespec=precision).replace("+00:00", "Z")
 
 
-def _bytes(raw: _Raw) -> bytes:
-    if not isinstance(raw, bytes):
-        raise _Malformed("expected bytes, got a number")
-    return raw
-
-
-def _text(raw: _Raw) -> str:
-    try:
-        return _bytes(raw).decode()
-    except UnicodeDecodeError as error:
-        raise _Malformed("the text is not valid UTF-8") from error
-
-
-def _integer(raw: _Raw) -> int:
-    if not isinstance(raw, int):
-        raise _Malformed("expected an integer")
-    return raw - (1 << 64) if raw >= 1 << 63 else raw
-
-
-def _is_unset(raw: _Raw, levels: int = 8) -> bool:
+def _is_unset(raw: WireValue, levels: int = 8) -> bool:
     """Return whether this is what an encoder sends for an unset field: zero, or a message of only zeros."""
     if not isinstance(raw, bytes):
         return not raw
     try:
-        return levels > 0 and all(_is_unset(inner, levels - 1) for _, inner in _fields(raw))
-    except _Malformed:
+        return levels > 0 and all(_is_unset(inner, levels - 1) for _, inner in read_fields(raw))
+    except MalformedMessage:
         return False
 
 
@@ -223,7 +203,7 @@ def _count_fields(data: bytes, table: _Table, fields_left: int) -> int:
                 tag = data[position]
                 position += 1
                 if tag > 0x7F:
-                    tag, position = _varint(data, position - 1)
+                    tag, position = read_varint(data, position - 1)
                 wire_type = tag & 7
                 if wire_type == 1 or wire_type == 5:
                     position += 8 if wire_type == 1 else 4
@@ -231,7 +211,7 @@ def _count_fields(data: bytes, table: _Table, fields_left: int) -> int:
                 value = data[position]
                 position += 1
                 if value > 0x7F:
-                    value, position = _varint(data, position - 1)
+                    value, position = read_varint(data, position - 1)
                 if wire_type == 0:
                     continue
                 if wire_type != 2 or position + value > end:
@@ -244,7 +224,7 @@ def _count_fields(data: bytes, table: _Table, fields_left: int) -> int:
                     if (entry := memo[tag]) is not None:
                         pending.append((position, position + value, entry[0], entry[1]))
                     position += value
-        except (IndexError, _Malformed):
+        except (IndexError, MalformedMessage):
             continue
     return fields_left
 
@@ -258,40 +238,3 @@ def _nested_table(field: ProtobufField | None) -> _Table | None:
     if field.api_version:
         return protobuf_schema.message_fields(field.api_version, field.type)
     return None if field.type in _FLAT_TYPES else dict.fromkeys((1, 2, 3), _TEXT)
-
-
-def _fields(data: bytes) -> Iterator[tuple[int, _Raw]]:
-    position = 0
-    while position < len(data):
-        tag, position = _varint(data, position)
-        match tag & 7:
-            case 0:
-                value, position = _varint(data, position)
-                yield tag >> 3, value
-                continue
-            case 1:
-                length = 8
-            case 2:
-                length, position = _varint(data, position)
-            case 5:
-                length = 4
-            case _:
-                raise _Malformed("unknown wire type")
-        if length > len(data) - position:
-            raise _Malformed("the data ends in the middle of a field")
-        payload = data[position : position + length]
-        position += length
-        yield tag >> 3, payload if tag & 7 == 2 else struct.unpack("<d" if length == 8 else "<f", payload)[0]
-
-
-def _varint(data: bytes, position: int) -> tuple[int, int]:
-    value = 0
-    for shift in range(0, 70, 7):
-        if position >= len(data):
-            raise _Malformed("the data ends in the middle of a number")
-        byte = data[position]
-        position += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value & (1 << 64) - 1, position
-    raise _Malformed("a number is too long")

@@ -16,6 +16,7 @@ import msgspec
 from orchestr8.master.apiserver.formats import protobuf_schema
 from orchestr8.master.apiserver.formats.protobuf import MAGIC
 from orchestr8.master.apiserver.formats.protobuf_schema import ProtobufField
+from orchestr8.util.protobuf_wire import delimited, integer
 
 
 def envelope(api_version: str, kind: str, fields: bytes) -> bytes:
@@ -59,20 +60,3 @@ def _field(number: int, field: ProtobufField, value: Any) -> bytes:
         case "Time":
             return delimited(number, integer(1, int(msgspec.convert(value, dt.datetime).timestamp())))
     return delimited(number, message(field.type, value))
-
-
-def integer(number: int, value: int) -> bytes:
-    return varint(number << 3) + varint(value & (1 << 64) - 1)
-
-
-def delimited(number: int, payload: bytes) -> bytes:
-    return varint(number << 3 | 2) + varint(len(payload)) + payload
-
-
-def varint(value: int) -> bytes:
-    encoded = bytearray()
-    while value >= 0x80:
-        encoded.append(value & 0x7F | 0x80)
-        value >>= 7
-    encoded.append(value)
-    return bytes(encoded)

@@ -403,6 +403,8 @@ def _local_provisioning_problem(claim: PersistentVolumeClaim) -> str:
     """Return why a new local volume cannot satisfy the claim, or ""."""
     if claim.spec.selector is not None:
         return "a claim with a selector can only bind to an existing volume"
+    if claim.spec.volume_mode == "Block":
+        return "spec.volumeMode: Block needs the storage class of a CSI driver"
     return next((f"{cause.field}: {cause.message}" for cause in find_unsupported(claim)[1]), "")
 
 

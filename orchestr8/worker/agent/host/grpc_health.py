@@ -1,7 +1,8 @@
 """A minimal HTTP/2 client for the one gRPC call that probes need, grpc.health.v1.Health/Check.
 
 Only ``check`` does I/O. The whole request is known in advance, and the response message contains the whole result, so
-response headers are skipped and no HPACK decoder is needed.
+response headers are skipped and no HPACK decoder is needed. Unlike the client in worker/grpc/, this one does not
+load h2 or set up its state machines for every probe.
 
 Sources: RFC 9113 (HTTP/2) sections 3.4, 4.1, 6; RFC 7541 (HPACK) section 6 and its static table; gRPC over HTTP/2; the
 gRPC health checking protocol.
@@ -13,6 +14,8 @@ import struct
 
 import msgspec
 import trio
+
+from orchestr8.util.protobuf_wire import delimited, varint
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _PATH = b"/grpc.health.v1.Health/Check"
@@ -56,7 +59,7 @@ async def check(stream: trio.abc.Stream, authority: str, service: str) -> str:
 def request(authority: str, service: str) -> bytes:
     """Return the connection preface and the request for ``service``, or for the whole server if it is empty."""
     name = service.encode()
-    message = b"\x0a" + _varint(len(name)) + name if name else b""
+    message = delimited(1, name) if name else b""
     headers = (
         b"\x83\x86"  # :method POST, :scheme http
         + b"\x04"
@@ -138,13 +141,4 @@ def _hpack_string(value: bytes) -> bytes:
     """Encode an HPACK string literal of any length without Huffman coding."""
     if len(value) < 127:
         return bytes((len(value),)) + value
-    return b"\x7f" + _varint(len(value) - 127) + value
-
-
-def _varint(number: int) -> bytes:
-    """Encode a varint (seven bits per byte, least significant first), as used by HPACK and protobuf."""
-    encoded = bytearray()
-    while number >= 0x80:
-        encoded.append(number & 0x7F | 0x80)
-        number >>= 7
-    return bytes((*encoded, number))
+    return b"\x7f" + varint(len(value) - 127) + value

@@ -22,6 +22,7 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.outbox import Outbox
+from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods import sync
 from orchestr8.worker.agent.pods.pod_task import PodTask
 
@@ -45,9 +46,16 @@ def shutdown_classes(pods: Iterable[Pod], settings: NodeSettings) -> list[Shutdo
     members: list[list[str]] = [[] for _ in periods]
     for pod in pods:
         fitting = [index for index, (minimum, _) in enumerate(periods) if (pod.spec.priority or 0) >= minimum]
-        members[max(fitting, default=0)].append(pod.metadata.uid)
+        members[-1 if _mounts_for_others(pod) else max(fitting, default=0)].append(pod.metadata.uid)
     pairs = zip(periods, members, strict=True)
     return [ShutdownClass(seconds, tuple(sorted(uids))) for (_, seconds), uids in pairs if uids]
+
+
+def _mounts_for_others(pod: Pod) -> bool:
+    """Return whether the pod looks like a storage driver, which must outlive other pods to unmount their volumes."""
+    return any(
+        mount.mount_propagation == "Bidirectional" for each in pod.spec.containers for mount in each.volume_mounts
+    )
 
 
 def total_seconds(settings: NodeSettings) -> float:
@@ -95,6 +103,7 @@ class Shutdown:
         outbox: Outbox,
         assignments: Callable[[], Assignments],
         tasks: Mapping[str, PodTask],
+        plugins: PluginManager,
         hold: Callable[[], None],
         announce: Callable[[], Awaitable[None]],
         leave: Callable[[], Awaitable[None]],
@@ -104,6 +113,7 @@ class Shutdown:
         self._outbox = outbox
         self._assignments = assignments
         self._tasks = tasks
+        self._plugins = plugins
         self._hold = hold
         self._announce = announce
 
@@ -140,6 +150,8 @@ class Shutdown:
         with trio.move_on_after(group.seconds + _KILL_SECONDS):
             while any(task.observed.running() for task in tasks):  # noqa: ASYNC110
                 await trio.sleep(_POLL_SECONDS)
+            for uid in group.uids:
+                await self._plugins.wait_released(uid)
 
     async def _save_running_containers(self) -> None:
         """Save the IDs of the running containers: one that exits with 0 on shutdown has not completed its work."""

@@ -32,6 +32,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import BUILD_FEATURE
 from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.storage.csi_volume import CSI_FEATURE
 from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.api.well_known import ARCHITECTURE_LABEL, DOCKER_FEATURE, HOSTNAME_LABEL, OS_LABEL
 from orchestr8.errors import ConfigError
@@ -43,6 +44,7 @@ from orchestr8.worker.agent.host.base import HostFacts
 from orchestr8.worker.agent.node.capacity import allocatable, capacity
 from orchestr8.worker.agent.node.network import NO_NETWORK_REPORT, ConditionRow, NodeNetworkReport
 from orchestr8.worker.agent.node.runtime_health import RuntimeHealth, RuntimeProblem
+from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods.devices import DeviceManager
 from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable
 from orchestr8.worker.runtime.image_store import Image
@@ -63,6 +65,7 @@ class NodeStatusManager:
         self,
         context: AgentContext,
         devices: DeviceManager,
+        plugins: PluginManager,
         health: RuntimeHealth,
         node_ips: Callable[[], tuple[str, ...]],
         pressures: Callable[[], frozenset[str]],
@@ -72,6 +75,7 @@ class NodeStatusManager:
     ) -> None:
         self._context = context
         self._devices = devices
+        self._plugins = plugins
         self._health = health
         self._node_ips = node_ips
         self._pressures = pressures
@@ -154,6 +158,7 @@ class NodeStatusManager:
             stopping=self._stopping,
             has_haproxy=has_haproxy,
             volume_features=volume_features,
+            volumes_in_use=self._plugins.volumes_in_use(),
             before=self._status,
             now=context.clock.now(),
         )
@@ -193,6 +198,7 @@ def node_status(
     stopping: bool = False,
     has_haproxy: bool = False,
     volume_features: tuple[str, ...] = (),
+    volumes_in_use: tuple[str, ...] = (),
     before: NodeStatus,
     now: dt.datetime,
 ) -> NodeStatus:
@@ -221,9 +227,11 @@ def node_status(
             BUILD_FEATURE,
             API_ADDRESS_FEATURE,
             *([HAPROXY_FEATURE] if has_haproxy else []),
+            *([CSI_FEATURE] if settings.kubelet_dir else []),
             *volume_features,
         ),
         devices=dict(devices),
+        volumes_in_use=volumes_in_use,  # only for released masters, which would otherwise clear the stored list
         newest_images=newest,
         overlay=network.overlay,
         node_info=NodeSystemInfo(

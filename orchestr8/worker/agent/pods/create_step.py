@@ -84,19 +84,20 @@ class CreateStep:
                 *await container_steps.message_mount(self._context.host, pod, container, step.attempt),
             ]
             mounts, host_devices = docker_compatibility.split_devices(pod, container, mounts)
+            block_mounts, block_devices = self._node.volumes.block_devices(pod, container, paths)
             image = await self._node.images.find(container.image or "")
             devices, device_labels = self._take_devices(pod, container, observed)
             settings = self._context.assignments().settings().spec
             spec = container_spec(
                 pod,
                 container,
-                devices=(*devices, *host_devices),
+                devices=(*devices, *host_devices, *block_devices),
                 labels={LABEL_IMAGE: container.image or "", **device_labels},
                 process_namespace=_target_container_id(container, observed),
                 attempt=step.attempt,
                 image=complete(container.image or ""),
                 environment=variables,
-                mounts=mounts,
+                mounts=[*mounts, *block_mounts],
                 image_user=image.user if image is not None else "",
                 node_security=NodeSecurity(
                     seccomp_dir=self._context.settings.seccomp_dir,

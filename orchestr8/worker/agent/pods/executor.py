@@ -18,7 +18,7 @@ from orchestr8.errors import LimitExceeded, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.environment import ConfigMissing
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumePending
 from orchestr8.worker.agent.outbox import RecordPodEvent, pod_event_recorder
 from orchestr8.worker.agent.pods import backoff, decision
 from orchestr8.worker.agent.pods.addresses import from_label, to_label
@@ -37,7 +37,7 @@ from orchestr8.worker.agent.pods.sandbox_spec import (
     kernel_parameters,
     resolv_conf,
 )
-from orchestr8.worker.agent.volumes.plan import VolumePending, VolumeSourceMissing
+from orchestr8.worker.agent.volumes.plan import VolumeSourceMissing
 from orchestr8.worker.dns import base as dns
 from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.runtime.base import (
@@ -233,6 +233,7 @@ class PodSteps:
             await self._context.runtime.remove_sandbox(observed.sandbox.id)
         await self._context.host.remove_pod(self._uid)
         self._node.addresses.release(self._uid)
+        self._node.plugins.release(self._uid)
         self._node.volumes.forget(self._uid)
         self._node.devices.release(self._uid)
 

@@ -233,7 +233,7 @@ class PodManager:
 
     async def _remove_leftover_files(self) -> None:
         """Remove leftover files and mounts of pods that are gone from the runtime. Runs once per agent start."""
-        for uid in sorted(await self._context.host.pods_with_files()):
+        for uid in sorted(await self._context.host.pods_with_files() | self._node.plugins.pod_uids()):
             if (
                 uid in self._context.assignments().pods()
                 or uid in self.tasks
@@ -241,6 +241,7 @@ class PodManager:
                 or uid in self._leaving
             ):
                 continue
+            self._node.plugins.release(uid)
             try:
                 await self._context.host.remove_pod(uid)
                 get_logger().info("removed the leftover files of a pod", uid=uid)
@@ -261,6 +262,7 @@ class PodManager:
                 )
                 await trio.sleep(_RETRY_SECONDS)
         self._node.addresses.release(sandbox.pod_uid)
+        self._node.plugins.release(sandbox.pod_uid)
         self._node.devices.release(sandbox.pod_uid)
         self._leaving.discard(sandbox.pod_uid)
         self._admit()

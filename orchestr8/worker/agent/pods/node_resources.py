@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from orchestr8.worker.agent.deleted_logs import DeletedLogs
 from orchestr8.worker.agent.images.manager import ImageManager
+from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.agent.pods.devices import DeviceManager
 from orchestr8.worker.agent.pods.step_queue import StepQueue
@@ -24,6 +25,7 @@ class NodeResources:
 
     images: ImageManager
     volumes: PodVolumes
+    plugins: PluginManager
     devices: DeviceManager
     deleted_logs: DeletedLogs
     network: PodNetwork

@@ -222,6 +222,7 @@ class PodTask:
                     await self._woken.wait()
             nursery.cancel_scope.cancel()
         if self.pod.metadata.deletion_timestamp is not None:
+            await self._node.plugins.wait_released(self.name.uid)
             self._context.outbox.finished(self.name)
         else:
             self._context.outbox.forget(self.name)
@@ -247,6 +248,9 @@ class PodTask:
             nursery.start_soon(self._inspect_container, self._containers_to_inspect.pop())
         self._sync_probes(nursery)
         self._publish(now)
+        will_not_run = self._status.has_finished or self._observed.halting is not None
+        if will_not_run and not self._busy and not self._observed.running():
+            self._node.plugins.release(self.name.uid)
         wake_at = math.inf if decided.wake_at is None else decided.wake_at
         if serves_until > now:
             wake_at = min(wake_at, serves_until, now + termination.POLL_SECONDS)
@@ -289,8 +293,8 @@ class PodTask:
                 return await self._executor.execute(step, pod, observed)
         if isinstance(step, decision.StopContainer) and self.is_terminating:
             self._context.runtime.expect_removal(step.container_id)
+        self.has_stopped = self.has_stopped or isinstance(step, decision.RemovePod)
         if isinstance(step, decision.RemovePod) and observed.sandbox is not None:
-            self.has_stopped = True
             self._node.devices.release(self.name.uid)
             self._on_stopped()
             async with self._node.steps.removal_slot():

@@ -121,7 +121,9 @@ def _container_step(pod: Pod, container: Container, observed: ObservedPod, now: 
     if _is_backing_off(observed.problems.get(container.name), now):
         return None
     if state is not None and state.phase is ContainerPhase.CREATED:
-        return StartContainer(container=container.name, container_id=state.id) if _has_network(observed) else None
+        # After a reboot, a container that was already created must not start on its volumes' empty mount points.
+        can_start = _has_network(observed) and (observed.files_ready or observed.paths)
+        return StartContainer(container=container.name, container_id=state.id) if can_start else None
     if state is not None and not _should_recreate(pod, container, observed, state, now):
         return None
     for step in _image_step(pod, container, observed, now):

@@ -1,8 +1,8 @@
 """Decides what each of a pod's volumes needs on the host. Pure.
 
-A volume is a host directory: an empty one for the pod, an existing path, generated files, an NFS share, or the
-directory of the PersistentVolume that the pod's claim is bound to. Generated files are kept in memory, except in a
-plain ConfigMap volume. Source: Kubernetes, "Volumes", "Persistent Volumes", "Ephemeral Volumes".
+A volume is a host directory: an empty one for the pod, an existing path, generated files, an NFS share, a CSI mount,
+or the directory of the PersistentVolume that the pod's claim is bound to. Generated files are kept in memory, except in
+a plain ConfigMap volume. Source: Kubernetes, "Volumes", "Persistent Volumes", "Ephemeral Volumes".
 """
 
 from __future__ import annotations
@@ -21,19 +21,14 @@ from orchestr8.api.pods.pod import HostPathVolumeSource, NFSVolumeSource, Pod, V
 from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for, uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.csi_volume import csi_source
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.agent.environment import ConfigMissing, Lookup
 from orchestr8.worker.agent.host.base import VolumeFile
-from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, NfsShare, VolumeFailed
+from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, NfsShare, VolumeFailed, VolumePending
+from orchestr8.worker.agent.plugins.csi.mounts import CsiMount, inline_mount
 from orchestr8.worker.agent.volumes.content import FileContext, generated_files, is_generated
-
-
-class VolumePending(Orchestr8Error):
-    """Raised when a volume is not available to this node yet, but is expected to become so."""
-
-    code = "VolumePending"
 
 
 class VolumeSourceMissing(ConfigMissing):
@@ -106,7 +101,8 @@ class LocalVolumeDirectory(msgspec.Struct, frozen=True, kw_only=True):
     read_only: bool
 
 
-VolumeNeed = EmptyDir | HostPath | GeneratedFiles | NfsMount | ProvisionedDirectory | LocalVolumeDirectory
+HostNeed = EmptyDir | HostPath | GeneratedFiles | NfsMount | ProvisionedDirectory | LocalVolumeDirectory
+VolumeNeed = HostNeed | CsiMount
 
 
 def plan(
@@ -126,13 +122,25 @@ def plan(
     context = FileContext(
         pod=pod, lookup=assignments, allocatable=allocatable, tokens=tokens, trust_bundles=assignments.trust_bundles
     )
-    return [
+    needs = [
         _plan_claim(pod, named[volume.name], assignments, prepared)
         if volume.name in named
         else _plan_inline_volume(volume, context, prefixes)
         for volume in pod.spec.volumes
         if volume.image is None
     ]
+    _check_volume_modes(pod, {need.name for need in needs if isinstance(need, CsiMount) and need.is_block})
+    return needs
+
+
+def _check_volume_modes(pod: Pod, block_volumes: Collection[str]) -> None:
+    for container in pod.spec.init_and_main_containers:
+        for mount in container.volume_mounts:
+            if mount.name in block_volumes:
+                raise VolumeFailed(f"volume {mount.name!r} has volumeMode Block: list it in volumeDevices")
+        for device in container.volume_devices:
+            if device.name not in block_volumes:
+                raise VolumeFailed(f"volume {device.name!r} does not have volumeMode Block: list it in volumeMounts")
 
 
 def created_volumes(pod: Pod, assignments: VolumeLookup) -> set[str]:
@@ -144,7 +152,7 @@ def created_volumes(pod: Pod, assignments: VolumeLookup) -> set[str]:
 
     def is_created(volume: Volume) -> bool:
         if volume.name not in claimed:
-            return volume.host_path is None and volume.nfs is None and volume.image is None
+            return volume.host_path is None and volume.nfs is None and volume.image is None and volume.csi is None
         claim = claimed[volume.name]
         bound = assignments.volume(claim.spec.volume_name or "") if claim is not None else None
         return bound is not None and bound.spec.local is not None and storage.is_locally_provisioned(bound)
@@ -168,6 +176,10 @@ def _plan_inline_volume(volume: Volume, context: FileContext, prefixes: tuple[st
         return _host_path(volume.name, volume.host_path, context.pod, prefixes)
     if volume.nfs is not None:
         return NfsMount(name=volume.name, share=_share(volume.nfs, ()))
+    if volume.csi is not None:
+        if (source := csi_source(volume.csi)) is None:
+            raise VolumeFailed(f"volume {volume.name!r} needs a valid csi.driver, and only strings in volumeAttributes")
+        return inline_mount(context.pod, volume.name, source)
     if is_generated(volume):
         try:
             files = generated_files(volume, context)
@@ -233,15 +245,16 @@ def _plan_claim(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Co
         raise VolumeFailed(
             f'volume uses the ReadWriteOncePod access mode and is already in use by another pod: "{other}"'
         )
+    if (source := csi_source(volume.spec.csi)) is not None:
+        read_only = use.read_only or source.read_only or volume.spec.access_modes == ("ReadOnlyMany",)
+        return CsiMount(name=use.volume, pod=pod, source=source, volume=volume, read_only=read_only)
     return _plan_persistent_volume(use, volume)
 
 
 def _plan_persistent_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNeed:
     spec = volume.spec
     if spec.volume_mode == "Block":
-        raise VolumeFailed(
-            f'persistentvolume "{volume.metadata.name}" has volumeMode Block, but only Filesystem is supported'
-        )
+        raise VolumeFailed(f'persistentvolume "{volume.metadata.name}" has volumeMode Block, which needs a CSI driver')
     if spec.nfs is not None:
         share = _share(spec.nfs, spec.mount_options)
         return NfsMount(

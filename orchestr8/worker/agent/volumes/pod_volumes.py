@@ -21,6 +21,8 @@ from orchestr8.worker.agent.environment import expand
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import DEVICE, FsGroupOwnership, VolumeFailed
 from orchestr8.worker.agent.outbox import Outbox, VolumeReport
+from orchestr8.worker.agent.plugins.csi.mounts import CsiMount
+from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.volumes import plan
 from orchestr8.worker.agent.volumes.content import checked_relative_path, fs_group, is_generated
 from orchestr8.worker.runtime.base import Mount, Runtime, Sandbox
@@ -90,7 +92,7 @@ def device_mounts(pod: Pod, container: Container) -> list[tuple[VolumeMount, str
     ]
 
 
-def _as_device(pod: Pod, need: plan.VolumeNeed) -> plan.VolumeNeed:
+def _as_device(pod: Pod, need: plan.HostNeed) -> plan.HostNeed:
     """Keep a missing device from being created as a directory, which would block the device when it is plugged in."""
     if not isinstance(need, plan.HostPath) or need.kind:
         return need
@@ -161,6 +163,7 @@ class PodVolumes:
         assignments: Callable[[], Assignments],
         allocatable: Callable[[], Mapping[str, str]],
         tokens: Credentials,
+        plugins: PluginManager,
     ) -> None:
         self._host = host
         self._runtime = runtime
@@ -168,6 +171,8 @@ class PodVolumes:
         self._assignments = assignments
         self._allocatable = allocatable
         self._tokens = tokens
+        self._plugins = plugins
+        self._csi_mounts: dict[str, list[CsiMount]] = {}  # by pod uid
         self._prepared: set[str] = set()  # uids of the pods whose claims are in use
 
     async def prepare(self, pod: Pod) -> dict[str, str]:
@@ -176,11 +181,39 @@ class PodVolumes:
         needs = plan.plan(pod, self._assignments(), self._allocatable(), self._prepared, tokens)
         if claims_of(pod):  # No await since planning, so only one of two pods can win an exclusive claim.
             self._prepared.add(pod.metadata.uid)
-        return {need.name: await self._set_up_volume(pod, _as_device(pod, need)) for need in needs}
+        paths = {}
+        for need in needs:
+            if isinstance(need, plan.HostPath):
+                await self._plugins.start_for_host_path(need.path)
+            if not isinstance(need, CsiMount):
+                paths[need.name] = await self._set_up_volume(pod, _as_device(pod, need))
+        # These come last, so that a running pod's tokens are renewed while a driver is down.
+        if mounts := [need for need in needs if isinstance(need, CsiMount)]:
+            self._csi_mounts[pod.metadata.uid] = mounts
+            paths |= (await self._plugins.start()).csi.publish(mounts)
+        return paths
+
+    def block_devices(self, pod: Pod, container: Container, paths: Mapping[str, str]) -> tuple[list[Mount], list[str]]:
+        """Return the container's raw block volumes, as mounts or as devices. Raises VolumeFailed.
+
+        Podman 4 ignores the devices of a privileged container, but such a container may open a mounted device file.
+        """
+        blocks = {each.name: each for each in self._csi_mounts.get(pod.metadata.uid, ()) if each.is_block}
+        mounts = []
+        for device in container.volume_devices:
+            if device.name not in blocks or ":" in device.device_path:
+                raise VolumeFailed(f"volumeDevices: {device.name!r} needs volumeMode Block, and a path without a colon")
+            mounts.append(
+                Mount(source=paths[device.name], target=device.device_path, read_only=blocks[device.name].read_only)
+            )
+        if container.security_context is not None and container.security_context.privileged:
+            return mounts, []
+        return [], [f"{each.source}:{each.target}:{'r' if each.read_only else 'rw'}" for each in mounts]
 
     def forget(self, pod_uid: str) -> None:
         """Release the claims and tokens of a pod that is gone."""
         self._prepared.discard(pod_uid)
+        self._csi_mounts.pop(pod_uid, None)
         self._tokens.forget(pod_uid)
 
     async def image_paths(self, pod: Pod, container: Container, sandbox: Sandbox) -> dict[str, str]:
@@ -211,6 +244,7 @@ class PodVolumes:
         """Prepare and return the container's mounts. Raises VolumeFailed."""
         result, volumes, uid = [], self._host.volumes, pod.metadata.uid
         created_here = plan.created_volumes(pod, self._assignments())
+        read_only = {each.name for each in self._csi_mounts.get(uid, ()) if each.read_only}  # a driver may ignore it
         for index, resolved in enumerate(resolve_mounts(pod, container, paths, environment)):
             source = resolved.directory
             if resolved.sub_path:
@@ -224,7 +258,7 @@ class PodVolumes:
                 Mount(
                     source=source,
                     target=resolved.target,
-                    read_only=resolved.read_only,
+                    read_only=resolved.read_only or container.volume_mounts[index].name in read_only,
                     propagation=resolved.propagation,
                     idmapped=pod.spec.host_users is False and not resolved.of_image,
                     # Labels cannot be written through the read-only copy of a recursive mount.
@@ -233,7 +267,7 @@ class PodVolumes:
             )
         return result
 
-    async def _set_up_volume(self, pod: Pod, need: plan.VolumeNeed) -> str:
+    async def _set_up_volume(self, pod: Pod, need: plan.HostNeed) -> str:
         host, uid = self._host, pod.metadata.uid
         match need:
             case plan.HostPath(prefix=prefix) if prefix:

@@ -24,7 +24,7 @@ from orchestr8.rpc.connection import RpcConnection
 from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.host.base import Host
-from orchestr8.worker.agent.volumes.plan import VolumePending
+from orchestr8.worker.agent.host.volumes.base import VolumePending
 
 RENEWED_AFTER = 0.8  # fraction of a token's lifetime after which it is renewed
 _CALL_SECONDS = 5.0

@@ -35,6 +35,12 @@ class VolumeFailed(Orchestr8Error):
     code = "VolumeFailed"
 
 
+class VolumePending(Orchestr8Error):
+    """Raised when a volume is not available to this node yet, but is expected to become so."""
+
+    code = "VolumePending"
+
+
 @contextlib.contextmanager
 def volume_failures() -> Iterator[None]:
     """Convert OS errors, and Python's own errors for invalid names, numbers and nesting depth, to VolumeFailed."""

@@ -15,13 +15,14 @@ import ctypes
 import errno
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 _OPEN_TREE, _MOVE_MOUNT, _OPENAT2, _MOUNT_SETATTR = 428, 429, 437, 442
 _RESOLVE_NO_MAGICLINKS, _RESOLVE_BENEATH, _RESOLVE_IN_ROOT = 0x02, 0x08, 0x10
 _AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_FROM_DESCRIPTOR = 1, 4
-_MS_BIND, _MS_REC, _MS_SLAVE = 0x1000, 0x4000, 1 << 19
+_MS_BIND, _MS_REC, _MS_SLAVE, _MS_SHARED = 0x1000, 0x4000, 1 << 19, 1 << 20
 _MNT_DETACH = 2
 _ATTR_RDONLY = 1
 _RENAME_EXCHANGE = 2
@@ -95,22 +96,38 @@ def copy_tree(source: str, target: str, *, read_only: bool = False) -> None:
     _checked(_libc.mount(None, target.encode(), None, ctypes.c_ulong(_MS_SLAVE | _MS_REC), None), target)
 
 
+def make_shared(directory: Path) -> None:
+    """Let mounts under a directory propagate between the host and containers. Raises OSError."""
+    path = os.fsencode(directory)
+    covering = [each for each in _mount_table() if (path + b"/").startswith(each[0].rstrip(b"/") + b"/")]
+    point, options = max(reversed(covering), key=lambda each: len(each[0]), default=(b"", b""))
+    if b" shared:" in options.partition(b" - ")[0]:  # the default under systemd
+        return
+    if point != path:
+        _checked(_libc.mount(path, path, None, ctypes.c_ulong(_MS_BIND | _MS_REC), None), str(directory))
+    _checked(_libc.mount(None, path, None, ctypes.c_ulong(_MS_SHARED | _MS_REC), None), str(directory))
+
+
 def detach(target: str) -> None:
     """Lazily unmount ``target``: processes that already use it keep their access. Raises OSError."""
     _checked(_libc.umount2(os.fsencode(target), _MNT_DETACH), target)
 
 
 def mounted_below(directory: Path) -> list[str]:
-    """Return the mount points at or under a directory, in the order they were mounted.
+    """Return the mount points at or under a directory, in the order they were mounted."""
+    prefix = os.fsencode(directory) + b"/"
+    return [os.fsdecode(point) for point, _ in _mount_table() if (point + b"/").startswith(prefix)]
 
-    The mount table includes directory names chosen by containers, which may contain any bytes except field and line
+
+def _mount_table() -> Iterator[tuple[bytes, bytes]]:
+    """Yield each mount point with the rest of its line.
+
+    The table includes directory names chosen by containers, which may contain any bytes except field and line
     separators.
     """
-    lines = Path("/proc/self/mountinfo").read_bytes().split(b"\n")
-    raw = (line.split(b" ", 5)[4] for line in lines if line)
-    targets = (_ESCAPED.sub(lambda match: bytes((int(match[1], 8),)), each) if b"\\" in each else each for each in raw)
-    prefix = os.fsencode(directory) + b"/"
-    return [os.fsdecode(target) for target in targets if (target + b"/").startswith(prefix)]
+    for line in filter(None, Path("/proc/self/mountinfo").read_bytes().split(b"\n")):
+        point, rest = line.split(b" ", 5)[4:]
+        yield _ESCAPED.sub(lambda match: bytes((int(match[1], 8),)), point) if b"\\" in point else point, rest
 
 
 def sync(directory: int) -> None:

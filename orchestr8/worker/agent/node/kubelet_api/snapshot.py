@@ -13,12 +13,13 @@ import trio
 
 from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.pods.volume_claims import claims_of
+from orchestr8.api.pods.volume_claims import ClaimUse, claims_of
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host import accounting
 from orchestr8.worker.agent.host.accounting import GroupCounts, Interface, OwnProcess
 from orchestr8.worker.agent.host.base import FileSystem, HostMeasurement
 from orchestr8.worker.agent.host.measure import file_system
+from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import ContainerPhase, ContainerStats, ContainerStorage, RuntimeContainer
 
@@ -81,10 +82,15 @@ class SnapshotTaker:
     """
 
     def __init__(
-        self, context: AgentContext, tasks: Mapping[str, PodTask], usage: Callable[[], Mapping[str, Any] | None]
+        self,
+        context: AgentContext,
+        tasks: Mapping[str, PodTask],
+        plugins: PluginManager,
+        usage: Callable[[], Mapping[str, Any] | None],
     ) -> None:
         self._context = context
         self._tasks = tasks
+        self._plugins = plugins
         self._usage = usage
         self._image_dir = ""
         self._volume_thread = trio.CapacityLimiter(1)
@@ -138,14 +144,25 @@ class SnapshotTaker:
             if (path := task.observed.paths.get(use.volume))
         ]
         found: dict[str, list[ClaimSnapshot]] = {}
+
+        async def measure(uid: str, use: ClaimUse, path: str) -> None:
+            if (measured := await self._measure_volume(path)) is not None:
+                found.setdefault(uid, []).append(ClaimSnapshot(use.volume, use.claim, measured))
+
         with trio.move_on_after(_VOLUME_SECONDS):
-            for uid, use, path in mounted:
-                with suppress(OSError):
-                    measured = await trio.to_thread.run_sync(
-                        file_system, Path(path), abandon_on_cancel=True, limiter=self._volume_thread
-                    )
-                    found.setdefault(uid, []).append(ClaimSnapshot(use.volume, use.claim, measured))
-        return found
+            async with trio.open_nursery() as nursery:
+                for each in mounted:
+                    nursery.start_soon(measure, *each)
+        return {uid: sorted(claims, key=lambda each: each.volume) for uid, claims in found.items()}
+
+    async def _measure_volume(self, path: str) -> FileSystem | None:
+        if self._plugins.running is not None and path.startswith(f"{self._context.settings.kubelet_dir}/"):
+            return await self._plugins.running.csi.measure(path)
+        with suppress(OSError):
+            return await trio.to_thread.run_sync(
+                file_system, Path(path), abandon_on_cancel=True, limiter=self._volume_thread
+            )
+        return None
 
     async def storage(self, node: NodeSnapshot) -> StorageSnapshot:
         """Return the pods' disk usage, cached for up to a minute."""

@@ -79,11 +79,11 @@ def without_revisions(value):
 
 def read_protobuf(body: bytes) -> dict:
     """Decode an object or list whose message type the request decoder does not support."""
-    envelope = dict(protobuf._fields(body.removeprefix(protobuf.MAGIC)))
+    envelope = dict(protobuf.read_fields(body.removeprefix(protobuf.MAGIC)))
     type_meta = protobuf._message("meta.k8s.io/v1", "TypeMeta", envelope[1], 1)
     if not type_meta["kind"].endswith("List"):
         return type_meta | protobuf._message("meta.k8s.io/v1", type_meta["kind"], envelope[2], 1)
-    fields = list(protobuf._fields(envelope[2]))
+    fields = list(protobuf.read_fields(envelope[2]))
     return type_meta | {
         "metadata": protobuf._message("meta.k8s.io/v1", "ListMeta", fields[0][1], 1),
         "items": [protobuf._message("meta.k8s.io/v1", "PartialObjectMetadata", raw, 1) for _, raw in fields[1:]],
@@ -96,8 +96,8 @@ def read_events(media_type: str, body: bytes) -> list[dict]:
     events = []
     while body:
         end = 4 + int.from_bytes(body[:4], "big")
-        event, body = dict(protobuf._fields(body[4:end])), body[end:]
-        events.append({"type": event[1].decode(), "object": read_protobuf(dict(protobuf._fields(event[2]))[1])})
+        event, body = dict(protobuf.read_fields(body[4:end])), body[end:]
+        events.append({"type": event[1].decode(), "object": read_protobuf(dict(protobuf.read_fields(event[2]))[1])})
     return events
 
 

@@ -1,0 +1,85 @@
+"""A typed view of the ``csi`` source of a PersistentVolume or a pod's volume. Pure.
+
+The object classes keep the source as a dict, because released clients read it that way, and released masters stored it
+without validation. Source: the Kubernetes API reference, "CSIPersistentVolumeSource" and "CSIVolumeSource".
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.validation.common import check_text, driver_name
+from orchestr8.api.validation.field_errors import FieldErrors
+
+CSI_FEATURE = "CSIVolumes"  # in a node's declaredFeatures: the worker calls CSI drivers
+
+
+class CsiSecretReference(msgspec.Struct, frozen=True):
+    name: str = ""
+    namespace: str = ""
+
+
+class CsiSource(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The fields that nodes use. An inline volume has no handle, and only a publish Secret in its pod's namespace."""
+
+    driver: str = ""
+    volume_handle: str = ""
+    fs_type: str = ""
+    read_only: bool = False
+    volume_attributes: dict[str, str] = {}
+    node_stage_secret_ref: CsiSecretReference | None = None
+    node_publish_secret_ref: CsiSecretReference | None = None
+    node_expand_secret_ref: CsiSecretReference | None = None
+
+    @property
+    def unique_name(self) -> str:
+        """Return the volume's name in a node's ``volumesInUse`` and ``volumesAttached``."""
+        return f"kubernetes.io/csi/{self.driver}^{self.volume_handle}"
+
+    def attachment_name(self, node: str) -> str:
+        return "csi-" + hashlib.sha256(f"{self.volume_handle}{self.driver}{node}".encode()).hexdigest()
+
+
+def csi_source(fields: Mapping[str, Any] | None) -> CsiSource | None:
+    """Return the source, or None if it is absent or invalid."""
+    if fields is None:
+        return None
+    try:
+        source = _convert(fields)
+    except msgspec.ValidationError:
+        return None
+    return source if source.driver and not driver_name(source.driver) else None
+
+
+def source_named(unique_name: str) -> CsiSource:
+    """Return the driver and handle in a ``unique_name``."""
+    driver, _, handle = unique_name.removeprefix("kubernetes.io/csi/").partition("^")
+    return CsiSource(driver=driver, volume_handle=handle)
+
+
+def allows_many_nodes(access_modes: tuple[str, ...]) -> bool:
+    return "ReadWriteMany" in access_modes or "ReadOnlyMany" in access_modes
+
+
+def check_persistent_source(errors: FieldErrors, fields: Mapping[str, Any], path: str) -> None:
+    try:
+        source = _convert(fields)
+    except msgspec.ValidationError as error:
+        errors.invalid(path, dict(fields), str(error))
+        return
+    check_text(errors, f"{path}.driver", source.driver, driver_name)
+    if not source.volume_handle:
+        errors.required(f"{path}.volumeHandle")
+    for field, reference in fields.items():
+        if field.endswith("SecretRef") and isinstance(reference, dict):
+            for part in ("name", "namespace"):
+                if not reference.get(part):
+                    errors.required(f"{path}.{field}.{part}")
+
+
+def _convert(fields: Mapping[str, Any]) -> CsiSource:
+    return msgspec.convert({name: value for name, value in fields.items() if value is not None}, CsiSource)

@@ -1,0 +1,127 @@
+"""Registers the plugins whose sockets appear in the registry directory, and unregisters them when those disappear.
+
+Each socket has its own task, so the dead sockets that a reboot leaves behind delay no other plugin. Source: the
+kubelet's pluginregistration/v1 API.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Annotated, NamedTuple, Protocol
+
+import trio
+
+from orchestr8.errors import Invalid, Orchestr8Error
+from orchestr8.logs import get_logger
+from orchestr8.util.wakeup import next_tick
+from orchestr8.worker.grpc.client import ConnectFailed, call
+from orchestr8.worker.grpc.messages import Message
+from orchestr8.worker.grpc.protocol import GrpcError
+
+_SERVICE = "pluginregistration.Registration"
+_SCAN_SECONDS = 1.0
+_CALL_SECONDS = 10.0
+_RETRY_SECONDS_MIN, _RETRY_SECONDS_MAX = 0.5, 30.0
+_SOCKETS_MAX = 64
+
+
+class PluginInfo(Message):
+    type: Annotated[str, 1] = ""
+    name: Annotated[str, 2] = ""
+    endpoint: Annotated[str, 3] = ""
+    supported_versions: Annotated[list[str], 4] = []
+
+
+class RegistrationStatus(Message):
+    plugin_registered: Annotated[bool, 1] = False
+    error: Annotated[str, 2] = ""
+
+
+class PluginHandler(Protocol):
+    """Handles one type of plugin. During a rolling update, two sockets can register the same name."""
+
+    async def register(self, plugin: PluginInfo) -> None:
+        """Start using a plugin. Raises Orchestr8Error to reject it."""
+        ...
+
+    def unregister(self, plugin: PluginInfo) -> None:
+        """Undo ``register`` for the same object, even if that failed or was cancelled."""
+        ...
+
+
+class _Socket(NamedTuple):
+    """A restarted plugin replaces its socket, which may get the same inode again."""
+
+    path: str
+    inode: int
+    created_ns: int
+
+
+class PluginRegistry:
+    """``handlers`` is keyed by plugin type. ``warn`` receives the reason for each failed registration."""
+
+    def __init__(self, directory: Path, handlers: Mapping[str, PluginHandler], warn: Callable[[str], None]) -> None:
+        self._directory = directory
+        self._handlers = handlers
+        self._warn = warn
+
+    async def run(self) -> None:
+        scopes: dict[_Socket, trio.CancelScope] = {}
+        async with trio.open_nursery() as nursery:
+            while True:
+                sockets = await trio.to_thread.run_sync(_find_sockets, self._directory)
+                for socket in scopes.keys() - sockets:
+                    scopes.pop(socket).cancel()
+                for socket in sockets - scopes.keys():
+                    scopes[socket] = trio.CancelScope()
+                    nursery.start_soon(self._serve, socket.path, scopes[socket])
+                await trio.sleep_until(next_tick(_SCAN_SECONDS))
+
+    async def _serve(self, path: str, scope: trio.CancelScope) -> None:
+        delay = _RETRY_SECONDS_MIN
+        with scope:
+            while True:
+                try:
+                    await self._keep_registered(path)
+                except ConnectFailed as error:  # a dead socket, or a plugin that is not listening yet
+                    get_logger().debug("cannot reach a plugin", socket=path, why=error.message)
+                except Orchestr8Error as error:
+                    self._warn(f"failed to register the plugin at {path}: {error.message}")
+                await trio.sleep(delay)
+                delay = min(2 * delay, _RETRY_SECONDS_MAX)
+
+    async def _keep_registered(self, path: str) -> None:
+        plugin = await call(path, f"{_SERVICE}/GetInfo", Message(), PluginInfo, _CALL_SECONDS)
+        plugin.endpoint = plugin.endpoint.removeprefix("unix://") or path
+        with contextlib.ExitStack() as stack:
+            try:
+                if (handler := self._handlers.get(plugin.type)) is None:
+                    raise Invalid(f"the plugin type {plugin.type[:100]!r} is not supported")
+                stack.callback(handler.unregister, plugin)
+                await handler.register(plugin)
+            except Orchestr8Error as error:
+                with contextlib.suppress(GrpcError):  # a rejected registrar exits without responding
+                    await _notify(path, RegistrationStatus(error=error.message))
+                raise
+            await _notify(path, RegistrationStatus(plugin_registered=True))
+            get_logger().info("registered a plugin", type=plugin.type, name=plugin.name)
+            await trio.sleep_forever()
+
+
+async def _notify(path: str, status: RegistrationStatus) -> None:
+    await call(path, f"{_SERVICE}/NotifyRegistrationStatus", status, Message, _CALL_SECONDS)
+
+
+def _find_sockets(directory: Path) -> set[_Socket]:
+    """Return the newest sockets in the directory and its subdirectories, except hidden ones."""
+    sockets = []
+    for parent, _, names in os.walk(directory):
+        for path in (Path(parent, name) for name in names if not name.startswith(".")):
+            with contextlib.suppress(OSError):
+                if stat.S_ISSOCK((status := path.stat()).st_mode):
+                    sockets.append(_Socket(str(path), status.st_ino, status.st_mtime_ns))
+    return set(sorted(sockets, key=lambda each: each.created_ns)[-_SOCKETS_MAX:])
