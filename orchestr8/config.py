@@ -104,6 +104,7 @@ class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     labels: dict[str, str] = {}
     taints: tuple[str, ...] = ()
     devices: dict[str, tuple[str, ...]] = {}
+    gpu_shares: int = 1
     kubelet_port: int = 10250
     kubelet_dir: str = "/var/lib/kubelet"
     static_pod_dir: str = str(CONFIG_DIR / "manifests")
@@ -231,6 +232,8 @@ def load_worker(
             _check_address(f"worker.{key}", text)
     if (public := settings.worker.public_address) and not unicast_address(public):
         raise ConfigError(f"worker.public_address is {public!r}: specify an IP address that other sites can reach")
+    if not 1 <= settings.worker.gpu_shares <= 1000:
+        raise ConfigError(f"worker.gpu_shares is {settings.worker.gpu_shares}: specify a number from 1 to 1000")
     if not 1 <= settings.worker.max_pods <= 1000:
         raise ConfigError(f"worker.max_pods is {settings.worker.max_pods}: specify a number from 1 to 1000")
     if not 0 <= settings.worker.kubelet_port <= 65535:

@@ -78,6 +78,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
                     reserved_cpu_millis=worker.reserved_cpu_millis,
                     reserved_memory_bytes=worker.reserved_memory_bytes,
                     devices=worker.devices,
+                    gpu_shares=worker.gpu_shares,
                     seccomp_dir=str(directory / "seccomp"),
                     version=f"v{__version__}",
                 ),

@@ -14,8 +14,9 @@ from orchestr8.worker.agent.host.base import (
     ProbeFailed,
     VolumeFile,
 )
+from orchestr8.worker.agent.host.cdi import AdaptedDevices, adapt_devices
 from orchestr8.worker.agent.host.devices import HostDevices
-from orchestr8.worker.agent.host.volumes.base import VolumeHost
+from orchestr8.worker.agent.host.volumes.base import VolumeHost, volume_failures
 from tests.fakes.blobs import FakeBlobs
 from tests.fakes.file_store import FakeFolder
 from tests.fakes.volumes import FakeVolumes
@@ -103,6 +104,11 @@ class FakeHost:
     async def devices(self, patterns: tuple[str, ...]) -> HostDevices:
         await trio.lowlevel.checkpoint()
         return self.found
+
+    async def prepare_cdi(self, devices: tuple[str, ...], podman_version: str) -> AdaptedDevices:
+        await trio.lowlevel.checkpoint()
+        with volume_failures():
+            return adapt_devices(devices, self.found.cdi, podman_version)
 
     async def has_haproxy(self) -> bool:
         return self.haproxy

@@ -22,6 +22,7 @@ from orchestr8.api.network.sites import NAT_ANNOTATION, NO_NAT
 from orchestr8.api.storage.volume import VOLUMES_PATH
 from orchestr8.api.well_known import (
     ARCHITECTURE_LABEL,
+    DRIVER_PROBLEM_CONDITION,
     HOSTNAME_LABEL,
     INSTANCE_TYPE_LABEL,
     OS_LABEL,
@@ -121,6 +122,8 @@ def merged_status(old: NodeStatus, new: NodeStatus, now: dt.datetime) -> NodeSta
     and without them the other nodes would tear down its tunnels. The lists of CSI volumes have other writers.
     """
     conditions = {condition.type: condition for condition in old.conditions}
+    if all(condition.type != DRIVER_PROBLEM_CONDITION for condition in new.conditions):
+        conditions.pop(DRIVER_PROBLEM_CONDITION, None)
     for condition in new.conditions:
         conditions[condition.type] = _with_transition_time(conditions.get(condition.type), condition, now)
     overlay = new.overlay if new.overlay is not None else old.overlay

@@ -33,7 +33,7 @@ from orchestr8.master.scheduler.cycle import SchedulingPlan
 from orchestr8.master.scheduler.explain import FitFailure
 from orchestr8.master.scheduler.info import PodInfo
 from orchestr8.master.scheduler.preemption import Nomination
-from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.state.events import EventReport, EventSubject, event_write
 from orchestr8.store.command import Compare, Delete, Key, Put
 from orchestr8.store.view import View
@@ -100,7 +100,10 @@ def transaction_step(
     puts: list[Put] = []
     if decision.node_name:
         compares.append(Compare(Key("Node", "", decision.node_name), decision.node_revision))
-        volumes = bind_volumes(view, pod, decision.node_name, reserved if reserved is not None else ReservedVolumes())
+        reserved = reserved if reserved is not None else ReservedVolumes()
+        if awaited := _claims_to_provision(view, pod, decision.node_name, reserved):
+            return _select_node(awaited, decision.node_name, reserved)
+        volumes = bind_volumes(view, pod, decision.node_name, reserved)
         if volumes is None:
             return None
         compares += volumes.compares
@@ -179,6 +182,40 @@ class ReservedVolumes:
         self.claims: dict[Key, str] = {}  # claim -> node
 
 
+def _claims_to_provision(
+    view: View, pod: Pod, node_name: str, reserved: ReservedVolumes
+) -> list[PersistentVolumeClaim]:
+    """Return the pod's claims that an external provisioner must serve before the pod is bound.
+
+    The provisioner may ask for another node, for example when this one is full, and a bound pod could not follow.
+    """
+    awaited = []
+    for name in sorted({use.claim for use in claims_of(pod)}):
+        claim = view.get(PersistentVolumeClaim, pod.metadata.namespace, name)
+        if claim is None or claim.spec.volume_name:
+            continue
+        free = (each for each in view.list(PersistentVolume) if each.metadata.name not in reserved.volumes)
+        is_external = rules.has_external_provisioner(view.get(StorageClass, "", class_of(claim) or ""))
+        if is_external and rules.smallest_match(free, claim, view.get(Node, "", node_name)) is None:
+            awaited.append(claim)
+    return awaited
+
+
+def _select_node(
+    claims: list[PersistentVolumeClaim], node_name: str, reserved: ReservedVolumes
+) -> TransactionStep | None:
+    if any(key_of(claim) in reserved.claims or rules.selected_node(claim) for claim in claims):
+        return None
+    reserved.claims |= dict.fromkeys(map(key_of, claims), node_name)
+    return TransactionStep(
+        tuple(map(unchanged, claims)), tuple(put(_with_selected_node(each, node_name)) for each in claims)
+    )
+
+
+def _with_selected_node(claim: PersistentVolumeClaim, node_name: str) -> PersistentVolumeClaim:
+    return with_metadata(claim, annotations={**claim.metadata.annotations, storage.SELECTED_NODE: node_name})
+
+
 def bind_volumes(view: View, pod: Pod, node_name: str, reserved: ReservedVolumes) -> TransactionStep | None:
     """Return the step for the pod's claims, or None if they no longer allow the pod on that node."""
     uses = claims_of(pod)
@@ -205,11 +242,8 @@ def bind_volumes(view: View, pod: Pod, node_name: str, reserved: ReservedVolumes
                 return None
             compares.append(unchanged(volume))
         elif key not in reserved.claims and not rules.selected_node(claim):
-            annotated = with_metadata(
-                claim, annotations={**claim.metadata.annotations, storage.SELECTED_NODE: node_name}
-            )
             compares.append(unchanged(claim))
-            writes.append(put(annotated))
+            writes.append(put(_with_selected_node(claim, node_name)))
             free = (each for each in view.list(PersistentVolume) if each.metadata.name not in reserved.volumes)
             free_volume = rules.smallest_match(free, claim, node)
             storage_class = view.get(StorageClass, "", class_of(claim) or "")

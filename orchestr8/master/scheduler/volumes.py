@@ -142,6 +142,8 @@ class VolumeIndex:
         if not rules.waits_for_pod(storage_class):
             return "pod has unbound immediate PersistentVolumeClaims"
         if node := rules.selected_node(claim):
+            if storage_class is not None and rules.has_external_provisioner(storage_class):
+                return f'waiting for {storage_class.provisioner} to provision persistentvolumeclaim "{use.claim}"'
             on_node = NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,))
             return (NodeSelectorTerm(match_fields=(on_node,)),)
         return self._unbound_claim(claim, storage_class)
@@ -236,9 +238,11 @@ class VolumeIndex:
                 self._on_disk[storage.node_of(obj)] += sign * rules.target_layout(obj).reserved_bytes
         elif obj is not None and not obj.spec.volume_name and (node := rules.selected_node(obj)):
             if sign > 0:  # remember the amount, because the class may change before it is subtracted
-                layout = rules.requested_layout(obj, self._classes.get(class_of(obj) or ""))
-                self._awaited_bytes[obj.metadata.namespace, obj.metadata.name] = layout.reserved_bytes
-                self._awaiting_provisioning[node] += layout.reserved_bytes
+                storage_class = self._classes.get(class_of(obj) or "")
+                is_elsewhere = storage_class is not None and not rules.is_local(storage_class)
+                size_bytes = 0 if is_elsewhere else rules.requested_layout(obj, storage_class).reserved_bytes
+                self._awaited_bytes[obj.metadata.namespace, obj.metadata.name] = size_bytes
+                self._awaiting_provisioning[node] += size_bytes
             else:
                 self._awaiting_provisioning[node] -= self._awaited_bytes.pop(
                     (obj.metadata.namespace, obj.metadata.name)

@@ -90,14 +90,14 @@ async def run_on(
     core = await open_core(host, settings, runtime, clock, random)
     context, assignments = core.context, core.context.assignments
     addresses, gate = Addresses(on_change=core.services_due.set), PolicyGate()
-    devices = DeviceManager(device_patterns(settings.devices))
+    devices = DeviceManager(device_patterns(settings.devices), settings.gpu_shares)
     await adopt_links(pod_network, addresses, assignments())
     networking = NetworkComponents(core, pod_network, addresses, gate)
     node = NodeComponents(core, networking, devices, build_tools)
-    await node.initialize()
     async with trio.open_nursery() as nursery:
-        await nursery.start(node.image_collector.run)
         await core.plugins.resume(nursery)
+        await node.initialize()
+        await nursery.start(node.image_collector.run)
         pods = await _create_pod_manager(core, node, nursery)
         agent = _Agent(core, networking, node, pods, names)
         agent.reconcile(assignments(), confirmed=False)

@@ -65,7 +65,7 @@ class AgentCore:
         self.tasks: dict[str, PodTask] = {}  # by pod uid
         self.status_due, self.services_due, self.limit_due = Wakeup(), Wakeup(), Wakeup()
         self.static_pods = StaticPods(context, self.connection)
-        self.plugins = PluginManager(context, self.connection, self.notify_pod)
+        self.plugins = PluginManager(context, self.connection, self.notify_pod, self.status_due.set)
 
     def notify_pod(self, uid: str) -> None:
         if uid in self.tasks:

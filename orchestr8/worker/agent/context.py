@@ -61,6 +61,7 @@ class AgentSettings(msgspec.Struct, frozen=True, kw_only=True):
     reserved_cpu_millis: int | None = None
     reserved_memory_bytes: int | None = None
     devices: Mapping[str, tuple[str, ...]] = {}
+    gpu_shares: int = 1
     seccomp_dir: str = "/var/lib/orchestr8/worker/seccomp"
     service_cidr: str = "10.96.0.0/16"
     version: str = ""

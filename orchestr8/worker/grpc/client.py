@@ -41,6 +41,11 @@ async def call(socket: str, method: str, request: Message, response_type: type[M
     raise GrpcError("DeadlineExceeded", f"no response within {seconds:g} s")
 
 
+async def follow(socket: str, method: str, response_type: type[M], on_response: Callable[[M], None]) -> None:
+    """Make a streaming call with an empty request, and return when the server ends it. Raises GrpcError."""
+    await _exchange(socket, _Call(method, Message(), None), response_type, on_response)
+
+
 async def _exchange(socket: str, state: _Call, response_type: type[M], on_response: Callable[[M], None]) -> None:
     try:
         stream = await trio.open_unix_socket(socket)

@@ -88,7 +88,8 @@ def _merge_group(group: Sequence[Problem]) -> Problem:
 
 
 def _unhealthy_pods(view: View) -> list[Pod]:
-    return [pod for pod in view.list(Pod) if not (pod.has_finished or _is_healthy(pod))]
+    pods = (pod for pod in view.list(Pod) if not pod.has_finished or pod.metadata.deletion_timestamp is not None)
+    return [pod for pod in pods if not _is_healthy(pod)]
 
 
 def _is_healthy(pod: Pod) -> bool:

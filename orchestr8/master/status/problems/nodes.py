@@ -12,9 +12,11 @@ from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
 from orchestr8.api.cluster.node import Node, NodeCondition
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.well_known import DRIVER_PROBLEM_CONDITION
 from orchestr8.doctor.host_checks import podman_unresponsive
 from orchestr8.master.state import cluster_settings
 from orchestr8.master.state.node_absence import is_silent
+from orchestr8.master.status.problems.pod_remedies import driver_remedy
 from orchestr8.master.status.problems.sites import site_problems
 from orchestr8.problems import FAILURE, WARNING, Problem, Severity, from_message
 from orchestr8.store.view import View
@@ -35,6 +37,7 @@ def node_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
             continue
         yield from _slow_runtime(node)
         yield from _under_pressure(node)
+        yield from _driver_problems(node)
         yield from _network_problems(node, encrypted)
     yield from site_problems(settings, nodes)
 
@@ -81,6 +84,19 @@ def _under_pressure(node: Node) -> Iterator[Problem]:
                 hurts=f"node {name}",
                 remedy=f"orchestr8 describe node {name}",
                 since=each.last_transition_time,
+            )
+
+
+def _driver_problems(node: Node) -> Iterator[Problem]:
+    name, condition = node.metadata.name, find_condition(node, DRIVER_PROBLEM_CONDITION)
+    if condition is not None:
+        for line in (condition.message or "").splitlines():
+            yield Problem(
+                reason="DriverFailing",
+                cause=f"on node {name}, {line}",
+                hurts=f"node {name}",
+                remedy="fix or regenerate the file, or upgrade Podman" if "CDI file" in line else driver_remedy(name),
+                since=condition.last_transition_time,
             )
 
 

@@ -38,10 +38,18 @@ def startup_remedy(pod: Pod, workload: str, container: str, reason: str, message
         if any(words in lower for words in _UNREACHABLE):
             return f"make sure that node {pod.spec.node_name} can reach the registry, or run: {_LOAD}"
         return _image_remedy(pod, workload, container, f"; for a local image: {_LOAD}")
+    if "the attacher of" in message:
+        return "orchestr8 get pods -A  # the driver's controller pod must be running"
+    if any(words in message for words in ("CSI driver", "DRA driver", "device plugin")):
+        return driver_remedy(pod.spec.node_name or "")
     if missing := _MISSING_OBJECT.search(message):
         kind = "secret generic" if missing[1] == "secret" else "configmap"
         return f"orchestr8 create {kind} {missing[2]} -n {pod.metadata.namespace} --from-literal=KEY=VALUE"
     return f"orchestr8 describe pod {pod_arguments(pod)}"
+
+
+def driver_remedy(node: str) -> str:
+    return f"orchestr8 get pods -A --field-selector spec.nodeName={node}  # then read the logs of the driver's pod"
 
 
 def memory_remedy(pod: Pod, workload: str, container: str) -> str:

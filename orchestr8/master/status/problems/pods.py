@@ -14,7 +14,13 @@ import msgspec
 from orchestr8.api.core.events import Event
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
-from orchestr8.master.status.problems.pod_remedies import manifest_remedy, memory_remedy, pod_arguments, startup_remedy
+from orchestr8.master.status.problems.pod_remedies import (
+    driver_remedy,
+    manifest_remedy,
+    memory_remedy,
+    pod_arguments,
+    startup_remedy,
+)
 from orchestr8.problems import FAILURE, CrashLog, Problem
 
 NODE_NOT_READY = "NodeNotReady"
@@ -41,10 +47,12 @@ _WAITING = {
 def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime, workload: str = "") -> Problem | None:
     """Return the pod's problem, given the ``events`` about this pod and the ``workload`` that owns it, if any.
 
-    Return None if the pod is ready, has succeeded, is terminating, or is starting normally.
+    Return None if the pod is ready, has succeeded, or is starting or terminating normally.
     """
     status, workload = pod.status, workload or f"pod {pod.metadata.namespace}/{pod.metadata.name}"
-    if status.phase == "Succeeded" or pod.metadata.deletion_timestamp is not None:
+    if pod.metadata.deletion_timestamp is not None:
+        return _termination_problem(pod, events)
+    if status.phase == "Succeeded":
         return None
     if status.phase == "Failed":
         return _failed_pod_problem(pod, workload)
@@ -61,6 +69,14 @@ def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime, workload: st
     if status.phase != "Running":
         return _setup_problem(pod, workload, events, now)
     return _readiness_problem(pod, events) if ready is not None and ready.status != "True" else None
+
+
+def _termination_problem(pod: Pod, events: Sequence[Event]) -> Problem | None:
+    for event in _newest_first(events):
+        if event.reason in ("FailedUnmount", "FailedUnprepare"):
+            cause = f"the pod cannot finish terminating: {event.message}"
+            return _new_problem(pod, event.reason, cause, driver_remedy(pod.spec.node_name or ""))
+    return None
 
 
 def _scheduling_problem(pod: Pod) -> Problem | None:

@@ -13,6 +13,7 @@ import msgspec
 
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.agent.host.blobs import BlobStore
+from orchestr8.worker.agent.host.cdi import AdaptedDevices
 from orchestr8.worker.agent.host.devices import HostDevices
 from orchestr8.worker.agent.host.file_store import FileStore
 from orchestr8.worker.agent.host.volumes.base import VolumeHost
@@ -126,6 +127,10 @@ class Host(Protocol):
 
     async def devices(self, patterns: tuple[str, ...]) -> HostDevices:
         """Return the device files that match the patterns, and the host's CDI files and GPUs."""
+        ...
+
+    async def prepare_cdi(self, devices: tuple[str, ...], podman_version: str) -> AdaptedDevices:
+        """Make the CDI devices among ``devices`` usable with this version of Podman. Raises VolumeFailed."""
         ...
 
     async def has_haproxy(self) -> bool:

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import stat
-from collections.abc import Iterable, Iterator, Mapping
+import threading
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
 
+from orchestr8.worker.agent.host.cdi import AdaptedDevices, adapt_devices, copy_id
+
 CDI_DIRECTORIES = (Path("/etc/cdi"), Path("/var/run/cdi"))
 _CDI_BYTES_MAX = 1024 * 1024
-_CDI_FILES_MAX = 100
+_CDI_FILES_MAX = 1_000  # DRA plugins write a file for each claim
+_COPY_PREFIX = "orchestr8-copy-"
+_COPIES_LOCK = threading.Lock()
 _DRM = Path("/sys/class/drm")
 _AMD, _AMD_COMPUTE = "0x1002", "/dev/kfd"
 
@@ -39,6 +44,22 @@ def find_devices(patterns: Iterable[str]) -> HostDevices:
     )
 
 
+def prepare_cdi(devices: Sequence[str], podman_version: str) -> AdaptedDevices:
+    """Write the copies that Podman needs for these devices, and delete obsolete ones. Raises OSError or ValueError."""
+    with _COPIES_LOCK:
+        files, directory = dict(_cdi_files()), CDI_DIRECTORIES[-1]
+        adapted, current = adapt_devices(devices, files, podman_version), set(map(copy_id, files))
+        for path in directory.glob(f"{_COPY_PREFIX}*"):
+            if path.stem.removeprefix(_COPY_PREFIX) not in current:
+                path.unlink()
+        for name, content in adapted.copies.items():
+            directory.mkdir(exist_ok=True)
+            unfinished = directory / f"{_COPY_PREFIX}{name}.tmp"
+            unfinished.write_bytes(content)
+            unfinished.replace(unfinished.with_suffix(".json"))
+    return adapted
+
+
 def _matching(pattern: str) -> list[str]:
     return [str(path) for path in sorted(Path("/dev").glob(pattern.removeprefix("/dev/")))]
 
@@ -53,6 +74,7 @@ def _is_device(path: str) -> bool:
 
 def _cdi_files() -> Iterator[tuple[str, bytes]]:
     paths = [path for directory in CDI_DIRECTORIES if directory.is_dir() for path in sorted(directory.iterdir())]
+    paths = [path for path in paths if not path.name.startswith(_COPY_PREFIX)]
     for path in [path for path in paths if path.suffix in (".json", ".yaml", ".yml")][:_CDI_FILES_MAX]:
         try:
             with path.open("rb") as file:

@@ -26,7 +26,8 @@ from orchestr8.rpc import ping
 from orchestr8.worker.agent.host import builtin_images, grpc_health, http_probe, measure
 from orchestr8.worker.agent.host.base import HostFacts, HostMeasurement, HttpRequest, ProbeFailed, VolumeFile
 from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
-from orchestr8.worker.agent.host.devices import HostDevices, find_devices
+from orchestr8.worker.agent.host.cdi import AdaptedDevices
+from orchestr8.worker.agent.host.devices import HostDevices, find_devices, prepare_cdi
 from orchestr8.worker.agent.host.file_store import DiskFileStore
 from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.volumes import host_paths
@@ -75,6 +76,9 @@ class LinuxHost:
 
     async def devices(self, patterns: tuple[str, ...]) -> HostDevices:
         return await self._in_thread(find_devices, patterns)
+
+    async def prepare_cdi(self, devices: tuple[str, ...], podman_version: str) -> AdaptedDevices:
+        return await self._volume_operation(prepare_cdi, devices, podman_version)
 
     async def has_haproxy(self) -> bool:
         return await self._in_thread(shutil.which, builtin_images.HAPROXY) is not None

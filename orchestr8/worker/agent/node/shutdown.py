@@ -151,7 +151,7 @@ class Shutdown:
             while any(task.observed.running() for task in tasks):  # noqa: ASYNC110
                 await trio.sleep(_POLL_SECONDS)
             for uid in group.uids:
-                await self._plugins.wait_released(uid)
+                await self._plugins.wait_released(uid, only_volumes=True)
 
     async def _save_running_containers(self) -> None:
         """Save the IDs of the running containers: one that exits with 0 on shutdown has not completed its work."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from types import MappingProxyType
 
 import trio
 
@@ -34,7 +35,13 @@ from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.csi_volume import CSI_FEATURE
 from orchestr8.api.storage.volume import VOLUMES_PATH
-from orchestr8.api.well_known import ARCHITECTURE_LABEL, DOCKER_FEATURE, HOSTNAME_LABEL, OS_LABEL
+from orchestr8.api.well_known import (
+    ARCHITECTURE_LABEL,
+    DOCKER_FEATURE,
+    DRIVER_PROBLEM_CONDITION,
+    HOSTNAME_LABEL,
+    OS_LABEL,
+)
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup, next_tick
@@ -50,6 +57,7 @@ from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable
 from orchestr8.worker.runtime.image_store import Image
 
 STATUS_SECONDS = 10.0
+_PROBLEMS_MAX, _PROBLEM_CHARS = 8, 1_000
 _RETRY_SECONDS = 1.0
 MAX_REPORTED_IMAGES = 50  # the same limit as in Kubernetes; the scheduler needs only the largest
 
@@ -140,7 +148,7 @@ class NodeStatusManager:
     async def refresh(self) -> None:
         """Rebuild the status."""
         context = self._context
-        await self._devices.refresh(context.host)
+        await self._devices.refresh(context.host, self._runtime_version, self._plugins.device_counts())
         has_haproxy = await context.host.has_haproxy()
         volume_features = await context.host.volumes.features()
         self._status = node_status(
@@ -158,6 +166,8 @@ class NodeStatusManager:
             stopping=self._stopping,
             has_haproxy=has_haproxy,
             volume_features=volume_features,
+            plugin_devices=self._plugins.device_counts(),
+            driver_problems=(*self._plugins.problems(), *self._devices.problems),
             volumes_in_use=self._plugins.volumes_in_use(),
             before=self._status,
             now=context.clock.now(),
@@ -198,6 +208,8 @@ def node_status(
     stopping: bool = False,
     has_haproxy: bool = False,
     volume_features: tuple[str, ...] = (),
+    plugin_devices: Mapping[str, tuple[int, int]] = MappingProxyType({}),
+    driver_problems: Sequence[str] = (),
     volumes_in_use: tuple[str, ...] = (),
     before: NodeStatus,
     now: dt.datetime,
@@ -206,20 +218,22 @@ def node_status(
 
     ``pressures`` holds the active pressure conditions, and ``runtime_problem`` the reason why pods cannot start, if
     any. ``stopping`` means that the host is shutting down. ``before`` is the last reported status. ``devices`` lists
-    the allocatable device units by resource.
+    the allocatable device units by resource, and ``plugin_devices`` has each capacity and allocatable amount.
     """
     offered = {resource: str(len(unit_ids)) for resource, unit_ids in devices.items()}
+    lines = "\n".join(" ".join(each.split())[:_PROBLEM_CHARS] for each in driver_problems[:_PROBLEMS_MAX])
+    rows = (*network.conditions, *([(DRIVER_PROBLEM_CONDITION, True, "DriverFailing", lines)] if lines else []))
     return NodeStatus(
         addresses=(
             *(NodeAddress(type="InternalIP", address=ip) for ip in node_ips),
             *([NodeAddress(type="ExternalIP", address=settings.public_address)] if settings.public_address else []),
             NodeAddress(type="Hostname", address=settings.node_name),
         ),
-        capacity=capacity(facts, settings) | offered,
-        allocatable=allocatable(facts, settings, nodes) | offered,
-        conditions=tuple(
-            _conditions(pressures, runtime_problem, stopping, network.conditions, before, now.replace(microsecond=0))
-        ),
+        capacity=capacity(facts, settings) | offered | {name: str(each[0]) for name, each in plugin_devices.items()},
+        allocatable=allocatable(facts, settings, nodes)
+        | offered
+        | {name: str(each[1]) for name, each in plugin_devices.items()},
+        conditions=tuple(_conditions(pressures, runtime_problem, stopping, rows, before, now.replace(microsecond=0))),
         daemon_endpoints=NodeDaemonEndpoints(kubelet_endpoint=DaemonEndpoint(port=settings.kubelet_port)),
         declared_features=(
             CLAIMS_FEATURE,
@@ -257,7 +271,7 @@ def _conditions(
     pressures: frozenset[str],
     runtime_problem: RuntimeProblem | None,
     stopping: bool,
-    network: tuple[ConditionRow, ...],
+    others: tuple[ConditionRow, ...],
     before: NodeStatus,
     now: dt.datetime,
 ) -> Iterable[NodeCondition]:
@@ -277,7 +291,7 @@ def _conditions(
         (PIDS, pids, "KubeletHasInsufficientPID" if pids else "KubeletHasSufficientPID", ""),
         ("RuntimeReady", runtime_problem is None, runtime_reason, runtime_message),
         ("Ready", ready, reason, message),
-        *network,
+        *others,
     ]
     for type_, value, reason, message in table:
         status = "True" if value else "False"

@@ -1,7 +1,7 @@
 """Starts the node's plugin support when it is first needed.
 
 Until then the worker has no kubelet directory, runs no task for plugins, and has not imported gRPC. Plugin support
-starts when a pod mounts part of the kubelet directory or has a CSI volume, or if the directory exists at startup.
+starts when a pod mounts part of the kubelet directory or needs a plugin, or if the directory exists at startup.
 """
 
 from __future__ import annotations
@@ -25,12 +25,17 @@ class PluginManager:
     """``running`` is None until plugin support has started. ``notify_pod(uid)`` makes a pod retry its setup."""
 
     def __init__(
-        self, context: AgentContext, connection: Callable[[], RpcConnection | None], notify_pod: Callable[[str], None]
+        self,
+        context: AgentContext,
+        connection: Callable[[], RpcConnection | None],
+        notify_pod: Callable[[str], None],
+        on_status_change: Callable[[], None],
     ) -> None:
         self.running: RunningPlugins | None = None
         self._context = context
         self._connection = connection
         self._notify_pod = notify_pod
+        self._on_status_change = on_status_change
         self._nursery: trio.Nursery | None = None
         self._starting = trio.Lock()
 
@@ -63,7 +68,7 @@ class PluginManager:
                 from orchestr8.worker.agent.plugins.running import RunningPlugins
 
                 assert self._nursery is not None  # resume() runs before any pod
-                plugins = RunningPlugins(self._context, self._connection, self._notify_pod)
+                plugins = RunningPlugins(self._context, self._connection, self._notify_pod, self._on_status_change)
                 await self._nursery.start(plugins.run)
                 self.running = plugins
             return self.running
@@ -79,16 +84,28 @@ class PluginManager:
     def volumes_in_use(self) -> tuple[str, ...]:
         return self.running.csi.masters.volumes_in_use() if self.running is not None else ()
 
+    def device_counts(self) -> dict[str, tuple[int, int]]:
+        """Return the capacity and the allocatable amount of each resource of a device plugin."""
+        endpoints = self.running.devices.endpoints.by_resource if self.running is not None else {}
+        return {resource: (each.capacity, len(each.healthy)) for resource, each in endpoints.items()}
+
+    def problems(self) -> list[str]:
+        """Return the problems that no pod reports."""
+        return self.running.problems() if self.running is not None else []
+
     def pod_uids(self) -> frozenset[str]:
         """Return the pods for which a plugin has set up something that it has not undone yet."""
-        return self.running.csi.pod_uids() if self.running is not None else frozenset()
+        return self.running.pod_uids() if self.running is not None else frozenset()
 
-    def release(self, pod_uid: str) -> None:
+    def release(self, pod_uid: str, *, only_volumes: bool = False) -> None:
         """Begin to undo what plugins have set up for a pod. None of its containers may be running."""
         if self.running is not None:
             self.running.csi.release(pod_uid)
+            if not only_volumes:
+                self.running.devices.release(pod_uid)
+                self.running.dra.release(pod_uid)
 
-    async def wait_released(self, pod_uid: str) -> None:
+    async def wait_released(self, pod_uid: str, *, only_volumes: bool = False) -> None:
         """Wait until ``release`` has finished, which takes as long as a plugin keeps failing."""
-        if self.running is not None:
-            await self.running.csi.wait_released(pod_uid)
+        while self.running is not None and pod_uid in (self.running.csi if only_volumes else self.running).pod_uids():
+            await self.running.changed.wait()

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, NamedTuple, Protocol
 
@@ -26,6 +26,7 @@ _SERVICE = "pluginregistration.Registration"
 _SCAN_SECONDS = 1.0
 _CALL_SECONDS = 10.0
 _RETRY_SECONDS_MIN, _RETRY_SECONDS_MAX = 0.5, 30.0
+_FAILURE_SECONDS = 360.0  # longer than the restart backoff of a container
 _SOCKETS_MAX = 64
 
 
@@ -62,12 +63,18 @@ class _Socket(NamedTuple):
 
 
 class PluginRegistry:
-    """``handlers`` is keyed by plugin type. ``warn`` receives the reason for each failed registration."""
+    """``handlers`` is keyed by plugin type."""
 
-    def __init__(self, directory: Path, handlers: Mapping[str, PluginHandler], warn: Callable[[str], None]) -> None:
+    def __init__(self, directory: Path, handlers: Mapping[str, PluginHandler]) -> None:
         self._directory = directory
         self._handlers = handlers
-        self._warn = warn
+        self._failures: dict[str, tuple[str, float]] = {}  # the reason and time, by socket
+
+    def problems(self) -> list[str]:
+        """Return the recent failures. They outlive their sockets, because a rejected registrar exits."""
+        since = trio.current_time() - _FAILURE_SECONDS
+        self._failures = {path: each for path, each in self._failures.items() if each[1] > since}
+        return [f"the plugin at {path} cannot register: {why}" for path, (why, _) in self._failures.items()]
 
     async def run(self) -> None:
         scopes: dict[_Socket, trio.CancelScope] = {}
@@ -90,7 +97,8 @@ class PluginRegistry:
                 except ConnectFailed as error:  # a dead socket, or a plugin that is not listening yet
                     get_logger().debug("cannot reach a plugin", socket=path, why=error.message)
                 except Orchestr8Error as error:
-                    self._warn(f"failed to register the plugin at {path}: {error.message}")
+                    get_logger().warning("failed to register a plugin", socket=path, why=error.message)
+                    self._failures[path] = error.message, trio.current_time()
                 await trio.sleep(delay)
                 delay = min(2 * delay, _RETRY_SECONDS_MAX)
 
@@ -108,6 +116,7 @@ class PluginRegistry:
                     await _notify(path, RegistrationStatus(error=error.message))
                 raise
             await _notify(path, RegistrationStatus(plugin_registered=True))
+            self._failures.pop(path, None)
             get_logger().info("registered a plugin", type=plugin.type, name=plugin.name)
             await trio.sleep_forever()
 

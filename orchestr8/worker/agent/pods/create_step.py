@@ -9,13 +9,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from orchestr8.api.cluster.extended_resources import device_resources
 from orchestr8.api.cluster.security_settings import container_defaults
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images import inspection
 from orchestr8.api.images.names import InvalidImageName, complete, parse
 from orchestr8.api.pods.docker_options import container_options, docker_options
-from orchestr8.api.pods.pod import Container, EphemeralContainer, Pod
+from orchestr8.api.pods.pod import Container, EphemeralContainer, Pod, PodSecurityContext
 from orchestr8.api.well_known import INSPECT_IMAGES
 from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
@@ -25,8 +24,8 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images.manager import ImageManager, ImageNeverPulled
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision, docker_compatibility
-from orchestr8.worker.agent.pods.claimed_devices import allocated_device_names, claimed_devices
-from orchestr8.worker.agent.pods.container_spec import container_spec, requested_devices
+from orchestr8.worker.agent.pods.container_devices import prepare_devices
+from orchestr8.worker.agent.pods.container_spec import container_spec
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod
 from orchestr8.worker.agent.pods.sandbox_spec import HOSTS, RESOLV_CONF
@@ -86,18 +85,19 @@ class CreateStep:
             mounts, host_devices = docker_compatibility.split_devices(pod, container, mounts)
             block_mounts, block_devices = self._node.volumes.block_devices(pod, container, paths)
             image = await self._node.images.find(container.image or "")
-            devices, device_labels = self._take_devices(pod, container, observed)
+            edits = await prepare_devices(self._context, self._node, pod, container, observed)
+            targets = {each.target for each in mounts}
             settings = self._context.assignments().settings().spec
             spec = container_spec(
-                pod,
+                _with_groups(pod, edits.groups),
                 container,
-                devices=(*devices, *host_devices, *block_devices),
-                labels={LABEL_IMAGE: container.image or "", **device_labels},
+                devices=(*edits.devices, *host_devices, *block_devices),
+                labels={LABEL_IMAGE: container.image or "", **edits.labels},
                 process_namespace=_target_container_id(container, observed),
                 attempt=step.attempt,
                 image=complete(container.image or ""),
-                environment=variables,
-                mounts=[*mounts, *block_mounts],
+                environment={**edits.environment, **variables},
+                mounts=[*mounts, *block_mounts, *(each for each in edits.mounts if each.target not in targets)],
                 image_user=image.user if image is not None else "",
                 node_security=NodeSecurity(
                     seccomp_dir=self._context.settings.seccomp_dir,
@@ -155,29 +155,6 @@ class CreateStep:
         problem = self._record_problem(pod, container.name, "CreateContainerError", error.message)
         return lambda now: problem(msgspec.structs.replace(now, images=now.images - {container.name}))
 
-    def _take_devices(
-        self, pod: Pod, container: Container, observed: ObservedPod
-    ) -> tuple[tuple[str, ...], dict[str, str]]:
-        """Allocate the container's devices. Return them and the labels that record them. Raises ConfigMissing."""
-        manager, assignments, node_name = (
-            self._node.devices,
-            self._context.assignments(),
-            self._context.settings.node_name,
-        )
-        # Other extended resources are plain counters that a user added to the node's capacity.
-        resources = device_resources(assignments.node(node_name)).union(manager.capacity())
-        uid, claimed = pod.metadata.uid, claimed_devices(pod, container, assignments, node_name)
-        claimed_paths = manager.take_claimed(uid, container.name, claimed)
-        counts = {name: count for name, count in requested_devices(container).items() if name in resources}
-        held = manager.take(
-            uid,
-            container.name,
-            counts,
-            instead_of=container_order.finished_init_containers(pod, observed),
-            allocated=set(allocated_device_names(assignments, node_name)) if counts else (),
-        )
-        return tuple(dict.fromkeys((*manager.paths(held), *claimed_paths))), manager.labels(uid, container.name)
-
     def _record_problem(self, pod: Pod, name: str, reason: str, message: str) -> ObservedChange:
         self._record_event(pod, "Warning", "Failed", f"Error: {message}", name)
         seconds = self._context.clock.monotonic_seconds()
@@ -193,6 +170,14 @@ def _target_container_id(container: Container, observed: ObservedPod) -> str:
     if state is None or state.phase is not ContainerPhase.RUNNING:
         raise ConfigMissing(f"the target container {name!r} is not running")
     return state.id
+
+
+def _with_groups(pod: Pod, groups: tuple[int, ...]) -> Pod:
+    if not groups:
+        return pod
+    security = pod.spec.security_context or PodSecurityContext()
+    security = msgspec.structs.replace(security, supplemental_groups=(*security.supplemental_groups, *groups))
+    return msgspec.structs.replace(pod, spec=msgspec.structs.replace(pod.spec, security_context=security))
 
 
 def _with_image_details(spec: ContainerSpec, container: Container, image: Image | None) -> ContainerSpec:

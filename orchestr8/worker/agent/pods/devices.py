@@ -12,17 +12,16 @@ pod terminates. Sources: Kubernetes, "Extended Resources"; Container Device Inte
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
 from orchestr8.api.devices.node_devices import device_name
 from orchestr8.errors import ConfigError
-from orchestr8.logs import get_logger
 from orchestr8.util.digits import is_whole_number
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.agent.host.base import Host
+from orchestr8.worker.agent.host.cdi import is_cdi_name, read_cdi_file
 from orchestr8.worker.agent.host.devices import HostDevices
 
 LABEL_DEVICES = "io.orchestr8.container.devices"
@@ -33,7 +32,6 @@ HeldDevices = Mapping[str, tuple[str, ...]]  # resource -> unit IDs
 SHARES_MAX = 1000
 _CDI_ALL_DEVICES = "all"  # a CDI device with this name is an alias for all the others
 _GPU_RESOURCES = {"0x1002": "amd.com/gpu", "0x8086": "gpu.intel.com/i915"}  # NVIDIA GPUs need CDI for their libraries
-_AMD_COMPUTE = "/dev/kfd"
 
 
 class ClaimedDevice(msgspec.Struct, frozen=True):
@@ -47,21 +45,20 @@ class ClaimedDevice(msgspec.Struct, frozen=True):
 class DeviceManager:
     """Allocates devices to containers. ``patterns`` selects the device files configured in the settings."""
 
-    def __init__(self, patterns: Mapping[str, Sequence[DevicePattern]]) -> None:
+    def __init__(self, patterns: Mapping[str, Sequence[DevicePattern]], gpu_shares: int = 1) -> None:
         self._patterns = patterns
         self._inventory: Inventory = dict.fromkeys(patterns, ())
         self._held: dict[tuple[str, str], HeldDevices] = {}  # (pod uid, container name) -> allocated units
         self._claimed: dict[tuple[str, str], HeldDevices] = {}  # same key; claim uid -> device names
-        self._cdi_errors: tuple[str, ...] = ()
+        self._gpu_shares = gpu_shares
+        self.problems: tuple[str, ...] = ()
 
-    async def refresh(self, host: Host) -> None:
-        """Rediscover the host's devices."""
+    async def refresh(self, host: Host, podman_version: str = "", replaced: Collection[str] = ()) -> None:
+        """Rediscover the host's devices, except the ``replaced`` resources, which device plugins offer."""
         patterns = [one.pattern for patterns in self._patterns.values() for one in patterns]
-        self._inventory, errors = inventory(self._patterns, await host.devices(tuple(patterns)))
-        for message in errors:
-            if message not in self._cdi_errors:
-                get_logger().warning("ignoring an invalid CDI file", why=message)
-        self._cdi_errors = errors
+        found, errors = inventory(self._patterns, await host.devices(tuple(patterns)), podman_version, self._gpu_shares)
+        self._inventory = {resource: units for resource, units in found.items() if resource not in replaced}
+        self.problems = tuple(f"no devices are offered from the CDI file {each}" for each in errors)
 
     def capacity(self) -> dict[str, int]:
         """Return the number of units of each resource."""
@@ -113,7 +110,8 @@ class DeviceManager:
             mine = set(before.get(resource, ()))
             if claimed:
                 free = [each for each in free if each in mine or device_name(resource, each) not in claimed]
-            free.sort(key=lambda identity: identity not in mine)  # prefer the units that it already has
+            # Prefer the units that it already has, and spread shares across devices.
+            free.sort(key=lambda identity: (identity not in mine, identity.partition("#")[2]))
             if len(free) < count:
                 raise ConfigMissing(f"requested {count} {resource}, but only {len(free)} of {len(ids_here)} are free")
             granted[resource] = tuple(free[:count])
@@ -219,7 +217,10 @@ def _parse_pattern(resource: str, text: str) -> DevicePattern:
 
 
 def inventory(
-    patterns_by_resource: Mapping[str, Sequence[DevicePattern]], devices: HostDevices
+    patterns_by_resource: Mapping[str, Sequence[DevicePattern]],
+    devices: HostDevices,
+    podman_version: str = "",
+    gpu_shares: int = 1,
 ) -> tuple[Inventory, tuple[str, ...]]:
     """Return the units of each resource and the errors in CDI files. Configured resources appear even if empty."""
     units: dict[str, dict[str, DeviceUnit]] = {resource: {} for resource in patterns_by_resource}
@@ -231,34 +232,25 @@ def inventory(
                 units[resource] |= {identity: DeviceUnit(identity, (file,)) for identity in ids}
     for name, content in devices.cdi.items():
         try:
-            for kind, device in _cdi_devices(content):
-                units.setdefault(kind, {})[device] = DeviceUnit(device, (f"{kind}={device}",))
+            cdi = read_cdi_file(content, podman_version)
+            for device in {str(each.name) for each in cdi.devices} - {_CDI_ALL_DEVICES}:
+                shares = gpu_shares if cdi.kind.endswith("/gpu") else 1
+                units.setdefault(cdi.kind, {}).update(_shares(device, (f"{cdi.kind}={device}",), shares))
         except ValueError as error:
             errors.append(f"{name}: {error}")
     for gpu in devices.gpus:
         resource = _GPU_RESOURCES.get(gpu.vendor, "")
         if resource and not any(_is_cdi(unit) for unit in units.get(resource, {}).values()):
-            units.setdefault(resource, {})[gpu.files[-1]] = DeviceUnit(gpu.files[-1], gpu.files)
+            units.setdefault(resource, {}).update(_shares(gpu.files[-1], gpu.files, gpu_shares))
     sorted_units = {resource: tuple(held[key] for key in sorted(held)) for resource, held in units.items()}
     return sorted_units, tuple(errors)
 
 
+def _shares(name: str, devices: tuple[str, ...], count: int) -> dict[str, DeviceUnit]:
+    """Return the units of a shared card. The first has the card's name, so enabling shares keeps allocations valid."""
+    ids = (name, *(f"{name}#{share}" for share in range(1, count)))
+    return {identity: DeviceUnit(identity, devices) for identity in ids}
+
+
 def _is_cdi(unit: DeviceUnit) -> bool:
-    return any("=" in device for device in unit.devices)
-
-
-def _cdi_devices(content: bytes) -> Iterable[tuple[str, str]]:
-    """Yield the kind and name of each device in a JSON or YAML CDI file. Raises ValueError."""
-    import yaml  # most workers have no CDI files
-
-    try:
-        value: Any = yaml.load(content, Loader=yaml.CSafeLoader)  # JSON is a subset of YAML
-    except yaml.YAMLError as error:
-        raise ValueError(str(error)) from error
-    if not isinstance(value, dict) or not isinstance(value.get("kind"), str) or "/" not in value["kind"]:
-        raise ValueError("not a CDI file: it has no kind such as vendor.com/class")
-    devices = value.get("devices")
-    for device in devices if isinstance(devices, list) else ():
-        name = device.get("name") if isinstance(device, dict) else None
-        if isinstance(name, str | int) and str(name) != _CDI_ALL_DEVICES:
-            yield value["kind"], str(name)
+    return any(map(is_cdi_name, unit.devices))

@@ -250,7 +250,7 @@ class PodTask:
         self._publish(now)
         will_not_run = self._status.has_finished or self._observed.halting is not None
         if will_not_run and not self._busy and not self._observed.running():
-            self._node.plugins.release(self.name.uid)
+            self._node.plugins.release(self.name.uid, only_volumes=not self._status.has_finished)
         wake_at = math.inf if decided.wake_at is None else decided.wake_at
         if serves_until > now:
             wake_at = min(wake_at, serves_until, now + termination.POLL_SECONDS)

@@ -20,6 +20,7 @@ import msgspec
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.worker.agent.pods import allocation, container_order
 from orchestr8.worker.agent.pods.backoff import ERROR_SHOWN_SECONDS, restart_at
+from orchestr8.worker.agent.pods.container_spec import requested_devices
 from orchestr8.worker.agent.pods.decision import (
     AttachNetwork,
     CreateContainer,
@@ -65,10 +66,12 @@ def decide(desired: DesiredPod, observed: ObservedPod, busy: Mapping[str, PodSte
 
 
 def is_queued_start(pod: Pod, step: PodStep) -> bool:
-    """Return whether the step needs a start slot. A step that waits for a hook would occupy it without working."""
+    """Return whether the step needs a start slot. Waiting for a hook or plugin would occupy it without working."""
     if isinstance(step, StartContainer):
         return not _has_post_start(pod, step)
-    return isinstance(step, PrepareSandbox | CreateContainer)
+    if isinstance(step, CreateContainer):
+        return not (pod.spec.resource_claims or requested_devices(container_order.step_container(pod, step.container)))
+    return isinstance(step, PrepareSandbox)
 
 
 def grace_seconds(pod: Pod) -> float:

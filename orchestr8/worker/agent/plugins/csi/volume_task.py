@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 import trio
 
+from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup
@@ -95,6 +96,15 @@ class CsiVolumeTask:
 
     def pod_uids(self) -> set[str]:
         return set(self._users().values())
+
+    def problems_without_pod(self) -> list[str]:
+        """Return the failures whose pods were deleted by force or have finished."""
+        handle = self.operations.source.volume_handle
+        return [
+            f"volume {handle} cannot be unmounted: {failure.message}"
+            for step, failure in self._failures.items()
+            if all(pod.has_finished and pod.metadata.deletion_timestamp is None for pod in self._pods_of(step))
+        ]
 
     def retry_now(self) -> None:
         self._failures.clear()
@@ -193,13 +203,12 @@ class CsiVolumeTask:
         agent, record = self._context.agent, self.operations.record
         get_logger().info("a CSI step must be retried", volume=record.unique_name, step=step.method.value, why=message)
         is_first_mount = step.method in (CsiMethod.STAGE, CsiMethod.PUBLISH) and not record.is_published(step.target)
-        pods = agent.assignments().pods()
-        uids = [uid for target, uid in self._users().items() if step.target in (target, "") and uid in pods]
-        for uid in uids:
-            self._notify_pod(uid)  # a pod that is starting reports the failure itself
-        if is_first_mount:
-            return
-        for uid in uids:
-            pod_event_recorder(agent.outbox)(pods[uid], "Warning", _EVENT_REASONS[step.method], message)
-        if not uids:
-            agent.outbox.node_warning(agent.settings.node_name, _EVENT_REASONS[step.method], message)
+        for pod in self._pods_of(step):
+            if is_first_mount:
+                self._notify_pod(pod.metadata.uid)  # a pod that is starting reports the failure itself
+            else:
+                pod_event_recorder(agent.outbox)(pod, "Warning", _EVENT_REASONS[step.method], message)
+
+    def _pods_of(self, step: CsiStep) -> list[Pod]:
+        pods = self._context.agent.assignments().pods()
+        return [pods[uid] for target, uid in self._users().items() if step.target in (target, "") and uid in pods]

@@ -29,13 +29,12 @@ class CsiVolumes:
         self._context = CsiContext(context, CsiFiles(context.settings.kubelet_dir), self.drivers, self.masters)
         self._notify_pod = notify_pod
         self._tasks: dict[str, CsiVolumeTask] = {}  # by unique name
-        self._changed = trio.Event()
         self._nursery: trio.Nursery
 
     async def load(self) -> None:
         """Take over the volumes of the worker's previous run. Raises VolumeFailed or OSError."""
         for record in await trio.to_thread.run_sync(self._context.files.load):
-            self._tasks[record.unique_name] = CsiVolumeTask(self._context, record, self._on_change)
+            self._tasks[record.unique_name] = CsiVolumeTask(self._context, record, self._notify_pod)
             if not record.is_inline:
                 self.masters.held.add(record.unique_name)
 
@@ -59,9 +58,8 @@ class CsiVolumes:
         for task in self._tasks.values():
             task.release(pod_uid)
 
-    async def wait_released(self, pod_uid: str) -> None:
-        while pod_uid in self.pod_uids():
-            await self._changed.wait()
+    def problems(self) -> list[str]:
+        return [message for task in self._tasks.values() for message in task.problems_without_pod()]
 
     def pod_uids(self) -> frozenset[str]:
         return frozenset(uid for task in self._tasks.values() for uid in task.pod_uids())
@@ -93,7 +91,7 @@ class CsiVolumes:
             claim = self._context.agent.assignments().claim_of(mount.volume) if mount.volume is not None else None
             size_bytes = storage_bytes(claim.status.capacity) if claim is not None else 0
             record = CsiRecord(unique_name=name, is_inline=mount.volume is None, size_bytes=size_bytes)
-            self._tasks[name] = CsiVolumeTask(self._context, record, self._on_change)
+            self._tasks[name] = CsiVolumeTask(self._context, record, self._notify_pod)
             self._nursery.start_soon(self._run_task, name)
         return self._tasks[name]
 
@@ -107,11 +105,6 @@ class CsiVolumes:
         for task in self._tasks.values():
             if task.operations.source.driver == driver:
                 task.retry_now()
-
-    def _on_change(self, pod_uid: str) -> None:
-        self._changed.set()
-        self._changed = trio.Event()
-        self._notify_pod(pod_uid)
 
 
 def _file_system(response: messages.NodeGetVolumeStatsResponse) -> FileSystem:

@@ -65,7 +65,9 @@ def test_gpus_are_discovered_and_cdi_takes_precedence() -> None:
         "amd.com/gpu": (DeviceUnit("/dev/dri/renderD128", ("/dev/kfd", "/dev/dri/renderD128")),),
         "gpu.intel.com/i915": (DeviceUnit("/dev/dri/renderD129", ("/dev/dri/renderD129",)),),
     }
-    known, _ = inventory({}, HostDevices(gpus=cards[:1], cdi={"f": b"kind: amd.com/gpu\ndevices: [{name: '0'}]"}))
+    known, _ = inventory(
+        {}, HostDevices(gpus=cards[:1], cdi={"f": b"cdiVersion: 0.5.0\nkind: amd.com/gpu\ndevices: [{name: '0'}]"})
+    )
     assert known == {"amd.com/gpu": (DeviceUnit("0", ("amd.com/gpu=0",)),)}
 
 

@@ -1,0 +1,1 @@
+"""Gives containers the devices of device plugins and DRA plugins."""

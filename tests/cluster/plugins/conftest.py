@@ -1,0 +1,46 @@
+"""A cluster of its own for the plugin tests, which leave a kubelet directory on each worker."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cluster.cluster import Cluster
+from tests.cluster.lab import registry
+from tests.cluster.plugins.drivers import Driver, Storage
+from tests.cluster.space import Space, wait_schedulable
+
+
+@pytest.fixture(scope="package")
+def plugin_cluster(session_lab_of):
+    with session_lab_of("m1", "w1", "w2", registry=True) as lab, Cluster(lab, ["m1"], ["w1", "w2"]) as cluster:
+        registry.start(lab)
+        lab["w1"].run(["mkdir", "-p", "/var/lib/kubelet"])  # on w2, the driver's pod makes the worker create it
+        cluster.start_masters()
+        cluster.start_workers()
+        wait_schedulable(cluster.api)
+        yield cluster
+
+
+@pytest.fixture
+def cluster(plugin_cluster):
+    yield plugin_cluster
+    plugin_cluster.repair()
+
+
+@pytest.fixture(scope="package")
+def here(plugin_cluster):
+    return Space(plugin_cluster.api, "default")
+
+
+@pytest.fixture(scope="package")
+def storage(plugin_cluster, here, tmp_path_factory):
+    """The storage system, whose driver runs as a pod on w2."""
+    with Storage(plugin_cluster, here, tmp_path_factory.mktemp("csi")) as system:
+        yield system
+
+
+@pytest.fixture
+def driver(cluster, storage):
+    """The CSI driver on w1, where it is a plain process that restarts without backoff."""
+    with Driver(cluster.lab["w1"], "csi_driver", storage.directory) as running:
+        yield running
