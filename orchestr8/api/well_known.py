@@ -67,4 +67,4 @@ DOCKER_CFG_SECRET = "kubernetes.io/dockercfg"
 DOCKER_CONFIG_JSON_SECRET = "kubernetes.io/dockerconfigjson"
 SERVICE_ACCOUNT_TOKEN_SECRET = "kubernetes.io/service-account-token"
 BOOTSTRAP_TOKEN_SECRET = "bootstrap.kubernetes.io/token"
-DRIVER_PROBLEM_CONDITION = "DriverProblem"  # present only while a node's plugin or CDI file has a problem
+DRIVER_PROBLEM_CONDITION = "DriverProblem"  # present only while a plugin, CDI file or NFS server has a problem

@@ -27,6 +27,7 @@ from orchestr8.master.sources.leader import run_sources
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.leader import run_rotations
 from orchestr8.master.volumes.backups.leader import run_volume_backups
+from orchestr8.master.volumes.nas import run_nfs_volumes
 from orchestr8.master.volumes.pending_restores import run_pending_restores
 from orchestr8.master.volumes.snapshots.leader import run_volume_operations
 from orchestr8.master.volumes.trash.undelete import Undeleter
@@ -69,6 +70,7 @@ def leader_tasks(
             nursery.start_soon(run_rotations, keeper, nodes.workers)
             start_queued(run_migrations, leadership, deps)
             start_queued(run_volume_backups, leadership, deps)
+            start_queued(run_nfs_volumes, deps)
             start_queued(Undeleter(deps).run)
             start_queued(run_pending_restores, deps)
             start_queued(run_volume_operations, leadership, deps)

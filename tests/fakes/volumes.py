@@ -9,6 +9,7 @@ from typing import Any, NoReturn
 import trio
 
 from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
+from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotReference
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.worker.agent.host.volumes.base import (
@@ -60,6 +61,21 @@ class FakeVolumes:
         self.filled: dict[str, str] = {}  # path of a volume -> source path in the image
         self.trash = FakeTrash()
         self.disks = _NoDisks()
+
+    @asynccontextmanager
+    async def opened(self, export: NfsExport | None, changing: str = "") -> AsyncIterator[FakeVolumes]:
+        if export is not None:
+            await self.check_export(export)
+        yield self
+
+    async def check_export(self, export: NfsExport) -> bool:
+        raise VolumeFailed("this host cannot reach any export")
+
+    async def check_responsive(self, path: str) -> None:
+        await trio.lowlevel.checkpoint()
+
+    def problems(self) -> list[str]:
+        return []
 
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()

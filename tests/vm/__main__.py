@@ -14,7 +14,7 @@ from tests.support.vm.platforms import PLATFORMS
 # Each lane installs its own Debian 13 cluster. The order within a lane matters only for uninstall.
 _LANES = (
     ("main_job", "power", "slow_host", "confinement", "resources", "uninstall"),
-    (*PLATFORMS, "network", "storage"),
+    (*PLATFORMS, "network", "storage", "nfs"),
 )
 
 

@@ -1,4 +1,4 @@
-"""Tests of PersistentVolumeClaims and NFS volumes."""
+"""Tests of PersistentVolumeClaims."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import pytest
 from tests.cluster.manifests import pod
 from tests.vm.cluster import RESTRICTED, Cluster, Object, container
 from tests.vm.qemu import until
+from tests.vm.volumes import MOUNTS, run_on, set_backup_target
 
-MOUNTS = [{"name": "data", "mountPath": "/data"}]
 VOLUMES = "/var/lib/orchestr8/worker/volumes"
 
 
@@ -21,32 +21,10 @@ def test_a_claim_keeps_its_data_for_the_next_pod(cluster: Cluster) -> None:
     assert cluster.output_of(pod("second", main, volumes=volumes)) == "first\nsecond"
 
 
-def test_an_nfs_share_is_mounted_written_and_unmounted(cluster: Cluster) -> None:
-    vm = cluster.vm
-    vm.run("mkdir -m 777 /srv/share && echo from the server >/srv/share/greeting")
-    vm.run(f"echo '/srv/share {vm.address}(rw,no_subtree_check)' >/etc/exports && systemctl start nfs-server")
-    vm.run("echo Y >/proc/fs/nfsd/v4_end_grace || true")  # a new server refuses to open files for 90 s
-    volumes = [{"name": "data", "nfs": {"server": vm.address, "path": "/srv/share"}}]
-    script = "cat /data/greeting; echo from the pod >/data/answer; stat -f -c %T /data"
-    output = cluster.output_of(pod("nfs", container(script, volumeMounts=MOUNTS), volumes=volumes))
-    assert output == "from the server\nnfs"
-    cluster.delete_workloads()
-    until("the share is unmounted", lambda: vm.run("findmnt --noheadings --types nfs,nfs4 || true") == "")
-    assert vm.run("cat /srv/share/greeting /srv/share/answer") == "from the server\nfrom the pod"
-
-
 def disk_claim(name: str, storage_class: str = "disk", size: str = "64Mi", **spec: object) -> Object:
     spec |= {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
     spec |= {"storageClassName": storage_class}
     return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
-
-
-def run_on(cluster: Cluster, claim: str, script: str) -> str:
-    """Run a script in a pod that mounts the claim at /data, and return its output."""
-    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]
-    output = cluster.output_of(pod("script", container(script, volumeMounts=MOUNTS), volumes=volumes))
-    cluster.kubectl("delete", "pod", "script")
-    return output
 
 
 def grow(cluster: Cluster, claim: str, storage_class: str, size: str) -> None:
@@ -67,12 +45,8 @@ def test_a_disk_volume_is_limited_grown_snapshotted_and_restored_after_a_reboot(
     cluster.apply({**snapshot, "spec": {"source": {"persistentVolumeClaimName": "db"}}})
     is_ready = ("get", "volumesnapshot", "first", "-o", "jsonpath={.status.readyToUse}")
     until("the snapshot is ready", lambda: cluster.kubectl(*is_ready) == "true")
-    settings = "/run/systemd/system/orchestr8-master.service.d"
-    vm.run(f"install -d -o orchestr8 /srv/backups && mkdir -p {settings}")
-    vm.run(f"cat >{settings}/backups.conf", "[Service]\nReadWritePaths=/srv/backups\n")
-    vm.run("systemctl daemon-reload && systemctl restart orchestr8-master")
-    cluster.wait_until_started()
-    vm.run("orchestr8 backup target set file:///srv/backups && orchestr8 volume backup db")
+    set_backup_target(cluster, "/srv/backups")
+    vm.run("orchestr8 volume backup db")
 
     vm.reboot()
     cluster.wait_until_started()

@@ -10,6 +10,8 @@ from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod, Volume
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 
+MOUNT_ONLY_CONTAINER = "orchestr8-mount"
+
 
 class ClaimUse(msgspec.Struct, frozen=True):
     """A pod's use of a claim.
@@ -30,6 +32,11 @@ def claims_of(pod: Pod) -> tuple[ClaimUse, ...]:
 
 def uses_claim(pod: Pod, claim_name: str) -> bool:
     return any(use.claim == claim_name for use in claims_of(pod))
+
+
+def is_mount_pod(pod: Pod) -> bool:
+    """Return whether the pod only mounts its volumes, for a backup or restore. Its container's name is immutable."""
+    return any(container.name == MOUNT_ONLY_CONTAINER for container in pod.spec.containers)
 
 
 def own_claim_name(pod: Pod, volume: Volume) -> str:

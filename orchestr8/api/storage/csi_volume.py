@@ -16,6 +16,7 @@ from orchestr8.api.validation.common import check_text, driver_name
 from orchestr8.api.validation.field_errors import FieldErrors
 
 CSI_FEATURE = "CSIVolumes"  # in a node's declaredFeatures: the worker calls CSI drivers
+REPLACED_PREFIX = ".orchestr8-replaced-"  # of the directory in which a restore keeps a volume's previous files
 
 
 class CsiSecretReference(msgspec.Struct, frozen=True):

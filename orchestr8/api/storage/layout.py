@@ -5,7 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8.api.machinery import quantity
-from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY, PersistentVolume
+from orchestr8.api.storage.csi_volume import csi_source
+from orchestr8.api.storage.nas import NFS_FEATURE, NfsExport, volume_export
+from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY, PersistentVolume, is_locally_provisioned
 
 TRASH_FEATURE = "VolumeTrash"  # the worker keeps deleted data and serves the streams that replace a volume
 RESTIC_FEATURE = "VolumeBackups"  # restic is installed
@@ -17,10 +19,14 @@ _METADATA_BYTES = 256 * _MIB
 
 
 class VolumeLayout(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A plain directory if ``fs_type`` is empty, and otherwise a file system that holds ``size_bytes`` of data."""
+    """A plain directory if ``fs_type`` is empty, and otherwise a file system that holds ``size_bytes`` of data.
+
+    With ``export``, the directory is there instead of on the node's disk.
+    """
 
     fs_type: str = ""
     size_bytes: int = 0
+    export: NfsExport | None = None
 
     @property
     def reserved_bytes(self) -> int:
@@ -32,6 +38,8 @@ class VolumeLayout(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     @property
     def features(self) -> frozenset[str]:
         """Return the features that a node needs to hold the volume."""
+        if self.export is not None:
+            return frozenset({NFS_FEATURE})
         if self.fs_type == BTRFS:
             return frozenset({DISK_FEATURE, BTRFS_FEATURE})
         return frozenset({DISK_FEATURE} if self.fs_type else ())
@@ -40,5 +48,18 @@ class VolumeLayout(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 def layout_of(volume: PersistentVolume) -> VolumeLayout:
     size_bytes = quantity.memory_bytes(volume.spec.capacity.get("storage", "0"))
     if volume.metadata.annotations.get(PROVISIONED_BY) != DISK_PROVISIONER or volume.spec.local is None:
-        return VolumeLayout(size_bytes=size_bytes)
+        return VolumeLayout(size_bytes=size_bytes, export=volume_export(volume))
     return VolumeLayout(fs_type=volume.spec.local.fs_type or BTRFS, size_bytes=size_bytes)
+
+
+def is_managed(volume: PersistentVolume) -> bool:
+    """Return whether orchestr8 creates the volume's directory, and moves it to a trash when it is deleted."""
+    return is_locally_provisioned(volume) or volume_export(volume) is not None
+
+
+def supports_backups(volume: PersistentVolume) -> bool:
+    """Return whether the volume is managed, or is a CSI volume whose files pods can change."""
+    spec, source = volume.spec, csi_source(volume.spec.csi)
+    if source is None:
+        return is_managed(volume)
+    return spec.volume_mode != "Block" and not source.read_only and spec.access_modes != ("ReadOnlyMany",)

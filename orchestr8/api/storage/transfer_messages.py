@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import TrashOrigin
 
 
@@ -24,3 +25,9 @@ class UndeleteRequest(ReplaceRequest, frozen=True, kw_only=True):
     """Parameters of ``volume.undelete``. ``entry`` is the ID of a trash entry on the same node."""
 
     entry: str
+
+
+class UsageRequest(msgspec.Struct, frozen=True):
+    """Parameters of ``volume.usage``."""
+
+    export: NfsExport | None = None

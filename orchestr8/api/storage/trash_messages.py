@@ -6,8 +6,10 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.layout import TRASH_FEATURE
+from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import DELETED, TrashEntry
 
+TRASH_CHECK_SECONDS = 600.0  # how often entries are aged and expired
 UNDELETE = "orchestr8.io/undelete"  # claim annotation: the deleted volume whose data the claim waits for
 UNDELETE_ENTRY = "orchestr8.io/undelete-entry"  # volume annotation: the trash entry that its data is taken from
 
@@ -20,12 +22,18 @@ class TrashItem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     remaining_seconds: float
     is_pinned: bool = False
     size_bytes: int | None = None
+    export: NfsExport | None = None  # if set, ``node`` has only read the entry from there
+
+    @property
+    def location(self) -> str:
+        return self.export.address if self.export is not None else self.node
 
 
 class TrashListRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """``measure`` asks for sizes, which requires reading every directory."""
+    """``measure`` asks for sizes, which requires reading every directory. ``export`` selects that export's trash."""
 
     measure: bool = False
+    export: NfsExport | None = None
 
 
 class TrashListResponse(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,6 +42,7 @@ class TrashListResponse(msgspec.Struct, frozen=True, kw_only=True):
 
 class TrashPurgeRequest(msgspec.Struct, frozen=True, kw_only=True):
     entry: str
+    export: NfsExport | None = None
 
 
 class TrashSurvey(msgspec.Struct, frozen=True, kw_only=True):

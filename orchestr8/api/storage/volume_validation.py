@@ -13,11 +13,13 @@ from orchestr8.api.machinery.shape import fields_of
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.pods.placement_validation import check_node_term
 from orchestr8.api.pods.volume_validation import check_host_path, check_nfs
+from orchestr8.api.pods.volumes import NFSVolumeSource
 from orchestr8.api.storage import claim as claims
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimSpec, storage_of
 from orchestr8.api.storage.csi_volume import check_persistent_source
 from orchestr8.api.storage.layout import BTRFS, EXT4
+from orchestr8.api.storage.nas import NFS_PROVISIONER
 from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeSpec, StorageClass
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
@@ -189,6 +191,13 @@ def check_class(errors: FieldErrors, storage_class: StorageClass) -> None:
         )
         for name in sorted(storage_class.parameters.keys() - {"fsType"}):
             errors.forbidden(f"parameters[{name}]", f"{storage.DISK_PROVISIONER} has only the parameter fsType")
+    if storage_class.provisioner == NFS_PROVISIONER:
+        parameters = storage_class.parameters
+        check_nfs(
+            errors, NFSVolumeSource(server=parameters.get("server", ""), path=parameters.get("path", "")), "parameters"
+        )
+        for name in sorted(parameters.keys() - {"server", "path"}):
+            errors.forbidden(f"parameters[{name}]", f"{NFS_PROVISIONER} has only the parameters server and path")
     errors.one_of("reclaimPolicy", storage_class.reclaim_policy, ("Delete", "Retain"), optional=False)
     errors.one_of(
         "volumeBindingMode", storage_class.volume_binding_mode, ("Immediate", "WaitForFirstConsumer"), optional=False

@@ -5,6 +5,7 @@
     backup.prune    PruneRequest    -> progress..., {result: {}}
     backup.verify   VerifyRequest   -> progress..., {result: {}}
     backup.restore  RestoreRequest  -> progress..., then the steps of ``VolumeReplacer.replacing``
+    backup.refill   RefillRequest   -> {mounted}; after the master's {locked}: progress..., {}
 
 Progress is ``{bytes, total}``, sent at least every ten seconds. A failure is the stream's error, and closing the stream
 stops the work. Structs are sent with ``msgspec.to_builtins``.
@@ -16,6 +17,7 @@ import datetime as dt
 
 import msgspec
 
+from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.transfer_messages import ReplaceRequest
 
 
@@ -58,9 +60,13 @@ class ListRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BackupRequest(ListRequest, frozen=True, kw_only=True):
+    """A volume is on the node's disk, on ``export``, or a CSI volume that the pod ``mounted_by`` has mounted."""
+
     name: str
     volume_uid: str
     is_manual: bool = False
+    export: NfsExport | None = None
+    mounted_by: str = ""
 
 
 class PruneRequest(ListRequest, frozen=True, kw_only=True):
@@ -71,9 +77,20 @@ class PruneRequest(ListRequest, frozen=True, kw_only=True):
 
 
 class VerifyRequest(ListRequest, frozen=True, kw_only=True):
+    """With ``may_stream``, a backup that is larger than the node's spare space is read without being stored."""
+
     backup: BackupRecord
+    may_stream: bool = False
 
 
 class RestoreRequest(ReplaceRequest, frozen=True, kw_only=True):
     repository: Repository
+    backup: BackupRecord
+
+
+class RefillRequest(ListRequest, frozen=True, kw_only=True):
+    """Restores the files of the CSI volume ``name``, which the pod ``mounted_by`` has mounted."""
+
+    name: str
+    mounted_by: str
     backup: BackupRecord

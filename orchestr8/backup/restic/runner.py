@@ -133,7 +133,7 @@ class Restic:
                 options = ["--no-lock", "--sparse", "--target", ".", *(["--verify"] if verify else [])]
                 await self._run(["restore", snapshot.id, *options], on_line=on_line, directory=directory)
             uid, gid, mode = snapshot.tag(tags.ROOT).split(":")
-            os.chown(directory, int(uid), int(gid))
+            await trio.to_thread.run_sync(os.chown, directory, int(uid), int(gid))
             await trio.Path(directory).chmod(int(mode, 8))
 
     async def dump(self, backup_id: str, name: str, destination: Path) -> None:

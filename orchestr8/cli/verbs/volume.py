@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from orchestr8.cli.volumes import backups, listing, transfer, trash
+from orchestr8.cli.volumes import backups, classes, listing, transfer, trash
 
 
 @click.group(
@@ -28,5 +28,6 @@ for command in (
     transfer.restore,
     transfer.move,
     trash.purge,
+    classes.class_,
 ):
     volume.add_command(command)

@@ -12,7 +12,8 @@ from typing import Any
 from orchestr8.api.encoding import codec
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_status import read_backup_status
-from orchestr8.api.storage.layout import TRASH_FEATURE
+from orchestr8.api.storage.layout import TRASH_FEATURE, supports_backups
+from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.cli.cluster import Cluster, ResourceRef
@@ -32,6 +33,8 @@ def describe_deletion(volume: PersistentVolume, features: dict[str, Collection[s
     node = storage.node_of(volume)
     if volume.spec.persistent_volume_reclaim_policy != "Delete":
         return "is kept, because its volume is retained"
+    if (export := volume_export(volume)) is not None:
+        return f"goes to the trash on {export.address} (see `orchestr8 volume list --deleted`)"
     if not storage.is_locally_provisioned(volume):
         return "may be deleted permanently by its storage system"
     if node not in features:
@@ -85,7 +88,7 @@ def announce_scale_down(cluster: Cluster, item: ResourceRef, replicas: int) -> N
 def announce_node_data(cluster: Cluster, hostname: str, fate: str) -> None:
     """Name each volume on a node with its last backup. ``fate`` completes the sentence "the data of CLAIM ..."."""
     try:
-        volumes = _list_volumes(cluster, lambda each: storage.node_of(each) == hostname)
+        volumes = _list_volumes(cluster, lambda each: storage.node_of(each) == hostname and each.spec.nfs is None)
     except Orchestr8Error as error:
         _say(f"any volume data on {hostname} {fate}; cannot check for backups: {error.message}")
         return
@@ -135,7 +138,7 @@ def _label(volume: PersistentVolume) -> str:
 
 
 def _backup_of(volume: PersistentVolume) -> str:
-    if not storage.is_locally_provisioned(volume):
+    if not supports_backups(volume):
         return "orchestr8 does not back it up"
     last = read_backup_status(volume).last
     return describe_backup(last.at if last is not None else None)

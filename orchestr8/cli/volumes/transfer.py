@@ -68,7 +68,9 @@ def _consequences(plan: dict[str, Any]) -> str:
         sentences.append(f"The volume moves from {plan['previousNode']} to {plan['node']}.")
     if plan["pods"]:
         sentences.append(f"These pods are restarted: {', '.join(plan['pods'])}.")
-    if plan["previousNode"]:
+    if plan.get("keepsFilesIn"):
+        sentences.append(f"The current data goes to {plan['keepsFilesIn']}.")
+    elif plan["previousNode"]:
         sentences.append("The current data goes to the trash." if plan["keepsData"] else _DATA_IS_LOST)
     return " ".join(sentences)
 

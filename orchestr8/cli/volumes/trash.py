@@ -61,7 +61,7 @@ def purge(cluster: Cluster, names: tuple[str, ...], everything: bool, node: str 
     if node is not None:
         cluster.get(cluster.items(["node", node])[0])
     response = _fetch(cluster)
-    items = [each for each in msgspec.convert(response["items"], list[TrashItem]) if node in (None, each.node)]
+    items = [each for each in msgspec.convert(response["items"], list[TrashItem]) if node in (None, each.location)]
     if names:
         items = select_items(items, names, cluster.namespace)
     for item in items:
@@ -71,7 +71,8 @@ def purge(cluster: Cluster, names: tuple[str, ...], everything: bool, node: str 
     elif not yes:
         confirm("This permanently deletes the data listed above. Continue?")
     for item in items:
-        cluster.api.request("DELETE", f"{_PATH}/{quote(item.node, safe='')}/{quote(item.entry.id, safe='')}")
+        query = f"?export={quote(item.location, safe='')}" if item.export is not None else ""
+        cluster.api.request("DELETE", f"{_PATH}/{quote(item.node, safe='')}/{quote(item.entry.id, safe='')}{query}")
         echo(sanitized(f"purged {item.entry.id}"))
     if everything and (skipped := [each for each in response["problems"] if node in (None, each)]):
         raise Unavailable(f"the trash of {', '.join(skipped)} was not purged: try again when the node responds")
@@ -98,7 +99,10 @@ def _fetch(cluster: Cluster) -> Any:
         response = json.loads(b"".join(cluster.api.stream(_PATH, silent_seconds=IDLE_TIMEOUT_SECONDS)))
     except NotFound as error:
         raise Failure("this master is too old to know the trash", "upgrade the cluster: orchestr8 upgrade") from error
-    output.print_warnings(f"cannot read the trash of node {node}: {why}" for node, why in response["problems"].items())
+    output.print_warnings(
+        f"cannot read the trash of {place if '/' in place else f'node {place}'}: {why}"
+        for place, why in response["problems"].items()
+    )
     return response
 
 
@@ -108,7 +112,7 @@ def _row(item: TrashItem) -> list[str]:
         entry.id,
         origin.namespace or "-",
         origin.claim or "-",
-        item.node,
+        item.location,
         origin.reason,
         output.age_of(entry.trashed_at.isoformat()),
         "?" if item.size_bytes is None else format_size(item.size_bytes),
@@ -122,6 +126,6 @@ def _describe(item: TrashItem) -> str:
     owner = f"{origin.namespace}/{origin.claim}" if origin.claim else f"pv/{origin.volume}"
     snapshots = ", with its snapshots" if item.is_pinned else ""
     return (
-        f"{item.entry.id}: {format_size(item.size_bytes or 0)} of {origin.reason} data of {owner} on {item.node}"
+        f"{item.entry.id}: {format_size(item.size_bytes or 0)} of {origin.reason} data of {owner} on {item.location}"
         f"{snapshots}; {describe_backup(origin.last_backup_at)}"
     )

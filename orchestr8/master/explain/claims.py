@@ -6,7 +6,8 @@ import datetime as dt
 from typing import Any
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.volume import node_of
+from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.volume import PersistentVolume, node_of
 from orchestr8.errors import NotFound
 from orchestr8.master.state.volume_backups import NO_TARGET, backup_health
 from orchestr8.master.status.problems.workloads import pending_claims
@@ -31,9 +32,15 @@ def explain_claim(view: View, namespace: str, name: str, now: dt.datetime) -> di
     else:
         health, unavailable = backup_health(view, claimed.volume, now), unavailable_data(view, claimed, now)
         problem = unavailable.problem if unavailable is not None else backup_problem(claimed, health, now)
-        text = f"Claim {name} keeps its data on node {node_of(claimed.volume)} and has {describe_backup(health, now)}."
+        text = f"Claim {name} keeps its data {_location(claimed.volume)} and has {describe_backup(health, now)}."
         if health.state == NO_TARGET:
             text += "\nnext:  orchestr8 backup target set --help"
     if problem is not None:
         text = f"Claim {name}: {problem.cause}\nnext:  {problem.remedy}"
     return {"text": text, "backup": health, "problem": problem_json(problem.id, problem) if problem else None}
+
+
+def _location(volume: PersistentVolume) -> str:
+    if (export := volume_export(volume)) is not None:
+        return f"on {export.address}"
+    return f"with CSI driver {volume.spec.csi['driver']}" if volume.spec.csi else f"on node {node_of(volume)}"

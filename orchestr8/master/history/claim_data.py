@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_messages import TrashSurvey, has_trash
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.manifests.user_fields import Document
@@ -20,6 +21,8 @@ def trash_note(key: Key, claim: Document, volume_name: str, view: View, trash: T
     if volume is not None:
         node, owner = node_holding(volume, view.list(Node)), volume.spec.claim_ref
         is_own = owner is not None and (owner.namespace, owner.name) == (key.namespace, key.name)
+        if is_own and (export := volume_export(volume)) is not None:
+            return f"The claim {key.name} gets its data back as soon as {export.address} responds."
         if not is_own or not storage.is_locally_provisioned(volume) or node is None or not has_trash(node):
             return ""
         if storage.DIRECTORY_CREATED not in volume.metadata.annotations and node.is_ready:
@@ -29,7 +32,8 @@ def trash_note(key: Key, claim: Document, volume_name: str, view: View, trash: T
             "until then."
         )
     if (item := trash.find_deleted(volume_name, key.namespace, key.name)) is not None:
-        return f"The claim {key.name} gets its data back from the trash of node {item.node}."
+        place = item.location if item.export is not None else f"node {item.node}"
+        return f"The claim {key.name} gets its data back from the trash of {place}."
     if trash.problems and _EXTERNAL_PROVISIONER not in (claim["metadata"].get("annotations") or {}):
         return (
             f"The data of the claim {key.name} may be in the trash of a node that does not respond "

@@ -10,11 +10,12 @@ import msgspec
 from orchestr8.api.storage.backup_policy import is_opted_out, read_schedule
 from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, VolumeBackupStatus, read_backup_status
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
+from orchestr8.api.storage.layout import supports_backups
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.state.backup_target import BackupTarget, read_target
 from orchestr8.store.view import View
 
-UNMANAGED = "Unmanaged"  # not on a disk that orchestr8 manages, or not bound to a claim
+UNMANAGED = "Unmanaged"  # of a type that orchestr8 does not back up, or not bound to a claim
 NO_TARGET, OPTED_OUT = "NoTarget", "OptedOut"
 PENDING = "Pending"  # the first backup is not overdue yet
 OK, MISSING, OLD, FAILED, UNVERIFIED = "Ok", "Missing", "Old", "Failed", "VerificationFailed"
@@ -58,9 +59,9 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
 
 
 def claim_of(view: View, volume: PersistentVolume) -> PersistentVolumeClaim | None:
-    """Return the claim of a volume that orchestr8 provisioned, or None for any other or a released volume."""
+    """Return the claim of a volume that orchestr8 backs up, or None for any other or a released volume."""
     reference = volume.spec.claim_ref
-    if reference is None or not is_locally_provisioned(volume):
+    if reference is None or not supports_backups(volume):
         return None
     claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "")
     return claim if claim is not None and reference.uid in (None, "", claim.metadata.uid) else None

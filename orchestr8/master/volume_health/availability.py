@@ -85,6 +85,8 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
         cause = f"its volume is locked by an operation in progress ({operation})"
         remedy = "wait: the pods start when the operation ends, or within a minute if it is interrupted"
         return UnavailableData(Problem(reason=LOCKED, cause=cause, hurts=claimed.subject, remedy=remedy))
+    if not storage.is_locally_provisioned(volume):
+        return None
     space = _node_spaces(view).get(hostname)
     outage, since = _node_outage(space.node if space is not None else None)
     if storage.RESTORE_PENDING in annotations:

@@ -15,7 +15,8 @@ import msgspec
 
 from orchestr8.api.machinery.columns import age
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
+from orchestr8.api.storage.layout import supports_backups
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.state import volume_backups as states
 from orchestr8.master.state.volume_backups import BackupHealth, backup_health
 from orchestr8.problems import CLUSTER, Problem, affected_object
@@ -38,7 +39,7 @@ _WITHOUT_BACKUP = {
 
 
 class ClaimedVolume(msgspec.Struct, frozen=True):
-    """A claim and its volume on a disk that orchestr8 manages."""
+    """A claim and its volume, which orchestr8 can back up."""
 
     namespace: str
     claim: str
@@ -54,7 +55,7 @@ class ClaimedVolume(msgspec.Struct, frozen=True):
 
 
 def claimed_volumes(view: View) -> Mapping[tuple[str, str], ClaimedVolume]:
-    """Return the bound claims whose volumes orchestr8 manages, by namespace and name."""
+    """Return the bound claims whose volumes orchestr8 can back up, by namespace and name."""
     return view.derived(frozenset({"PersistentVolume", "PersistentVolumeClaim"}), _index_claims)
 
 
@@ -62,7 +63,7 @@ def _index_claims(view: View) -> Mapping[tuple[str, str], ClaimedVolume]:
     found = {}
     for claim in view.list(PersistentVolumeClaim):
         volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
-        if volume is not None and claim.status.phase == "Bound" and is_locally_provisioned(volume):
+        if volume is not None and claim.status.phase == "Bound" and supports_backups(volume):
             key = claim.metadata.namespace, claim.metadata.name
             found[key] = ClaimedVolume(*key, volume)
     return found

@@ -10,12 +10,14 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.layout import layout_of
+from orchestr8.api.storage.layout import layout_of, supports_backups
+from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume, class_of
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.volume_backups import BackupHealth, backup_health
 from orchestr8.master.volumes.lock_steps import holder_of, pods_using
+from orchestr8.master.volumes.serving_nodes import node_serving
 from orchestr8.store.view import View
 
 
@@ -54,7 +56,7 @@ class NodeDiskRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BoundClaim(msgspec.Struct, frozen=True):
-    """A claim, its local volume, and the node that holds the volume."""
+    """A claim, its volume, and the node that holds the volume or can reach it."""
 
     claim: PersistentVolumeClaim
     volume: PersistentVolume
@@ -62,12 +64,14 @@ class BoundClaim(msgspec.Struct, frozen=True):
 
 
 def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str], now: dt.datetime) -> list[VolumeRow]:
-    """Return all volumes. ``used`` maps each node to its bytes per volume, or to an error message."""
+    """Return all volumes. ``used`` maps each node and export to its bytes per volume, or to an error message."""
     nodes = view.list(Node)
     rows = []
     for volume in view.list(PersistentVolume):
         node = rules.node_holding(volume, nodes) if storage.is_locally_provisioned(volume) else None
-        reported = used.get(node.metadata.name, {}) if node is not None else {}
+        export = volume_export(volume)
+        place = export.address if export is not None else node.metadata.name if node is not None else ""
+        reported = used.get(place, {})
         reference = volume.spec.claim_ref
         claim, namespace = (reference.name or "", reference.namespace or "") if reference is not None else ("", "")
         rows.append(
@@ -80,9 +84,7 @@ def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str], now: dt
                 storage_class=class_of(volume) or "",
                 policy=volume.spec.persistent_volume_reclaim_policy or "",
                 capacity_bytes=rules.capacity_bytes(volume),
-                used_bytes=reported.get(volume.metadata.name, 0)
-                if node is not None and not isinstance(reported, str)
-                else None,
+                used_bytes=reported.get(volume.metadata.name, 0) if place and not isinstance(reported, str) else None,
                 pods=tuple(pod.metadata.name for pod in pods_using(view, (volume,))),
                 note=holder_of(volume),
                 backup=backup_health(view, volume, now),
@@ -113,7 +115,7 @@ def node_disk_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> l
 
 
 def find_volume(view: View, namespace: str, name: str) -> tuple[PersistentVolumeClaim, PersistentVolume]:
-    """Return the claim with its volume. Raises NotFound, or BadRequest unless orchestr8 manages the volume."""
+    """Return the claim with its volume. Raises NotFound, or BadRequest unless orchestr8 can back the volume up."""
     claim = view.get(PersistentVolumeClaim, namespace, name)
     if claim is None:
         raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
@@ -122,7 +124,7 @@ def find_volume(view: View, namespace: str, name: str) -> tuple[PersistentVolume
         raise BadRequest(
             f'persistentvolumeclaim "{name}" has no volume yet: one is provisioned when a pod first uses it'
         )
-    if not storage.is_locally_provisioned(volume):
+    if not supports_backups(volume):
         raise BadRequest(
             f'persistentvolumeclaim "{name}" is not on a disk that orchestr8 manages (volume '
             f"{volume.metadata.name}): use the tools of its storage system"
@@ -133,7 +135,9 @@ def find_volume(view: View, namespace: str, name: str) -> tuple[PersistentVolume
 def find(view: View, namespace: str, name: str) -> BoundClaim:
     """Like ``find_volume``, but also return the volume's node. Raises BadRequest if that node has been removed."""
     claim, volume = find_volume(view, namespace, name)
-    node = rules.node_holding(volume, view.list(Node))
+    node = node_serving(view, volume)
+    if node is None and not storage.is_locally_provisioned(volume):
+        raise BadRequest(f'no ready node can reach the data of "{name}": see `orchestr8 status`')
     if node is None:
         raise BadRequest(
             f'node {storage.node_of(volume)}, which held the data of "{name}", is no longer in the cluster: '

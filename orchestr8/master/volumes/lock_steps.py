@@ -9,7 +9,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions, Object, controller_of, with_metadata
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.pods.volume_claims import uses_claim
+from orchestr8.api.pods.volume_claims import is_mount_pod, uses_claim
 from orchestr8.api.storage.volume import BUSY, PersistentVolume
 from orchestr8.errors import Conflict
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
@@ -81,13 +81,13 @@ def put_step(objects: Sequence[Object]) -> TransactionStep:
 
 
 def pods_using(view: View, volumes: Iterable[PersistentVolume]) -> list[Pod]:
-    """Return the pods that use any of the volumes. Unscheduled and finished pods do not count."""
+    """Return the pods that use any of the volumes. Unscheduled, finished and mount pods do not count."""
     pods = {}
     for claim in (volume.spec.claim_ref for volume in volumes):
         for pod in view.list(Pod, claim.namespace) if claim is not None and claim.namespace else ():
             if claim is not None and pod.spec.node_name and not pod.has_finished and uses_claim(pod, claim.name or ""):
                 pods[pod.metadata.uid, pod.metadata.name] = pod
-    return list(pods.values())
+    return [pod for pod in pods.values() if not is_mount_pod(pod)]
 
 
 def check_unused(view: View, volumes: Sequence[PersistentVolume]) -> None:

@@ -15,7 +15,9 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest
+from orchestr8.api.storage.layout import layout_of
+from orchestr8.api.storage.nas import NfsExport
+from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest, UsageRequest
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, RestoreRequest
@@ -27,6 +29,7 @@ from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.placement import Destination
 from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.serving_nodes import NO_NFS_NODE, known_exports
 from orchestr8.master.volumes.streams import call_node, receive_response
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
@@ -55,20 +58,25 @@ class VolumeDataManager:
         """Return ``{volumes, nodes}``. A node that does not respond in time is listed with an error."""
         used: dict[str, Mapping[str, int] | str] = {}
 
-        async def fetch_usage(node: str) -> None:
-            used[node] = f"no response within {_USAGE_SECONDS:.0f} s"
+        async def fetch_usage(node: str, export: NfsExport | None) -> None:
+            place, request = export.address if export else node, msgspec.to_builtins(UsageRequest(export))
+            used[place] = f"no response within {_USAGE_SECONDS:.0f} s"
             with trio.move_on_after(_USAGE_SECONDS):
                 try:
-                    async with self._sessions.open_stream(node, "volume.usage", {}) as stream:
-                        used[node] = await stream.receive()
+                    async with self._sessions.open_stream(node, "volume.usage", request) as stream:
+                        used[place] = await stream.receive()
                 except Orchestr8Error as error:
-                    used[node] = error.message
+                    used[place] = error.message
                 except trio.EndOfChannel:
-                    used[node] = "the node closed the stream without a response"
+                    used[place] = "the node closed the stream without a response"
 
         async with trio.open_nursery() as nursery:
             for node in self._store.view().list(Node):
-                nursery.start_soon(fetch_usage, node.metadata.name)
+                nursery.start_soon(fetch_usage, node.metadata.name, None)
+            for export, reader in known_exports(self._store.view()):
+                used[export.address] = NO_NFS_NODE
+                if reader is not None:
+                    nursery.start_soon(fetch_usage, reader.metadata.name, export)
         view = self._store.view()
         return {
             "volumes": listing.volume_rows(view, used, self._clock.now()),
@@ -78,7 +86,7 @@ class VolumeDataManager:
     @asynccontextmanager
     async def read(self, bound: BoundClaim) -> AsyncIterator[ReadChunk]:
         """Stream a claim's current data as an archive, even while pods use it."""
-        params = {"name": bound.volume.metadata.name}
+        params = msgspec.to_builtins(ReplaceRequest(name=bound.volume.metadata.name, layout=layout_of(bound.volume)))
         async with self._sessions.open_stream(bound.node.metadata.name, "volume.read", params) as stream:
 
             async def read_chunk() -> bytes | None:

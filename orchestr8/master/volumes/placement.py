@@ -12,6 +12,7 @@ from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSe
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, RESTIC_FEATURE, VolumeLayout, layout_of
+from orchestr8.api.storage.nas import NFS_FEATURE, volume_export
 from orchestr8.api.storage.volume import (
     LocalVolumeSource,
     PersistentVolume,
@@ -26,6 +27,7 @@ from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volume_health.availability import restore_node
 from orchestr8.master.volumes import lock_steps
 from orchestr8.master.volumes.listing import BoundClaim
+from orchestr8.master.volumes.serving_nodes import node_serving
 from orchestr8.store.view import View
 
 _Stored = TypeVar("_Stored", PersistentVolume, PersistentVolumeClaim)
@@ -43,9 +45,10 @@ def destination(
     view: View, volume: PersistentVolume, node_name: str = "", class_name: str = "", *, needs_restic: bool = False
 ) -> Destination:
     """Return the named node, else the volume's own if it is ready, else the best other. Raises NotFound, BadRequest."""
+    check_not_csi(volume)
     layout, storage_class = _layout_in_class(view, volume, class_name)
     features = layout.features | ({RESTIC_FEATURE} if needs_restic else set())
-    own = rules.node_holding(volume, view.list(Node))
+    own = node_serving(view, volume)
     node = view.get(Node, "", node_name) if node_name else own if own is not None and own.is_ready else None
     if node is None and node_name:
         raise NotFound(f'node "{node_name}" not found')
@@ -56,9 +59,18 @@ def destination(
     return Destination(node, layout, storage_class)
 
 
+def check_not_csi(volume: PersistentVolume) -> None:
+    if volume.spec.csi is not None:
+        raise BadRequest("a CSI volume supports only backups to the cluster's target, and restores with --from")
+
+
 def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: str) -> Destination:
     """Return the destination of a move, which must differ from the present one. Raises NotFound and BadRequest."""
     claim, source = bound.claim.metadata, bound.node.metadata.name
+    if volume_export(bound.volume) is not None:
+        raise BadRequest(
+            f'"{claim.name}" is on an NFS export: copy it with `orchestr8 volume backup -o` and `volume restore`'
+        )
     if not bound.node.is_ready:
         raise BadRequest(
             f'node {source}, which has the data of "{claim.name}", is not ready: wait for it, or use a backup with '
@@ -93,6 +105,8 @@ def _node_problem(
         return f"node {name} does not support volumes because its version is too old: upgrade it"
     if RESTIC_FEATURE in missing:
         return f"node {name} cannot read backups: upgrade it, or install restic 0.18 or newer on it"
+    if NFS_FEATURE in missing:
+        return f"node {name} cannot manage NFS volumes: upgrade it"
     if missing:
         return f"node {name} cannot create {layout.fs_type} volumes: see `orchestr8 doctor`"
     is_unchanged = is_on(view, volume, node) and layout == layout_of(volume)
@@ -114,6 +128,9 @@ def future_volume(claim: PersistentVolumeClaim, storage_class: StorageClass) -> 
 
 
 def is_on(view: View, volume: PersistentVolume, node: Node) -> bool:
+    """Return whether writing the volume's data on this node replaces the data instead of making another copy."""
+    if volume_export(volume) is not None:
+        return True
     current = view.get(PersistentVolume, "", volume.metadata.name)
     return current is not None and storage.node_of(current) == rules.hostname_of(node)
 
@@ -121,7 +138,10 @@ def is_on(view: View, volume: PersistentVolume, node: Node) -> bool:
 def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination) -> TransactionStep:
     """Return the step that records the volume's new data and releases its lock. Raises Conflict if the lock is lost."""
     lock_steps.check_held(view, (volume,), mark)
-    changed = _placed(view, lock_steps.without_lock(lock_steps.current_volume(view, volume)), to)
+    unlocked = lock_steps.without_lock(lock_steps.current_volume(view, volume))
+    if to.layout.export is not None:
+        return lock_steps.put_step([unlocked])
+    changed = _placed(view, unlocked, to)
     objects: list[Object] = [changed]
     reference = changed.spec.claim_ref
     claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "") if reference else None
@@ -167,7 +187,7 @@ def _layout_in_class(view: View, volume: PersistentVolume, class_name: str) -> t
     if storage_class is None:
         raise NotFound(f'storageclass "{class_name}" not found: see `orchestr8 get storageclasses`')
     if storage_class.provisioner not in (storage.PROVISIONER, storage.DISK_PROVISIONER):
-        raise BadRequest(f'storageclass "{class_name}" is not provisioned by orchestr8: use `local` or `disk`')
+        raise BadRequest(f'storageclass "{class_name}" is not on a node\'s disk: use `local` or `disk`')
     is_disk = storage_class.provisioner == storage.DISK_PROVISIONER
     fs_type = storage_class.parameters.get("fsType", BTRFS) if is_disk else ""
     return VolumeLayout(fs_type=fs_type, size_bytes=layout.size_bytes), storage_class

@@ -4,28 +4,35 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Sequence
+from contextlib import suppress
 
 import msgspec
 import trio
 
 from orchestr8.api.meta import with_metadata
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.csi import CSIDriver
+from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
 from orchestr8.api.storage.layout import TRASH_FEATURE, layout_of
+from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.backup.restic.messages import BackupRecord
+from orchestr8.backup.restic.messages import BackupRecord, RefillRequest
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volumes import listing, lock_steps, placement
-from orchestr8.master.volumes.backups.catalog import list_backups
+from orchestr8.master.volumes.backups.catalog import list_backups, list_from_any_node
+from orchestr8.master.volumes.csi_access import with_mount_pod
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.master.volumes.placement import Destination
 from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.streams import receive_response
 from orchestr8.master.volumes.trash.survey import survey_trash
 from orchestr8.store.view import View
 
@@ -52,6 +59,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     source: str = ""
     at: dt.datetime | None = None
     is_of_earlier_volume: bool = False
+    keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
 
 
 def choose_backup(backups: Sequence[BackupRecord], source: str, volume: PersistentVolume) -> BackupRecord:
@@ -81,6 +89,8 @@ class ClaimRestore:
             return await self._from_trash(params, progress)
         if not params.source and not params.dry_run:
             raise BadRequest(f'source: give "{LATEST}", the ID of a backup, or the ID of a trash entry')
+        if params.source and (claim := self._csi_claim()) is not None:
+            return await self._into_csi_volume(claim, params, progress)
         view, volume = self._deps.store.view(), self._volume()
         if not params.source:
             return self._plan(volume, placement.destination(view, volume, params.node))
@@ -118,6 +128,58 @@ class ClaimRestore:
                     raise
             await trio.sleep(_POLL_SECONDS)
 
+    def _csi_claim(self) -> PersistentVolumeClaim | None:
+        """Return the claim if it has a CSI volume, or is waiting for one."""
+        view = self._deps.store.view()
+        claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
+        if claim is None or claim.spec.volume_name:
+            return claim if self._volume().spec.csi is not None else None
+        storage_class = view.get(StorageClass, "", storage.class_of(claim) or "")
+        return claim if storage_class is not None and view.get(CSIDriver, "", storage_class.provisioner) else None
+
+    async def _into_csi_volume(
+        self, claim: PersistentVolumeClaim, params: RestoreParams, progress: Progress
+    ) -> RestorePlan:
+        """Restore through a mount pod. The volume may allow only one node, so its workload must be stopped."""
+        deps, view = self._deps, self._deps.store.view()
+        if params.node:
+            raise BadRequest("--to does not apply to a CSI volume, whose driver decides where the data is")
+        present = view.get(PersistentVolume, "", claim.spec.volume_name or "") or PersistentVolume()
+        lock_steps.check_unused(view, (present,))
+        repository = target_repository(view, volume_repository(self._namespace, self._claim))
+        backup = choose_backup(
+            await list_from_any_node(view, deps.sessions, self._namespace, self._claim), params.source, present
+        )
+
+        async def refill(pod: Pod) -> str:
+            node, volume = pod.spec.node_name or "", self._volume()
+            request = RefillRequest(
+                repository=repository, backup=backup, name=volume.metadata.name, mounted_by=pod.metadata.uid
+            )
+            async with deps.sessions.open_stream(node, "backup.refill", msgspec.to_builtins(request)) as stream:
+                await receive_response(stream, node)  # the lock comes later, because it would also block the mount pod
+
+                async def write(mark: str) -> str:
+                    lock_steps.check_unused(deps.store.view(), (volume,))
+                    with suppress(trio.BrokenResourceError):  # the node's response contains the error
+                        await stream.send({"locked": True})
+                    await receive_response(stream, node, progress.report)
+                    return node
+
+                return await VolumeLocks(deps.store, deps.clock, deps.names).held((volume,), "restore", write)
+
+        progress.step("mounting the volume")
+        return RestorePlan(
+            node="" if params.dry_run else await with_mount_pod(deps, claim, refill),
+            previous_node="",
+            pods=[],
+            keeps_data=True,
+            source=backup.id,
+            at=backup.at,
+            is_of_earlier_volume=backup.volume_uid != present.metadata.uid,
+            keeps_files_in=f"the directory {REPLACED_PREFIX}TIME in the volume",
+        )
+
     async def _from_trash(self, params: RestoreParams, progress: Progress) -> RestorePlan:
         view, volume = self._deps.store.view(), self._volume()
         survey = await survey_trash(view, self._deps.sessions)
@@ -125,7 +187,12 @@ class ClaimRestore:
         if item is None:
             silent = f" ({', '.join(sorted(survey.problems))} did not respond)" if survey.problems else ""
             raise NotFound(f'"{params.source}" is not in the trash{silent}: see `orchestr8 volume list --deleted`')
-        if params.node not in ("", item.node):
+        export = volume_export(volume)
+        if (item.export and item.export.address) != (export and export.address):
+            raise BadRequest(
+                f"the entry is on {item.location}, so it can be restored only to a claim that is stored there"
+            )
+        if export is None and params.node not in ("", item.node):
             raise BadRequest(f"the entry is on node {item.node}: restore it without --to, and then move the volume")
         kept = item.entry.origin.layout
         if kept.size_bytes and kept.fs_type != layout_of(volume).fs_type:
@@ -159,7 +226,8 @@ class ClaimRestore:
         lock_steps.check_replaceable(view, (volume,))
         return RestorePlan(
             node=to.node.metadata.name,
-            previous_node=storage.node_of(volume),
+            previous_node=storage.node_of(volume) if to.layout.export is None else "",
+            keeps_files_in="the trash" if to.layout.export is not None else "",
             pods=[pod.metadata.name for pod in lock_steps.pods_using(view, (volume,))],
             keeps_data=not is_on_old_worker,
         )

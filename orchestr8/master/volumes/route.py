@@ -7,6 +7,7 @@
                                             (query: node=NAME, stopPods=true)
     POST volumes/NS/CLAIM/restore           restore from the target or the trash (restore.py), with progress.py's lines
     POST volumes/NS/CLAIM/move              {node, storageClass, stopPods}; the response is like that of a restore
+    POST volumes/check-export               {server, path, options}: test an NFS export from the nodes (nas.py)
 
 Everything except the list is limited to administrators, because a client that can read or replace the data of every
 claim can do almost anything.
@@ -21,6 +22,7 @@ import msgspec
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status
+from orchestr8.api.storage.nas import NfsExport
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
@@ -40,6 +42,7 @@ from orchestr8.master.volumes import listing, placement
 from orchestr8.master.volumes.backups.route import answer_backups
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.manager import VolumeDataManager
+from orchestr8.master.volumes.nas import check_export
 from orchestr8.master.volumes.progress import Progress, progress_response
 from orchestr8.master.volumes.restore import ClaimRestore, RestoreParams
 
@@ -68,9 +71,12 @@ class VolumeHandler:
         match request.method, rest:
             case "GET", []:
                 return StreamResponse(self._list)
+            case "POST", ["check-export"]:
+                self._require_admin(identity)
+                export = request.json(NfsExport)
+                return progress_response(lambda progress: check_export(self._deps, export))
             case _, [namespace, claim, verb]:
-                if not is_admin(identity, self._store.view()):
-                    raise Forbidden(f'User "{identity.user}" may not access volume data: only administrators may')
+                self._require_admin(identity)
                 await self._store.read_barrier()
                 if verb in ("backups", "repository"):
                     return answer_backups(self._deps, request.method, namespace, claim, verb)
@@ -81,12 +87,17 @@ class VolumeHandler:
                     case "POST", "restore":
                         return progress_response(functools.partial(restore.run, request.json(RestoreParams)))
                 bound = listing.find(self._store.view(), namespace, claim)
+                placement.check_not_csi(bound.volume)
                 match request.method, verb:
                     case "GET", "backup":
                         return self._backup(bound)
                     case "POST", "move":
                         return self._move(bound, request.json(_MoveParams))
         raise NotFound(NO_SUCH_RESOURCE)
+
+    def _require_admin(self, identity: Identity) -> None:
+        if not is_admin(identity, self._store.view()):
+            raise Forbidden(f'User "{identity.user}" may not access volume data: only administrators may')
 
     async def _list(self, send: Send) -> None:
         await send(msgspec.json.encode(await self._manager.list_volumes()))

@@ -6,7 +6,7 @@ import datetime as dt
 from collections.abc import Collection
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.storage.volume import node_of
+from orchestr8.api.storage.volume import is_locally_provisioned, node_of
 from orchestr8.master.scheduler.volume_matching import hostname_of
 from orchestr8.master.state.volume_backups import backup_health
 from orchestr8.master.volume_health.backups import claimed_volumes, describe_backup
@@ -22,7 +22,9 @@ def lost_volume_notes(view: View, nodes: Collection[str], may_read: MayRead, now
     lost = [
         (each, backup_health(view, each.volume, now))
         for key, each in claimed_volumes(view).items()
-        if node_of(each.volume) in hostnames and may_read("PersistentVolumeClaim", *key)
+        if is_locally_provisioned(each.volume)
+        and node_of(each.volume) in hostnames
+        and may_read("PersistentVolumeClaim", *key)
     ]
     lost.sort(key=lambda pair: pair[1].last is not None)
     notes = [

@@ -243,7 +243,7 @@ class _Agent:
         replacer = VolumeReplacer(host.volumes, assignments, context.settings.node_name)
         service.include(VolumeTransferService(host.volumes, replacer).service)
         service.include(node.snapshots.service)
-        service.include(VolumeBackupService(host.volumes, replacer).service)
+        service.include(VolumeBackupService(host.volumes, replacer, core.plugins).service)
         service.include(node.trash.service)
         service.include(log_search_service(context, tasks, node.deleted_logs))
         service.include(peer_service(host, assignments))

@@ -152,7 +152,7 @@ class NodeComponents:
         self.builds = BuildService(context, tools, images, core.tasks, self.loaded_images.keep) if tools else None
         self.deleted_logs = DeletedLogs(host.deleted_logs, runtime, clock, lambda: DISK in self.eviction.conditions)
         self.trash = TrashKeeper(
-            host.volumes.trash, context.settings.node_name, context.outbox, lambda: assignments().settings().spec.nodes
+            host.volumes, context.settings.node_name, context.outbox, lambda: assignments().settings().spec.nodes
         )
         self.eviction: EvictionManager = EvictionManager(
             context, core.allocatable, collect=self._free_disk, on_change=on_change, evict_trash=self.trash.evict_oldest

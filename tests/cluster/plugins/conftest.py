@@ -39,6 +39,11 @@ def storage(plugin_cluster, here, tmp_path_factory):
         yield system
 
 
+@pytest.fixture(scope="package")
+def backup_target(plugin_cluster, tmp_path_factory):
+    plugin_cluster.cli("backup", "target", "set", f"file://{tmp_path_factory.mktemp('target')}")
+
+
 @pytest.fixture
 def driver(cluster, storage):
     """The CSI driver on w1, where it is a plain process that restarts without backoff."""

@@ -8,9 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from tests.cluster.api import NODES, until
+from tests.cluster.lab.segment import LabFailed
 from tests.cluster.manifests import container, pod
-from tests.cluster.plugins.drivers import NAME, STORAGE, calls_in
+from tests.cluster.plugins.drivers import MERGE, NAME, STORAGE, VOLUMES, calls_in
 from tests.cluster.volumes.objects import claim, ended, inside, mount, of_claim, output, runs, secret, user
 
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
@@ -113,3 +115,36 @@ def test_pod_is_bound_only_after_provisioning_so_the_provisioner_can_reject_a_no
     storage.create_volume("late", storageClassName="late", claimRef=reference, nodeAffinity=affinity)
     assert runs(here, "late")["spec"]["nodeName"] == accepted != rejected
     ended(here, "late")
+
+
+def test_volume_is_backed_up_on_schedule_and_without_a_pod_and_restored(cluster, here, storage, driver, backup_target):
+    files = storage.directory / "data/saved"
+    storage.create_claim("saved")
+    here.create(user("saved", "saved", nodeName="w2"))
+    runs(here, "saved")
+    inside(cluster, here, "saved", "echo first >/data/f")
+    cluster.cli("volume", "backup", "saved")
+    with pytest.raises(LabFailed, match="is in use by saved"):
+        cluster.cli("volume", "restore", "saved", "--from", "latest", "--yes")
+    inside(cluster, here, "saved", "echo second >/data/f")
+    ended(here, "saved")
+    run_scheduled_backup(cluster, "saved")
+    (files / "f").write_text("third\n")
+    (files / "new").touch()
+    cluster.cli("volume", "restore", "saved", "--from", "latest", "--yes")
+    replaced, restored = sorted(files.iterdir())
+    assert (restored.read_text(), (replaced / "f").read_text()) == ("second\n", "third\n")
+    until("the mount pod has released the volume", lambda: storage.attached_to("saved"), holds=lambda nodes: not nodes)
+
+
+def run_scheduled_backup(cluster, volume):
+    """Backdate the last backup, and wait for the leader to make the next one."""
+
+    def status():
+        return json.loads(cluster.api.get(f"{VOLUMES}/{volume}")["metadata"]["annotations"][BACKUP_STATUS])
+
+    before = status()
+    before["last"]["at"] = "2020-01-01T00:00:00Z"
+    change = {"metadata": {"annotations": {BACKUP_STATUS: json.dumps(before)}}}
+    cluster.api.request("PATCH", f"{VOLUMES}/{volume}", change, media_type=MERGE)
+    until("there is a new backup", status, holds=lambda now: now["last"]["id"] != before["last"]["id"], seconds=120)

@@ -114,7 +114,7 @@ def test_volume_is_mounted_again_after_a_reboot_and_leaves_a_lost_node_only_when
     here.create(user("new", "moving", nodeName="w2"))
     reports(here, "new", "orchestr8 node fence w1")
     assert storage.attached_to("moving") == ["w1"]
-    cluster.cli("node", "fence", "w1", "--yes")
+    cluster.cli("node", "fence", "w1")
     runs(here, "new")
     assert inside(cluster, here, "new", "cat /data/f") == "precious"
     calls_before = len(driver.calls(*MOUNT_CALLS))

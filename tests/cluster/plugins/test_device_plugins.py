@@ -11,6 +11,8 @@ from tests.cluster.volumes.objects import ended, gone, inside, runs
 from tests.support.scheduler.devices import exactly, manifest
 
 CARD = "example.com/card"
+# Podman 4 gives the variables from CDI files only to the main process, not to commands of `exec`.
+MAIN_ENVIRONMENT = "export $(xargs -0 </proc/1/environ); "
 STAYS = [{"operator": "Exists"}]
 
 
@@ -36,7 +38,10 @@ def test_assignments_survive_restarts_and_pods_wait_for_their_plugin_after_a_reb
     offers(cluster, "3", "3")
     here.create(with_card("one"))
     runs(here, "one")
-    script = "exec 3<>/dev/card && test -s /library && echo $CARDS $BY_ANNOTATION $BY_NAME $(id -G | grep -o 4242)"
+    script = (
+        MAIN_ENVIRONMENT
+        + "exec 3<>/dev/card && test -s /library && echo $CARDS $BY_ANNOTATION $BY_NAME $(id -G | grep -o 4242)"
+    )
     assert inside(cluster, here, "one", script) == "c yes yes 4242"
     assert plugin.calls("PreStartContainer") == [{"method": "PreStartContainer", "ids": ["c"]}]
     (plugin.directory / "broken-b").touch()
@@ -80,11 +85,11 @@ def test_claim_is_prepared_once_and_unprepared_after_its_last_pod(cluster, here,
         pod("uses", container(resources={"claims": [{"name": "device"}]}), resourceClaims=claims, tolerations=STAYS)
     )
     runs(here, "uses")
-    assert inside(cluster, here, "uses", "echo $CLAIMED") == "yes"
+    assert inside(cluster, here, "uses", MAIN_ENVIRONMENT + "echo $CLAIMED") == "yes"
     restart_worker(cluster)
     here.create(pod("only-holds", resourceClaims=claims, tolerations=STAYS))
     runs(here, "only-holds")
-    assert inside(cluster, here, "only-holds", "echo ${CLAIMED:-no}") == "no"
+    assert inside(cluster, here, "only-holds", MAIN_ENVIRONMENT + "echo ${CLAIMED:-no}") == "no"
     ended(here, "uses")
     assert (len(plugin.calls("NodePrepareResources")), plugin.calls("NodeUnprepareResources")) == (1, [])
     plugin.pause_at("before-NodeUnprepareResources")

@@ -46,7 +46,9 @@ class BackupNode:
         self.root = Path(self.volumes.root)
         self.root.mkdir(parents=True, exist_ok=True)
         (self.root / ".trash").mkdir(exist_ok=True)
-        self._service = VolumeBackupService(self.volumes, VolumeReplacer(self.volumes, Assignments, "w1")).service
+        self._service = VolumeBackupService(
+            self.volumes, VolumeReplacer(self.volumes, Assignments, "w1"), plugins=None
+        ).service
 
     async def files(self) -> Path:
         return Path(await self.volumes.ensure_directory(VOLUME, make=True))

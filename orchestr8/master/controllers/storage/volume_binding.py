@@ -1,4 +1,4 @@
-"""Bind each claim to a volume: an existing one, a new one on a node's disk, or one from an external provisioner."""
+"""Bind each claim to a volume: an existing one, or a new one from a built-in or external provisioner."""
 
 from __future__ import annotations
 
@@ -12,25 +12,22 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.fields import change
 from orchestr8.api.machinery import quantity
-from orchestr8.api.machinery.defaults import apply_defaults
-from orchestr8.api.meta import Object, ObjectMeta, with_metadata
-from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod
+from orchestr8.api.meta import Object, with_metadata
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimCondition, storage_of
-from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout, layout_of
+from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout, is_managed, layout_of
+from orchestr8.api.storage.nas import NfsExport, class_export, volume_export
 from orchestr8.api.storage.volume import (
-    LocalVolumeSource,
     PersistentVolume,
-    PersistentVolumeSpec,
     PersistentVolumeStatus,
     StorageClass,
-    VolumeNodeAffinity,
     class_of,
 )
 from orchestr8.api.validation.unsupported_fields import find_unsupported
-from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.storage.new_volumes import provision_local_volume, provision_nfs_volume
 from orchestr8.master.controllers.storage.snapshots import objects as snapshots
 from orchestr8.master.controllers.storage.snapshots.sources import CLONE_FROM, find_data_source
 from orchestr8.master.scheduler import volume_matching as rules
@@ -50,33 +47,6 @@ WATCHED_KINDS = (
     *(snapshots.SNAPSHOT_KIND, snapshots.CONTENT_KIND),
 )
 _ALL = Key("PersistentVolumeClaim", "", "")
-
-
-def provision_local_volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> PersistentVolume:
-    """Return a local volume for the claim. ``node`` creates it when the first pod starts."""
-    fs_type = rules.requested_layout(claim, storage_class).fs_type
-    name = f"pvc-{claim.metadata.uid}"
-    on_node = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(node),))
-    term = NodeSelectorTerm(match_expressions=(on_node,))
-    volume = PersistentVolume(
-        metadata=ObjectMeta(
-            name=name,
-            annotations={storage.PROVISIONED_BY: storage_class.provisioner},
-            finalizers=(storage.NODE_FINALIZER,),
-        ),
-        spec=PersistentVolumeSpec(
-            access_modes=claim.spec.access_modes,
-            capacity={"storage": storage_of(claim)},
-            local=LocalVolumeSource(
-                path=f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{name}/data", fs_type=fs_type or None
-            ),
-            mount_options=storage_class.mount_options,
-            node_affinity=VolumeNodeAffinity(required=NodeSelector(node_selector_terms=(term,))),
-            persistent_volume_reclaim_policy=storage_class.reclaim_policy or "Delete",
-            storage_class_name=storage_class.metadata.name,
-        ),
-    )
-    return apply_defaults(volume)
 
 
 def bound_volume(volume: PersistentVolume, claim: PersistentVolumeClaim, now: datetime) -> PersistentVolume:
@@ -209,6 +179,8 @@ class _Binder:
         free_volume = rules.smallest_match(self._volumes.values(), claim, node)
         if free_volume is not None:
             return self._bind(claim, free_volume)
+        if storage_class is not None and (export := class_export(storage_class)) is not None:
+            return self._provision_nfs(claim, storage_class, export) if reserved is None else claim
         if storage_class is not None and rules.has_external_provisioner(storage_class):
             return self._delegate_provisioning(claim, storage_class, node)
         if not rules.is_local(storage_class) or storage_class is None:
@@ -218,6 +190,19 @@ class _Binder:
             self._record_event(claim, "Warning", "ProvisioningFailed", message)
             return claim
         return self._provision_local(claim, storage_class, node)
+
+    def _provision_nfs(
+        self, claim: PersistentVolumeClaim, storage_class: StorageClass, export: NfsExport
+    ) -> PersistentVolumeClaim:
+        no_copies = "an NFS class cannot copy a dataSource: use `orchestr8 volume backup -o` and `volume restore`"
+        if problem := no_copies if rules.has_data_source(claim) else _local_provisioning_problem(claim):
+            self._record_event(claim, "Warning", "ProvisioningFailed", problem)
+        else:
+            self._writes.append(
+                Create(bound_volume(provision_nfs_volume(claim, storage_class, export), claim, self._now))
+            )
+            self._record_event(claim, "Normal", "Provisioning", f"creating the volume's directory on {export.address}")
+        return claim
 
     def _delegate_provisioning(
         self, claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node | None
@@ -314,7 +299,8 @@ class _Binder:
     # -- Shared steps --
 
     def _bind(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
-        if CLONE_FROM in volume.metadata.annotations:
+        annotations = volume.metadata.annotations
+        if CLONE_FROM in annotations or (volume_export(volume) and storage.DIRECTORY_CREATED not in annotations):
             return claim
         bound = bound_volume(volume, claim, self._now)
         if bound != volume:
@@ -328,7 +314,7 @@ class _Binder:
         A directory has no fixed size, so its capacity changes at once. A file system is only marked, which reserves the
         space, and its capacity changes after the node has grown it (master/volumes/snapshots/).
         """
-        if not storage.is_locally_provisioned(volume):
+        if not is_managed(volume):
             return claim
         annotations = {key: value for key, value in volume.metadata.annotations.items() if key != rules.GROW_TO}
         updated = with_metadata(volume, annotations=annotations)
@@ -356,6 +342,8 @@ class _Binder:
             or not storage_class.allow_volume_expansion
         ):
             return False
+        if volume_export(volume) is not None:
+            return True
         extra_bytes = requested.reserved_bytes - rules.target_layout(volume).reserved_bytes
         node = rules.node_holding(volume, self._nodes)
         if extra_bytes > 0 and (node is None or self._free_bytes(node) < extra_bytes):

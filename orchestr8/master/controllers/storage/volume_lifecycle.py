@@ -17,6 +17,8 @@ from orchestr8.api.pods.volume_claims import claims_of, uses_claim
 from orchestr8.api.storage import claim as claims
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import is_managed
+from orchestr8.api.storage.nas import NFS_FINALIZER
 from orchestr8.api.storage.volume import BUSY, NODE_FINALIZER, PersistentVolume, PersistentVolumeStatus
 from orchestr8.master.controllers import Moment
 from orchestr8.master.scheduler.volume_matching import node_holding
@@ -113,7 +115,7 @@ def _reclaim(view: View, volume: PersistentVolume, now: datetime) -> Plan:
         return _finalize(view, volume)
     if volume.spec.persistent_volume_reclaim_policy != "Delete":
         return _set_phase(volume, "Released", now)
-    if not storage.is_locally_provisioned(volume):
+    if not is_managed(volume):
         if storage.PROVISIONED_BY in volume.metadata.annotations:  # its provisioner deletes it once it is Released
             return _set_phase(volume, "Released", now)
         reason = (
@@ -132,6 +134,12 @@ def _finalize(view: View, volume: PersistentVolume) -> Plan:
     The node finalizer stays until the node deletes the directory, unless the policy is Retain or the node is gone.
     """
     freed = without_finalizer(volume, storage.PROTECTION)
+    # A volume that was never created has no data, and its server may not even exist.
+    if (
+        volume.spec.persistent_volume_reclaim_policy == "Retain"
+        or storage.DIRECTORY_CREATED not in freed.metadata.annotations
+    ):
+        freed = without_finalizer(freed, NFS_FINALIZER)
     events: tuple[PlannedEvent, ...] = ()
     if NODE_FINALIZER in volume.metadata.finalizers:
         if volume.spec.persistent_volume_reclaim_policy == "Retain":

@@ -95,7 +95,7 @@ def _driver_problems(node: Node) -> Iterator[Problem]:
                 reason="DriverFailing",
                 cause=f"on node {name}, {line}",
                 hurts=f"node {name}",
-                remedy="fix or regenerate the file, or upgrade Podman" if "CDI file" in line else driver_remedy(name),
+                remedy=driver_remedy(name, line),
                 since=condition.last_transition_time,
             )
 

@@ -40,15 +40,19 @@ def startup_remedy(pod: Pod, workload: str, container: str, reason: str, message
         return _image_remedy(pod, workload, container, f"; for a local image: {_LOAD}")
     if "the attacher of" in message:
         return "orchestr8 get pods -A  # the driver's controller pod must be running"
-    if any(words in message for words in ("CSI driver", "DRA driver", "device plugin")):
-        return driver_remedy(pod.spec.node_name or "")
+    if any(words in message for words in ("CSI driver", "DRA driver", "device plugin", "NFS server")):
+        return driver_remedy(pod.spec.node_name or "", message)
     if missing := _MISSING_OBJECT.search(message):
         kind = "secret generic" if missing[1] == "secret" else "configmap"
         return f"orchestr8 create {kind} {missing[2]} -n {pod.metadata.namespace} --from-literal=KEY=VALUE"
     return f"orchestr8 describe pod {pod_arguments(pod)}"
 
 
-def driver_remedy(node: str) -> str:
+def driver_remedy(node: str, message: str = "") -> str:
+    if "CDI file" in message:
+        return "fix or regenerate the file, or upgrade Podman"
+    if "NFS server" in message:
+        return f"make sure that the server is running, and that it exports the path to node {node}"
     return f"orchestr8 get pods -A --field-selector spec.nodeName={node}  # then read the logs of the driver's pod"
 
 

@@ -14,6 +14,7 @@ import msgspec
 from orchestr8.api.core.events import Event
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
+from orchestr8.api.pods.volume_claims import is_mount_pod
 from orchestr8.master.status.problems.pod_remedies import (
     driver_remedy,
     manifest_remedy,
@@ -52,7 +53,7 @@ def problem_of(pod: Pod, events: Sequence[Event], now: dt.datetime, workload: st
     status, workload = pod.status, workload or f"pod {pod.metadata.namespace}/{pod.metadata.name}"
     if pod.metadata.deletion_timestamp is not None:
         return _termination_problem(pod, events)
-    if status.phase == "Succeeded":
+    if status.phase == "Succeeded" or is_mount_pod(pod):  # the backup or restore reports its own failure
         return None
     if status.phase == "Failed":
         return _failed_pod_problem(pod, workload)

@@ -10,6 +10,7 @@ from contextlib import suppress
 import trio
 
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import is_mount_pod
 from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, BackupPolicy
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.errors import BadRequest, Unavailable
@@ -27,7 +28,9 @@ def choose_container(view: View, claim: PersistentVolumeClaim, wanted: str) -> t
     mounts = [
         (pod, names)
         for pod in view.list(Pod, claim.metadata.namespace)
-        if pod.spec.node_name and not pod.has_finished and (names := _volume_names(pod, claim.metadata.name))
+        if pod.spec.node_name
+        and not (pod.has_finished or is_mount_pod(pod))
+        and (names := _volume_names(pod, claim.metadata.name))
     ]
     for pod, names in sorted(mounts, key=lambda each: (not each[0].is_ready, each[0].metadata.name)):
         statuses = (*pod.status.container_statuses, *pod.status.init_container_statuses)

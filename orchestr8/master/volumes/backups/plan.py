@@ -17,10 +17,10 @@ from orchestr8.api.storage.backup_policy import BackupPolicy, is_opted_out
 from orchestr8.api.storage.backup_status import Attempt, VolumeBackupStatus
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Retention
-from orchestr8.master.scheduler.volume_matching import node_holding
 from orchestr8.master.state.backup_target import read_target
 from orchestr8.master.state.volume_backups import claim_of, next_backup_at, status_in
 from orchestr8.master.volumes.listing import BoundClaim
+from orchestr8.master.volumes.serving_nodes import node_serving
 from orchestr8.store.view import View
 
 RUNS_MAX = 4  # in the whole cluster, because all nodes share the target and often one uplink
@@ -54,7 +54,7 @@ def obstacle(volume: PersistentVolume, node: Node) -> str:
         return "its data is waiting to be restored"
     if storage.BUSY in annotations:
         return "its data is being restored or moved"
-    if storage.DIRECTORY_CREATED not in annotations:
+    if storage.DIRECTORY_CREATED not in annotations and volume.spec.csi is None:
         return "its volume has not been created on the node yet"
     if volume.metadata.deletion_timestamp is not None:
         return "its volume is being deleted"
@@ -77,7 +77,6 @@ def _due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
     target = read_target(view)
     if target is None:
         return
-    nodes = view.list(Node)
     for volume in view.list(PersistentVolume):
         claim = claim_of(view, volume)
         if claim is None or claim.status.phase != "Bound" or is_opted_out(claim.metadata.annotations):
@@ -87,7 +86,7 @@ def _due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
             _retry_at(status.failure, *_BACKUP_RETRY) if status.failure else next_backup_at(target, volume, claim)
         )
         for due, is_verification in ((backup_at, False), (_next_verification_at(status), True)):
-            if due is not None and due <= now and (node := node_holding(volume, nodes)) and not obstacle(volume, node):
+            if due is not None and due <= now and (node := node_serving(view, volume)) and not obstacle(volume, node):
                 yield Run(due, BoundClaim(claim, volume, node), is_verification)
 
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 import msgspec
 
 from orchestr8.api.meta import with_metadata
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.backup_policy import read_policy
 from orchestr8.api.storage.backup_status import (
     BACKUP_STATUS,
@@ -18,7 +19,8 @@ from orchestr8.api.storage.backup_status import (
     with_failure,
     with_verification,
 )
-from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, BackupRequest, PruneRequest, Repository, VerifyRequest
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
@@ -30,6 +32,7 @@ from orchestr8.master.state.volume_backups import status_in
 from orchestr8.master.volumes import listing
 from orchestr8.master.volumes.backups import hook, plan
 from orchestr8.master.volumes.backups.catalog import check_has_restic, read_repository
+from orchestr8.master.volumes.csi_access import running_user, with_mount_pod
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.progress import Progress
 from orchestr8.master.volumes.streams import call_node
@@ -94,9 +97,11 @@ class BackupRunner:
             backups = await self._own_backups(repository)
             if not backups:
                 raise NotFound("the target no longer has a backup of this volume: run `orchestr8 volume backup`")
-            request = VerifyRequest(repository=repository, backup=backups[-1])
+            request = VerifyRequest(
+                repository=repository, backup=backups[-1], may_stream=not is_locally_provisioned(self._bound.volume)
+            )
             await call_node(self._deps.sessions, self._node, "backup.verify", request)
-            event = "Normal", "BackupVerified", f"Restored backup {backups[-1].id} to spare space and verified it"
+            event = "Normal", "BackupVerified", f"Read backup {backups[-1].id} back and verified it"
         except Unavailable as error:  # losing the node says nothing about the backup, so the verification stays due
             await self._emit("Warning", "BackupVerificationInterrupted", f"The trial restore stopped: {error.message}")
             raise
@@ -117,16 +122,32 @@ class BackupRunner:
                 self._check_available()
             else:
                 await self._emit("Normal", "BackupCommandSkipped", "No pod uses the claim, so its command did not run")
-        request = BackupRequest(repository=repository, name=volume.name, volume_uid=volume.uid, is_manual=is_manual)
-        response = await call_node(self._deps.sessions, self._node, "backup.create", request, progress.report)
-        return msgspec.convert(response["result"], BackupRecord)
+
+        async def read_from(pod: Pod | None) -> BackupRecord:
+            node, uid = (pod.spec.node_name or "", pod.metadata.uid) if pod is not None else (self._node, "")
+            request = BackupRequest(
+                repository=repository,
+                name=volume.name,
+                volume_uid=volume.uid,
+                is_manual=is_manual,
+                export=volume_export(self._bound.volume),
+                mounted_by=uid,
+            )
+            response = await call_node(self._deps.sessions, node, "backup.create", request, progress.report)
+            return msgspec.convert(response["result"], BackupRecord)
+
+        if self._bound.volume.spec.csi is None:
+            return await read_from(None)
+        user = running_user(self._deps.store.view(), claim)
+        return await (read_from(user) if user is not None else with_mount_pod(self._deps, claim, read_from))
 
     def _check_available(self) -> BoundClaim:
         """Return the claim's current state. Raises Conflict if its volume must not be backed up now."""
         meta = self._bound.claim.metadata
         bound = listing.find(self._deps.store.view(), meta.namespace, meta.name)
         why = plan.obstacle(bound.volume, bound.node)
-        if (bound.volume.metadata.uid, bound.node.metadata.name) != (self._bound.volume.metadata.uid, self._node):
+        has_moved = is_locally_provisioned(bound.volume) and bound.node.metadata.name != self._node
+        if has_moved or bound.volume.metadata.uid != self._bound.volume.metadata.uid:
             why = "its volume has just been moved or replaced"
         if why:
             raise Conflict(f'cannot back up "{meta.name}" now, because {why}: try again later')

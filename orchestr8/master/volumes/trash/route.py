@@ -1,7 +1,7 @@
 """Serve /orchestr8/v1/trash to administrators.
 
 GET     trash           {items, problems, nodesWithoutTrash}
-DELETE  trash/NODE/ID   permanently delete one entry
+DELETE  trash/NODE/ID   permanently delete one entry (query: export=HOST:/PATH for an export's trash)
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Send, StreamResponse, json_response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.volumes.serving_nodes import known_exports
 from orchestr8.master.volumes.streams import call_node
 from orchestr8.master.volumes.trash.survey import survey_trash
 
@@ -39,6 +40,8 @@ async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Ide
                 raise NotFound(f'node "{name}" not found')
             if not has_trash(node):
                 raise BadRequest(f"node {name} has no trash because its version is too old: upgrade it")
-            await call_node(deps.sessions, name, "trash.purge", TrashPurgeRequest(entry=entry))
+            exports = {export.address: export for export, _ in known_exports(view)}
+            purge = TrashPurgeRequest(entry=entry, export=exports.get(request.query.text("export")))
+            await call_node(deps.sessions, name, "trash.purge", purge)
             return json_response({})
     raise NotFound(NO_SUCH_RESOURCE)

@@ -18,6 +18,7 @@ from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import layout_of
+from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.transfer_messages import UndeleteRequest
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashSurvey
@@ -25,10 +26,11 @@ from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.controllers.storage.volume_binding import bound_volume, provision_local_volume
-from orchestr8.master.scheduler.volume_matching import node_holding
+from orchestr8.master.controllers.storage.new_volumes import provision_local_volume, provision_nfs_volume
+from orchestr8.master.controllers.storage.volume_binding import bound_volume
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.events import record_events
+from orchestr8.master.volumes.serving_nodes import node_serving
 from orchestr8.master.volumes.streams import call_node
 from orchestr8.master.volumes.trash.survey import survey_trash
 from orchestr8.store.plan import PlannedEvent
@@ -57,6 +59,10 @@ def recreated_volume(view: View, claim: PersistentVolumeClaim, item: TrashItem, 
     """Return the volume for the entry's data. The entry decides the layout, as the class may have changed since."""
     origin, class_name = item.entry.origin, storage.class_of(claim) or ""
     storage_class = view.get(StorageClass, "", class_name) or with_metadata(StorageClass(), name=class_name)
+    if item.export is not None:
+        volume = provision_nfs_volume(claim, storage_class, item.export, origin.volume)
+        marks = {storage.DIRECTORY_CREATED: "yes", UNDELETE_ENTRY: item.entry.id}
+        return with_metadata(volume, annotations=volume.metadata.annotations | marks)
     volume = provision_local_volume(claim, storage_class, node)
     annotations = {
         storage.PROVISIONED_BY: storage.DISK_PROVISIONER if origin.layout.fs_type else storage.PROVISIONER,
@@ -128,9 +134,11 @@ class Undeleter:
 
     async def _fill_volume(self, volume: PersistentVolume, survey: TrashSurvey) -> None:
         meta, view = volume.metadata, self._deps.store.view()
-        node, entry = node_holding(volume, view.list(Node)), meta.annotations[UNDELETE_ENTRY]
-        if node is None or node.metadata.name in survey.problems:
-            await self._warn(volume, f"waiting for node {storage.node_of(volume)}, which has the deleted data")
+        node, entry = node_serving(view, volume), meta.annotations[UNDELETE_ENTRY]
+        export = volume_export(volume)
+        if node is None or (export.address if export is not None else node.metadata.name) in survey.problems:
+            place = export.address if export is not None else f"node {storage.node_of(volume)}"
+            await self._warn(volume, f"waiting for {place}, which has the deleted data")
             return
         origin = origin_of(volume, REPLACED)
         item = survey.find_deleted(meta.name, origin.namespace, origin.claim)

@@ -167,7 +167,7 @@ class NodeStatusManager:
             has_haproxy=has_haproxy,
             volume_features=volume_features,
             plugin_devices=self._plugins.device_counts(),
-            driver_problems=(*self._plugins.problems(), *self._devices.problems),
+            driver_problems=(*self._plugins.problems(), *self._devices.problems, *context.host.volumes.problems()),
             volumes_in_use=self._plugins.volumes_in_use(),
             before=self._status,
             now=context.clock.now(),

@@ -18,6 +18,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 
 from orchestr8.api.pods.pod import Container, Pod
+from orchestr8.api.pods.volume_claims import is_mount_pod
 from orchestr8.worker.agent.pods import allocation, container_order
 from orchestr8.worker.agent.pods.backoff import ERROR_SHOWN_SECONDS, restart_at
 from orchestr8.worker.agent.pods.container_spec import requested_devices
@@ -57,7 +58,9 @@ def decide(desired: DesiredPod, observed: ObservedPod, busy: Mapping[str, PodSte
         return _stop_containers(pod, observed, busy, observed.halting)
     if container_order.outcome(pod, observed) is not None:
         return _finish(pod, observed, busy)
-    if container_order.only_inspects(pod, observed):
+    if is_mount_pod(pod):
+        steps: list[PodStep] = [step for step in _pod_steps(pod, observed, now) if isinstance(step, PrepareFiles)]
+    elif container_order.only_inspects(pod, observed):
         steps = [step for container in pod.spec.containers for step in _image_step(pod, container, observed, now)]
     else:
         steps = [*_pod_steps(pod, observed, now), *_container_steps(pod, observed, now)]

@@ -7,6 +7,7 @@ their own, because somebody is waiting for them.
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -20,6 +21,7 @@ from orchestr8.backup.restic.messages import (
     BackupRequest,
     ListRequest,
     PruneRequest,
+    RefillRequest,
     Repository,
     RestoreRequest,
     VerifyRequest,
@@ -28,7 +30,9 @@ from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.program import remove_abandoned_files, trim_cache
 from orchestr8.backup.restic.runner import OnProgress, Restic, open_restic
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
-from orchestr8.worker.agent.host.volumes.base import VolumeHost, volume_failures
+from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
+from orchestr8.worker.agent.plugins.manager import PluginManager
+from orchestr8.worker.agent.volumes.csi_data import mounted_files, replacing_files
 from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, reporting_failures
 
 T = TypeVar("T")
@@ -41,7 +45,8 @@ _FREE_FRACTION_MIN = 0.1  # below this, the node would evict pods and empty its 
 class VolumeBackupService:
     """Serves the backup streams."""
 
-    def __init__(self, volumes: VolumeHost, replacer: VolumeReplacer) -> None:
+    def __init__(self, volumes: VolumeHost, replacer: VolumeReplacer, plugins: PluginManager) -> None:
+        self._plugins = plugins
         self._volumes = volumes
         self._replacer = replacer
         self._work_directory = Path(volumes.root, ".restic")
@@ -57,6 +62,7 @@ class VolumeBackupService:
             "backup.prune": self._prune,
             "backup.verify": self._verify,
             "backup.restore": self._restore,
+            "backup.refill": self._refill,
         }
         self.service = RpcService({}, streams, roles=(MASTERS,))
 
@@ -66,7 +72,7 @@ class VolumeBackupService:
         async def work(on_progress: OnProgress) -> BackupRecord:
             async with self._turn(self._background, request.repository) as restic:
                 await trio.to_thread.run_sync(trim_cache, self._work_directory)
-                async with self._volumes.frozen(request.name) as files:
+                async with self._files_to_back_up(request) as files:
                     return await restic.back_up(
                         Path(files.path),
                         volume_uid=request.volume_uid,
@@ -76,6 +82,15 @@ class VolumeBackupService:
                     )
 
         await stream.send({"result": msgspec.to_builtins(await _with_progress(stream, work))})
+
+    @contextlib.asynccontextmanager
+    async def _files_to_back_up(self, request: BackupRequest) -> AsyncIterator[FrozenFiles]:
+        if request.mounted_by:
+            async with mounted_files(self._plugins, request.mounted_by, request.name) as path:
+                yield FrozenFiles(path=str(path))
+        else:
+            async with self._volumes.opened(request.export) as volumes, volumes.frozen(request.name) as files:
+                yield files
 
     async def _list(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         async with self._turn(self._lists, msgspec.convert(params, ListRequest).repository) as restic:
@@ -99,6 +114,11 @@ class VolumeBackupService:
             async with self._turn(self._background, request.repository) as restic:
                 try:
                     await trio.to_thread.run_sync(_create_trial_directory, self._trial, request.backup.size_bytes)
+                except ResticFailed:
+                    if not request.may_stream:
+                        raise
+                    await restic.dump(request.backup.id, "", Path(os.devnull))  # also checks every hash
+                else:
                     await restic.restore(request.backup.id, self._trial, verify=True, on_progress=on_progress)
                 finally:
                     await self._remove_trial()
@@ -116,6 +136,20 @@ class VolumeBackupService:
                     await restic.restore(request.backup.id, Path(directory), on_progress=on_progress)
 
             await _with_progress(stream, work)
+
+    async def _refill(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        request = msgspec.convert(params, RefillRequest)
+        with reporting_failures():
+            async with mounted_files(self._plugins, request.mounted_by, request.name) as root:
+                await stream.send({"mounted": True})
+                await stream.receive()
+
+                async def work(on_progress: OnProgress) -> None:
+                    async with self._turn(self._restores, request.repository) as restic, replacing_files(root) as path:
+                        await restic.restore(request.backup.id, path, on_progress=on_progress)
+
+                await _with_progress(stream, work)
+        await stream.send({})
 
     @contextlib.asynccontextmanager
     async def _turn(self, limiter: trio.CapacityLimiter, repository: Repository) -> AsyncIterator[Restic]:

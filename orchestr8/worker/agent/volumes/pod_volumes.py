@@ -172,6 +172,7 @@ class PodVolumes:
         self._allocatable = allocatable
         self._tokens = tokens
         self._plugins = plugins
+        self._remote: dict[str, set[str]] = {}  # by pod uid: the names of its NFS and CSI volumes
         self._csi_mounts: dict[str, list[CsiMount]] = {}  # by pod uid
         self._prepared: set[str] = set()  # uids of the pods whose claims are in use
 
@@ -181,6 +182,7 @@ class PodVolumes:
         needs = plan.plan(pod, self._assignments(), self._allocatable(), self._prepared, tokens)
         if claims_of(pod):  # No await since planning, so only one of two pods can win an exclusive claim.
             self._prepared.add(pod.metadata.uid)
+        self._remote[pod.metadata.uid] = {need.name for need in needs if isinstance(need, plan.NfsMount | CsiMount)}
         paths = {}
         for need in needs:
             if isinstance(need, plan.HostPath):
@@ -213,6 +215,7 @@ class PodVolumes:
     def forget(self, pod_uid: str) -> None:
         """Release the claims and tokens of a pod that is gone."""
         self._prepared.discard(pod_uid)
+        self._remote.pop(pod_uid, None)
         self._csi_mounts.pop(pod_uid, None)
         self._tokens.forget(pod_uid)
 
@@ -247,6 +250,8 @@ class PodVolumes:
         read_only = {each.name for each in self._csi_mounts.get(uid, ()) if each.read_only}  # a driver may ignore it
         for index, resolved in enumerate(resolve_mounts(pod, container, paths, environment)):
             source = resolved.directory
+            if container.volume_mounts[index].name in self._remote.get(uid, ()):
+                await volumes.check_responsive(source)  # or Podman would hang on it while holding its locks
             if resolved.sub_path:
                 mount_name = f"part-{container.name}-{index}"
                 source = await volumes.mount_sub_path(

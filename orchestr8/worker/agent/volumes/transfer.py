@@ -1,10 +1,12 @@
 """Transfers the data of this node's volumes for the masters.
 
-    volume.usage     {}               the node responds once with {name: bytes} for all of its volumes
-    volume.read      {name}           the node sends the archive in chunks
+    volume.usage     {export}         the node responds once with {name: bytes} for its own or the export's volumes
+    volume.create    ReplaceRequest   the node creates the directory of a new volume on an export and responds with {}
+    volume.read      ReplaceRequest   the node sends the archive in chunks
     volume.write     ReplaceRequest   the master sends chunks, then {end: true}; the node responds with {bytes}
     volume.undelete  UndeleteRequest  the node replaces the volume's data with a trash entry and responds with {}
-    volume.remove    {name}           the node discards the copy from an incomplete move and responds with {}
+    volume.remove    ReplaceRequest   the node moves the volume's data to the trash and responds with {}
+    volume.check_export  NfsExport    the node writes to the export and responds with {hasRootAccess}
 
 The caller must lock the volume and stop its pods before the data is replaced. If a pod on this node still uses the
 volume, the stream fails and names the pod. Replaced data goes to the trash.
@@ -21,7 +23,8 @@ import trio
 
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest
+from orchestr8.api.storage.nas import NfsExport
+from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest, UsageRequest
 from orchestr8.api.storage.trash_entry import MOVED, REPLACED, TrashOrigin, origin_of
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
@@ -57,7 +60,10 @@ class VolumeReplacer:
         the node responds with ``{}``. If anything fails before that, the volume is unchanged.
         """
         with reporting_failures():
-            async with self._volumes.stage(request.name, request.layout) as staging:
+            async with (
+                self._volumes.opened(request.layout.export, request.name) as volumes,
+                volumes.stage(request.name, request.layout) as staging,
+            ):
                 yield staging.path
                 await stream.send({"staged": True})
                 try:
@@ -111,6 +117,8 @@ class VolumeTransferService:
             {},
             {
                 "volume.usage": self._usage,
+                "volume.create": self._create,
+                "volume.check_export": self._check_export,
                 "volume.read": self._read,
                 "volume.write": self._write,
                 "volume.undelete": self._undelete,
@@ -120,19 +128,36 @@ class VolumeTransferService:
         )
 
     async def _usage(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        names = sorted(await self._volumes.directories())[:_NAMES_MAX]
-        await stream.send({name: await self._volumes.directory_bytes(name) for name in names})
+        with reporting_failures():
+            async with self._volumes.opened(msgspec.convert(params, UsageRequest).export) as volumes:
+                names = sorted(await volumes.directories())[:_NAMES_MAX]
+                await stream.send({name: await volumes.directory_bytes(name) for name in names})
+
+    async def _create(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        request = msgspec.convert(params, ReplaceRequest)
+        with reporting_failures():
+            async with self._opened(request) as volumes:
+                await volumes.ensure_directory(request.name, make=True)
+        await stream.send({})
+
+    async def _check_export(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        with reporting_failures():
+            await stream.send({"hasRootAccess": await self._volumes.check_export(msgspec.convert(params, NfsExport))})
+
+    def _opened(self, request: ReplaceRequest) -> contextlib.AbstractAsyncContextManager[VolumeHost]:
+        return self._volumes.opened(request.layout.export, request.name)
 
     async def _read(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        request = msgspec.convert(params, ReplaceRequest)
         with reporting_failures():
-            async with self._volumes.read(msgspec.convert(params, ReplaceRequest).name) as chunks:
+            async with self._volumes.opened(request.layout.export) as volumes, volumes.read(request.name) as chunks:
                 async for chunk in chunks:
                     await stream.send(chunk)
 
     async def _write(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, ReplaceRequest)
         with reporting_failures():
-            async with self._volumes.write(request.name, request.layout) as receiver:
+            async with self._opened(request) as volumes, volumes.write(request.name, request.layout) as receiver:
                 async for message in stream:
                     if not isinstance(message, bytes):
                         break
@@ -147,12 +172,14 @@ class VolumeTransferService:
         request = msgspec.convert(params, UndeleteRequest)
         await self._replacer.wait_until_replaceable(request.name)
         with reporting_failures():
-            await self._volumes.undelete(request.name, request.entry, self._replacer.origin(request))
+            async with self._opened(request) as volumes:
+                await volumes.undelete(request.name, request.entry, self._replacer.origin(request))
         await stream.send({})
 
     async def _remove(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, ReplaceRequest)
         await self._replacer.wait_until_replaceable(request.name)
         with reporting_failures():
-            await self._volumes.remove(self._replacer.origin(request, MOVED))
+            async with self._opened(request) as volumes:
+                await volumes.remove(self._replacer.origin(request, MOVED))
         await stream.send({})

@@ -1,7 +1,8 @@
 """Expires and evicts the entries of this node's trash, and serves it to the masters.
 
-    trash.list   {measure}   the node responds once with {items}
-    trash.purge  {entry}     the node deletes the entry permanently and responds with {}
+    trash.list    {measure, export}   the node responds once with {items}
+    trash.purge   {entry, export}     the node deletes the entry permanently and responds with {}
+    trash.expire  {export}            the node ages the export's entries by one interval and responds with {}
 
 An entry ages only by the monotonic time during which a worker runs. A wrong or jumping wall clock therefore never
 expires data, and neither does a node's return after a long outage.
@@ -9,7 +10,8 @@ expires data, and neither does a node's return after a long outage.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import contextlib
+from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 import msgspec
@@ -17,26 +19,38 @@ import trio
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.machinery import durations
+from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import TrashEntry
-from orchestr8.api.storage.trash_messages import TrashItem, TrashListRequest, TrashListResponse, TrashPurgeRequest
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.api.storage.trash_messages import (
+    TRASH_CHECK_SECONDS,
+    TrashItem,
+    TrashListRequest,
+    TrashListResponse,
+    TrashPurgeRequest,
+)
+from orchestr8.errors import NotFound
 from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeTrash
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost
 from orchestr8.worker.agent.outbox import Outbox
+from orchestr8.worker.agent.volumes.transfer import reporting_failures
 
 DEFAULT_RETENTION_SECONDS = 7 * 86_400.0
-CHECK_SECONDS = 600.0
 _LISTED_MAX = 1_000
 
 
 class TrashKeeper:
-    def __init__(self, trash: VolumeTrash, node: str, outbox: Outbox, settings: Callable[[], NodeSettings]) -> None:
-        self._trash = trash
+    def __init__(self, volumes: VolumeHost, node: str, outbox: Outbox, settings: Callable[[], NodeSettings]) -> None:
+        self._volumes = volumes
+        self._trash = volumes.trash
         self._node = node
         self._outbox = outbox
         self._settings = settings
-        self.service = RpcService({}, {"trash.list": self._list, "trash.purge": self._purge}, roles=(MASTERS,))
+        self.service = RpcService(
+            {},
+            {"trash.list": self._list, "trash.purge": self._purge, "trash.expire": self._expire_export},
+            roles=(MASTERS,),
+        )
 
     async def run(self) -> None:
         """Age and expire the entries until cancelled. An entry ages only for intervals that it has spent here fully."""
@@ -46,7 +60,7 @@ class TrashKeeper:
                 present = await self._expire(present)
             except VolumeFailed as error:
                 get_logger().error("failed to read the volume trash", why=error.message)
-            await trio.sleep(CHECK_SECONDS)
+            await trio.sleep(TRASH_CHECK_SECONDS)
 
     async def evict_oldest(self, directory: str) -> bool:
         """Delete the oldest entry that is not pinned, and return whether there was one.
@@ -68,10 +82,10 @@ class TrashKeeper:
         for item in items:
             if item.entry.id not in present:
                 continue
-            if item.remaining_seconds <= CHECK_SECONDS and not item.is_pinned:
+            if item.remaining_seconds <= TRASH_CHECK_SECONDS and not item.is_pinned:
                 await self._delete(item.entry)
             else:
-                await self._trash.add_age(item.entry.id, CHECK_SECONDS)
+                await self._trash.add_age(item.entry.id, TRASH_CHECK_SECONDS)
         return {item.entry.id for item in items}
 
     async def _items(self) -> list[TrashItem]:
@@ -99,29 +113,40 @@ class TrashKeeper:
         return True
 
     async def _list(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        try:
-            items = (await self._items())[-_LISTED_MAX:]
-            if msgspec.convert(params, TrashListRequest).measure:
+        request = msgspec.convert(params, TrashListRequest)
+        async with self._keeper_of(request.export) as keeper:
+            items = (await keeper._items())[-_LISTED_MAX:]
+            if request.measure:
                 items = [
-                    msgspec.structs.replace(item, size_bytes=await self._trash.size_bytes(item.entry.id))
+                    msgspec.structs.replace(item, size_bytes=await keeper._trash.size_bytes(item.entry.id))
                     for item in items
                 ]
-        except VolumeFailed as error:
-            raise BadRequest(error.message) from error
         await stream.send(msgspec.to_builtins(TrashListResponse(items=tuple(items))))
 
     async def _purge(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        entry = msgspec.convert(params, TrashPurgeRequest).entry
-        try:
-            if all(each.id != entry for each in await self._trash.entries()):
-                raise NotFound(
-                    f"the trash of node {self._node} has no such entry: see `orchestr8 volume list --deleted`"
-                )
-            await self._trash.purge(entry)
-        except VolumeFailed as error:
-            raise BadRequest(error.message) from error
-        get_logger().info("purged a trash entry", entry=entry)
+        request = msgspec.convert(params, TrashPurgeRequest)
+        async with self._keeper_of(request.export) as keeper:
+            if all(each.id != request.entry for each in await keeper._trash.entries()):
+                place = request.export.address if request.export else f"node {self._node}"
+                raise NotFound(f"the trash of {place} has no such entry: see `orchestr8 volume list --deleted`")
+            await keeper._trash.purge(request.entry)
+        get_logger().info("purged a trash entry", entry=request.entry)
         await stream.send({})
+
+    async def _expire_export(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        """Any node may be asked, so an entry's first second of age records that an earlier pass has seen it."""
+        async with self._keeper_of(msgspec.convert(params, TrashListRequest).export) as keeper:
+            trash = keeper._trash
+            seen = {each.id for each in await trash.entries() if await trash.age_seconds(each.id)}
+            for entry_id in await keeper._expire(seen) - seen:
+                await trash.add_age(entry_id, 1)
+        await stream.send({})
+
+    @contextlib.asynccontextmanager
+    async def _keeper_of(self, export: NfsExport | None) -> AsyncIterator[TrashKeeper]:
+        with reporting_failures():
+            async with self._volumes.opened(export) as volumes:
+                yield TrashKeeper(volumes, self._node, self._outbox, self._settings)
 
 
 def _eviction_message(entry: TrashEntry) -> str:

@@ -15,6 +15,7 @@ from typing import Protocol
 import msgspec
 
 from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.snapshot_messages import (
     CloneRequest,
     GrowRequest,
@@ -166,6 +167,25 @@ class VolumeHost(Protocol):
 
     @property
     def disks(self) -> DiskHost: ...
+
+    def opened(self, export: NfsExport | None, changing: str = "") -> AbstractAsyncContextManager[VolumeHost]:
+        """Provide the volumes and trash on an export, or with None those on the node's disk. Raises VolumeFailed.
+
+        ``changing`` names a volume that no other node is working on, whose unfinished files are discarded.
+        """
+        ...
+
+    async def check_export(self, export: NfsExport) -> bool:
+        """Write to an export, and return whether root keeps its identity there. Raises VolumeFailed."""
+        ...
+
+    async def check_responsive(self, path: str) -> None:
+        """Raise VolumeFailed unless the server of a mounted file system responds."""
+        ...
+
+    def problems(self) -> list[str]:
+        """Describe the NFS servers that this node cannot use. Call this periodically, because it also probes them."""
+        ...
 
     async def features(self) -> tuple[str, ...]:
         """Return the features of api/storage/layout.py that this host has."""

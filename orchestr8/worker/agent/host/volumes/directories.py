@@ -46,6 +46,11 @@ class VolumeDirectories:
         for name in self.names():
             self._recover(self.root / name)
 
+    def discard_unfinished(self, name: str) -> None:
+        """Clean up one volume after a crash. On an export, other nodes may be working on the other volumes."""
+        if self._directory(name).is_dir():
+            self._recover(self._directory(name))
+
     def names(self) -> frozenset[str]:
         return frozenset(entry.name for entry in self.root.iterdir() if not syntax.subdomain(entry.name))
 

@@ -23,6 +23,7 @@ _RESOLVE_NO_MAGICLINKS, _RESOLVE_BENEATH, _RESOLVE_IN_ROOT = 0x02, 0x08, 0x10
 _AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_FROM_DESCRIPTOR = 1, 4
 _MS_BIND, _MS_REC, _MS_SLAVE, _MS_SHARED = 0x1000, 0x4000, 1 << 19, 1 << 20
+_REMOUNT_UNTRUSTED = 0x20 | 0x2 | 0x4 | 0x100  # MS_REMOUNT, MS_NOSUID, MS_NODEV, MS_NOSYMFOLLOW
 _MNT_DETACH = 2
 _ATTR_RDONLY = 1
 _RENAME_EXCHANGE = 2
@@ -106,6 +107,11 @@ def make_shared(directory: Path) -> None:
     if point != path:
         _checked(_libc.mount(path, path, None, ctypes.c_ulong(_MS_BIND | _MS_REC), None), str(directory))
     _checked(_libc.mount(None, path, None, ctypes.c_ulong(_MS_SHARED | _MS_REC), None), str(directory))
+
+
+def distrust(target: str) -> None:
+    """Disable symlinks, devices and setuid bits on a mount whose files others can change. Raises OSError."""
+    _checked(_libc.mount(None, os.fsencode(target), None, ctypes.c_ulong(_MS_BIND | _REMOUNT_UNTRUSTED), None), target)
 
 
 def detach(target: str) -> None:

@@ -1,17 +1,12 @@
-"""The ``VolumeHost`` for this machine: runs this package's blocking calls in threads, and applies fsGroup.
-
-With fsGroup, every file in a volume is assigned to the group, which gets read and write access (read access for a
-read-only volume). Directories also get the setgid bit. Symlinks are never followed, and each file is changed through
-its descriptor so that a running container cannot swap it for something else. Source: Kubernetes, "Configure volume
-permission and ownership change policy for Pods".
-"""
+"""The ``VolumeHost`` for this machine: runs this package's blocking calls in threads."""
 
 from __future__ import annotations
 
 import contextlib
 import functools
 import os
-import stat
+import secrets
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
@@ -20,9 +15,10 @@ from typing import Any, TypeVar
 import trio
 
 from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, VolumeLayout
+from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, NfsExport
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.program import installed_restic
-from orchestr8.worker.agent.host.volumes import archive, image_files
+from orchestr8.worker.agent.host.volumes import archive, image_files, kernel
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
     ArchiveReceiver,
@@ -36,13 +32,18 @@ from orchestr8.worker.agent.host.volumes.base import (
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks.disk import FILES, disk_features, files_in
 from orchestr8.worker.agent.host.volumes.disks.operations import LinuxDisks
+from orchestr8.worker.agent.host.volumes.isolation import run_isolated
+from orchestr8.worker.agent.host.volumes.nfs import NfsMonitor, check_root_access, mount_share
+from orchestr8.worker.agent.host.volumes.ownership import apply_fs_group
 from orchestr8.worker.agent.host.volumes.pod_mounts import PodMounts
 from orchestr8.worker.agent.host.volumes.trash import LinuxTrash
 from orchestr8.worker.disk import disk_bytes
 
 T = TypeVar("T")
-_THREADS = 8  # an unresponsive NFS server blocks a thread for 30 s
-_READ_WRITE, _READ, _ENTER = 0o660, 0o440, 0o110
+_THREADS = 8
+_RESPONSE_SECONDS, _MOUNT_CALL_SECONDS = 5.0, 30.0
+# Pods wait for a server that is down, but the worker's own calls must fail.
+_EXPORT_OPTIONS = (OWN_CACHE, "soft", "timeo=100", "retrans=2")
 
 
 class _Staging:
@@ -57,9 +58,12 @@ class _Staging:
 class LinuxVolumes:
     """Volumes on this machine: data in STATE/volumes, mounts in RUN/mounts, and per-pod files in STATE/pods."""
 
-    def __init__(self, state: Path, run: Path, volume_group: str = "") -> None:
-        self._directories = VolumeDirectories(state / "volumes", volume_group)
+    def __init__(self, state: Path, run: Path, volume_group: str = "", root: Path | None = None) -> None:
+        self._directories = VolumeDirectories(root or state / "volumes", volume_group)
         self._mounts = PodMounts(run / "mounts")
+        self._state, self._run = state, run
+        self._exports = PodMounts(run / "exports")
+        self._nfs = NfsMonitor()
         self._pods = state / "pods"
         self.trash = LinuxTrash(self._directories.trash)
         self.disks = LinuxDisks(self._directories)
@@ -68,6 +72,60 @@ class LinuxVolumes:
     def prepare(self) -> None:
         self._directories.prepare()
         self._mounts.prepare()
+        self._exports.prepare()
+        for name in self._exports.pods():  # left by a crash; their server may be down, so startup does not wait
+            threading.Thread(target=self._unmount_export, args=(name,), daemon=True).start()
+
+    @asynccontextmanager
+    async def opened(self, export: NfsExport | None, changing: str = "") -> AsyncIterator[LinuxVolumes]:
+        """Mount the export anew for each operation, so that nothing is cached from before another node's changes."""
+        if export is None:
+            yield self
+            return
+        name = secrets.token_hex(8)
+        try:
+            target, _ = await self._in_thread(self._exports.share_mount_point, name, "export")
+            await self._mount_export(export, target)
+            volumes = LinuxVolumes(self._state, self._run, root=Path(target, ROOT_DIRECTORY))
+            await volumes._in_thread(volumes._prepare_export, changing)
+            yield volumes
+        except VolumeFailed as error:
+            raise VolumeFailed(
+                error.message.replace(f"{self._run}/exports/{name}/volume-export", export.address)
+            ) from error
+        finally:
+            with trio.CancelScope(shield=True), contextlib.suppress(VolumeFailed):
+                await run_isolated(name, _RESPONSE_SECONDS, self._unmount_export, name)
+
+    async def _mount_export(self, export: NfsExport, target: str) -> None:
+        share = NfsShare(server=export.server, path=export.path, options=(*export.options, *_EXPORT_OPTIONS))
+        try:
+            await mount_share(share, target)
+        except VolumeFailed as error:
+            self._nfs.record_result(export.server, error.message)
+            raise
+        self._nfs.record_result(export.server, "")
+
+    def _prepare_export(self, changing: str) -> None:
+        kernel.distrust(str(self._directories.root.parent))
+        self._directories.root.mkdir(exist_ok=True, mode=0o700)
+        if changing:
+            self._directories.discard_unfinished(changing)
+
+    def _unmount_export(self, name: str) -> None:
+        with contextlib.suppress(OSError, VolumeFailed):
+            self._exports.unmount(name)
+
+    async def check_export(self, export: NfsExport) -> bool:
+        # A separate instance, so that a mistyped address does not become a problem of the node.
+        async with LinuxVolumes(self._state, self._run).opened(export) as volumes:
+            return await volumes._in_thread(check_root_access, Path(volumes.root))
+
+    def problems(self) -> list[str]:
+        return self._nfs.problems()
+
+    async def check_responsive(self, path: str) -> None:
+        await run_isolated(path, _RESPONSE_SECONDS, os.statvfs, path)
 
     @property
     def root(self) -> str:
@@ -77,6 +135,7 @@ class LinuxVolumes:
         disk = await trio.to_thread.run_sync(disk_features)  # not behind the limiter, which slow volumes can exhaust
         return (
             TRASH_FEATURE,
+            NFS_FEATURE,
             *([RESTIC_FEATURE] if installed_restic() else []),
             *sorted(disk),
         )
@@ -118,7 +177,11 @@ class LinuxVolumes:
             raise VolumeFailed(f'path "{path}" of the local volume does not exist on this node or is not a directory')
 
     async def mount(self, pod_uid: str, volume: str, share: NfsShare) -> str:
-        return await self._in_thread(self._mounts.mount, pod_uid, volume, share)
+        target, is_mounted = await self._in_thread(self._mounts.share_mount_point, pod_uid, volume)
+        if not is_mounted:
+            await mount_share(share, target)
+        self._nfs.add_mount(pod_uid, share.server, target)
+        return target
 
     async def host_path(self, pod_uid: str, volume: str, prefix: str, path: str, kind: str) -> str:
         return await self._in_thread(self._mounts.host_path, pod_uid, volume, prefix, path, kind)
@@ -137,16 +200,17 @@ class LinuxVolumes:
         return await self._in_thread(image_files.read_text, image_root, path)
 
     async def mount_sub_path(self, pod_uid: str, place: str, root: str, path: str, *, make: bool = True) -> str:
-        return await self._in_thread(self._mounts.sub_path, pod_uid, place, root, path, make)
+        return await run_isolated(pod_uid, _MOUNT_CALL_SECONDS, self._mounts.sub_path, pod_uid, place, root, path, make)
 
     async def mount_read_only_copy(self, pod_uid: str, place: str, source: str) -> str:
-        return await self._in_thread(self._mounts.read_only_copy, pod_uid, place, source)
+        return await run_isolated(pod_uid, _MOUNT_CALL_SECONDS, self._mounts.read_only_copy, pod_uid, place, source)
 
     async def pods_with_mounts(self) -> frozenset[str]:
         return await self._in_thread(self._mounts.pods)
 
     async def unmount(self, pod_uid: str) -> None:
-        await self._in_thread(self._mounts.unmount, pod_uid)
+        await run_isolated(pod_uid, _MOUNT_CALL_SECONDS, self._mounts.unmount, pod_uid)
+        self._nfs.forget_pod(pod_uid)
 
     @asynccontextmanager
     async def read(self, name: str) -> AsyncIterator[AsyncIterator[bytes]]:
@@ -179,48 +243,3 @@ class LinuxVolumes:
             return await trio.to_thread.run_sync(
                 functools.partial(function, *arguments), limiter=self._limiter, abandon_on_cancel=False
             )
-
-
-def apply_fs_group(root: str, ownership: FsGroupOwnership) -> None:
-    """Apply fsGroup ownership to the files under ``root``. Raises OSError."""
-    directory = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        if ownership.on_root_mismatch and _has_ownership(os.fstat(directory), ownership):
-            return
-        for _, directories, files, parent in os.fwalk(".", dir_fd=directory, follow_symlinks=False):
-            for name in (*directories, *files):
-                with contextlib.suppress(FileNotFoundError):  # removed during the walk
-                    _change_owner(parent, name, ownership)
-        _set_group_and_mode(f"/proc/self/fd/{directory}", os.fstat(directory), ownership)
-    finally:
-        os.close(directory)
-
-
-def _change_owner(directory: int, name: str, ownership: FsGroupOwnership) -> None:
-    descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)
-    try:
-        status = os.fstat(descriptor)
-        if stat.S_ISLNK(status.st_mode):
-            os.chown(name, -1, ownership.gid, dir_fd=directory, follow_symlinks=False)
-        else:
-            _set_group_and_mode(f"/proc/self/fd/{descriptor}", status, ownership)
-    finally:
-        os.close(descriptor)
-
-
-def _set_group_and_mode(path: str, status: os.stat_result, ownership: FsGroupOwnership) -> None:
-    if status.st_gid != ownership.gid:
-        os.chown(path, -1, ownership.gid)
-    mode = stat.S_IMODE(status.st_mode)
-    if mode | _mask(status, ownership) != mode or status.st_gid != ownership.gid:  # chown may have cleared bits
-        Path(path).chmod(mode | _mask(status, ownership))
-
-
-def _mask(status: os.stat_result, ownership: FsGroupOwnership) -> int:
-    mask = _READ if ownership.read_only else _READ_WRITE
-    return mask | _ENTER | stat.S_ISGID if stat.S_ISDIR(status.st_mode) else mask
-
-
-def _has_ownership(root: os.stat_result, ownership: FsGroupOwnership) -> bool:
-    mask = _mask(root, ownership)
-    return root.st_gid == ownership.gid and root.st_mode & mask == mask

@@ -12,13 +12,10 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-import subprocess
 from pathlib import Path
 
 from orchestr8.worker.agent.host.volumes import host_paths, kernel
-from orchestr8.worker.agent.host.volumes.base import NfsShare, VolumeFailed
-
-MOUNT_SECONDS = 30  # keeps an unresponsive server from blocking a thread forever
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
 
 class PodMounts:
@@ -68,12 +65,13 @@ class PodMounts:
         kernel.copy_tree(source, str(target), read_only=True)
         return str(target)
 
-    def mount(self, pod_uid: str, volume: str, share: NfsShare) -> str:
+    def share_mount_point(self, pod_uid: str, volume: str) -> tuple[str, bool]:
+        """Return the mount point of an NFS share, and whether the share is mounted."""
         target = self._directory(pod_uid) / f"volume-{volume}"
+        if kernel.mounted_below(target):  # uses the mount table, because stat would hang on an unresponsive server
+            return str(target), True
         target.mkdir(exist_ok=True)
-        if not kernel.mounted_below(target):  # uses the mount table, because stat would hang on an unresponsive server
-            _run(mount_command(share, str(target)))
-        return str(target)
+        return str(target), False
 
     def unmount(self, pod_uid: str) -> None:
         directory = self._mounts / pod_uid
@@ -108,21 +106,6 @@ class PodMounts:
         return target
 
 
-def mount_command(share: NfsShare, target: str) -> list[str]:
-    """Return the NFS mount command. As in Kubernetes, mount(8) negotiates the protocol version."""
-    options = [*share.options, *(["ro"] if share.read_only else [])]
-    server = f"[{share.server}]" if ":" in share.server else share.server
-    return [
-        "mount",
-        "-t",
-        "nfs",
-        *(["-o", ",".join(options)] if options else []),
-        "--",
-        f"{server}:{share.path}",
-        target,
-    ]
-
-
 def _is_directory(descriptor: int) -> bool:
     return stat.S_ISDIR(os.fstat(descriptor).st_mode)
 
@@ -135,12 +118,3 @@ def _remove_empty(place: Path) -> None:
         place.unlink()
     else:
         raise VolumeFailed(f"{place} is not an empty mount point")
-
-
-def _run(command: list[str]) -> None:
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=MOUNT_SECONDS)
-    except subprocess.TimeoutExpired as error:
-        raise VolumeFailed(f"`{' '.join(command)}` timed out after {MOUNT_SECONDS} s") from error
-    if done.returncode:
-        raise VolumeFailed(f"`{' '.join(command)}` failed: {done.stderr.strip()}")

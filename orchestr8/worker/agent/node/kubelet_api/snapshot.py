@@ -19,6 +19,8 @@ from orchestr8.worker.agent.host import accounting
 from orchestr8.worker.agent.host.accounting import GroupCounts, Interface, OwnProcess
 from orchestr8.worker.agent.host.base import FileSystem, HostMeasurement
 from orchestr8.worker.agent.host.measure import file_system
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.isolation import run_isolated
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.runtime.base import ContainerPhase, ContainerStats, ContainerStorage, RuntimeContainer
@@ -93,7 +95,6 @@ class SnapshotTaker:
         self._plugins = plugins
         self._usage = usage
         self._image_dir = ""
-        self._volume_thread = trio.CapacityLimiter(1)
         self._storage_lock = trio.Lock()
         self._storage = StorageSnapshot({}, {})
         self._storage_until = float("-inf")
@@ -158,10 +159,8 @@ class SnapshotTaker:
     async def _measure_volume(self, path: str) -> FileSystem | None:
         if self._plugins.running is not None and path.startswith(f"{self._context.settings.kubelet_dir}/"):
             return await self._plugins.running.csi.measure(path)
-        with suppress(OSError):
-            return await trio.to_thread.run_sync(
-                file_system, Path(path), abandon_on_cancel=True, limiter=self._volume_thread
-            )
+        with suppress(VolumeFailed):
+            return await run_isolated(path, _VOLUME_SECONDS, file_system, Path(path))
         return None
 
     async def storage(self, node: NodeSnapshot) -> StorageSnapshot:

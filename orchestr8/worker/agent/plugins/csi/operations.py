@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from orchestr8.api.storage.csi_volume import source_named
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
-from orchestr8.worker.agent.host.volumes.linux import apply_fs_group
+from orchestr8.worker.agent.host.volumes.ownership import apply_fs_group
 from orchestr8.worker.agent.plugins.csi import messages
 from orchestr8.worker.agent.plugins.csi.drivers import CsiDrivers, call_driver
 from orchestr8.worker.agent.plugins.csi.files import CsiFiles
@@ -46,6 +46,7 @@ class CsiOperations:
     def __init__(self, context: CsiContext, record: CsiRecord) -> None:
         self.record = record
         self.source = source_named(record.unique_name)
+        self.calling: CsiMethod | None = None
         self._context = context
         self._files = context.files
         self._thread = trio.CapacityLimiter(1)  # a volume that hangs must not use up the threads of others
@@ -53,7 +54,13 @@ class CsiOperations:
     async def stage(self, mount: CsiMount) -> None:
         requests = await self._acquire(mount)
         path = self.record.staging_path or mount.staging_path(self._files.root)
-        await self._mount(CsiMethod.STAGE, requests.stage(path), mount, path, replace(self.record, staging_path=path))
+        await self._mount(
+            CsiMethod.STAGE,
+            requests.stage(path),
+            mount,
+            path,
+            replace(self.record, staging_path=path, last_pod_uid=self.record.last_pod_uid or mount.pod.metadata.uid),
+        )
         await self._save(replace(self.record, is_staged=True))
 
     async def publish(self, mount: CsiMount) -> None:
@@ -84,7 +91,7 @@ class CsiOperations:
         await self._save_before_unmount(self.record.with_target(target, Publication(uid)))
         await self._context.agent.host.volumes.unmount(uid)  # a subPath would keep the file system mounted
         await self._unmount(CsiMethod.UNPUBLISH, target)
-        await self._save_before_unmount(self.record.with_target(target, None))
+        await self._save_before_unmount(replace(self.record.with_target(target, None), last_pod_uid=uid))
 
     async def unstage(self) -> None:
         await self._save_before_unmount(replace(self.record, is_staged=False))
@@ -118,7 +125,11 @@ class CsiOperations:
         await self._in_thread(self._files.remove, path)
 
     async def _call(self, method: CsiMethod, request: Message) -> None:
-        await call_driver(self._context.drivers.require(self.source.driver).plugin, method, request, Message)
+        self.calling = method
+        try:
+            await call_driver(self._context.drivers.require(self.source.driver).plugin, method, request, Message)
+        finally:
+            self.calling = None
 
     def _describe(self, mount: CsiMount) -> dict[str, str]:
         if mount.is_block:  # its parent directories are shared with other mounts

@@ -47,6 +47,7 @@ class CsiRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     ``staging_path`` is set while the volume may be staged, and ``is_staged`` only while it certainly is. ``targets``
     has every path at which it may be published. ``size_bytes`` is the size that this node has last expanded it to.
+    A volume that is staged but not published belongs to ``last_pod_uid``.
     """
 
     unique_name: str
@@ -54,6 +55,7 @@ class CsiRecord(msgspec.Struct, frozen=True, kw_only=True):
     staging_path: str = ""
     is_staged: bool = False
     targets: Mapping[str, Publication] = {}
+    last_pod_uid: str = ""
     size_bytes: int = 0
     requires_republish: bool = False
 
@@ -92,7 +94,7 @@ def pending_steps(
         if record.is_published(target) or (single_pod and record.targets.keys() - {target}):
             continue
         steps.append(CsiStep(CsiMethod.STAGE if stages and not record.is_staged else CsiMethod.PUBLISH, target))
-    if record.staging_path and not record.targets and not wanted:
+    if record.staging_path and released and not record.targets and not wanted:
         steps.append(CsiStep(CsiMethod.UNSTAGE))
     return steps
 

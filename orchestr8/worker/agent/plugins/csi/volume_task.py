@@ -47,6 +47,7 @@ _EVENT_REASONS = {
 class _Failure(NamedTuple):
     message: str = ""
     is_normal_wait: bool = False
+    is_from_driver: bool = False
     delay: float = _RETRY_SECONDS / 2
     retry_at: float = -math.inf
     reported_at: float = -math.inf
@@ -64,7 +65,6 @@ class CsiVolumeTask:
         self._released: dict[str, str] = {}  # pod UIDs by target path
         self._failures: dict[CsiStep, _Failure] = {}
         self._republish_at: dict[str, float] = {}
-        self._running: CsiStep | None = None
 
     def want(self, target: str, mount: CsiMount) -> None:
         self._released.pop(target, None)
@@ -78,13 +78,21 @@ class CsiVolumeTask:
             expansion = CsiStep(CsiMethod.EXPAND, target)  # an application may not start on a volume that is full
             if expansion in self._failures or not self._new_size_bytes(target):
                 return
+        calling = self.operations.calling
         for step, failure in self._failures.items():
-            if step.target == target:
+            if step.target == target and (failure.is_from_driver or calling is None):
                 raise (VolumePending if failure.is_normal_wait else VolumeFailed)(f"{subject}: {failure.message}")
-        if self._running is not None:
-            raise VolumePending(f"{subject}: waiting for CSI driver {driver} to finish {self._running.method}")
+        if calling is not None:
+            raise VolumePending(f"{subject}: waiting for CSI driver {driver} to finish {calling}")
         task = "unmount it from the previous pod" if self._released else "mount it"
         raise VolumePending(f"{subject}: waiting for CSI driver {driver} to {task}")
+
+    def target_of(self, pod_uid: str, volume_name: str) -> str:
+        """Return the path at which the pod wants this volume, or ""."""
+        wanted = {
+            (each.pod.metadata.uid, each.volume_name): target for target, each in self._wanted.items() if each.volume
+        }
+        return wanted.get((pod_uid, volume_name), "")
 
     def release(self, pod_uid: str) -> None:
         for target, uid in self._users().items():
@@ -128,7 +136,9 @@ class CsiVolumeTask:
 
     def _users(self) -> dict[str, str]:
         recorded = {target: each.pod_uid for target, each in self.operations.record.targets.items()}
-        return recorded | self._released | {target: each.pod.metadata.uid for target, each in self._wanted.items()}
+        users = recorded | self._released | {target: each.pod.metadata.uid for target, each in self._wanted.items()}
+        record = self.operations.record
+        return {"": record.last_pod_uid} if record.staging_path and not users else users
 
     def _finish_releases(self) -> None:
         """Let released pods go. The last waits for unstaging, so that a drain or shutdown keeps the driver alive."""
@@ -162,7 +172,6 @@ class CsiVolumeTask:
         return storage_bytes(volume.spec.capacity) if needs_expansion(self.operations.record, claim, volume) else 0
 
     async def _run_step(self, step: CsiStep) -> None:
-        self._running = step
         try:
             await self._execute(step)
         except Orchestr8Error as error:
@@ -171,7 +180,6 @@ class CsiVolumeTask:
             self._failures.pop(step, None)
             for mount in self._wanted.values():
                 self._notify_pod(mount.pod.metadata.uid)
-        self._running = None
 
     async def _execute(self, step: CsiStep) -> None:
         match step.method:
@@ -195,7 +203,9 @@ class CsiVolumeTask:
         delay = min(2 * before.delay, _DRIVER_RETRY_SECONDS_MAX if reached_driver else _OTHER_RETRY_SECONDS_MAX)
         is_news = message != before.message or now - before.reported_at >= _EVENT_SECONDS
         reported_at = now if is_news else before.reported_at
-        self._failures[step] = _Failure(message, isinstance(error, Unavailable), delay, now + delay, reported_at)
+        self._failures[step] = _Failure(
+            message, isinstance(error, Unavailable), reached_driver, delay, now + delay, reported_at
+        )
         if is_news:
             self._report_failure(step, message)
 

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import contextlib
+from collections.abc import AsyncIterator, Callable, Sequence
 
 import trio
 
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.base import FileSystem
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumePending
 from orchestr8.worker.agent.plugins.csi import messages
 from orchestr8.worker.agent.plugins.csi.drivers import CsiDrivers, call_driver
 from orchestr8.worker.agent.plugins.csi.files import CsiFiles
@@ -18,6 +20,8 @@ from orchestr8.worker.agent.plugins.csi.operations import CsiContext
 from orchestr8.worker.agent.plugins.csi.steps import CsiRecord, storage_bytes
 from orchestr8.worker.agent.plugins.csi.volume_task import CsiVolumeTask
 from orchestr8.worker.grpc.protocol import GrpcError
+
+_BORROW_SECONDS, _POLL_SECONDS = 150.0, 0.2
 
 
 class CsiVolumes:
@@ -29,6 +33,7 @@ class CsiVolumes:
         self._context = CsiContext(context, CsiFiles(context.settings.kubelet_dir), self.drivers, self.masters)
         self._notify_pod = notify_pod
         self._tasks: dict[str, CsiVolumeTask] = {}  # by unique name
+        self._borrowers: dict[trio.CancelScope, str] = {}  # with the UID of the pod whose mount each one uses
         self._nursery: trio.Nursery
 
     async def load(self) -> None:
@@ -54,7 +59,40 @@ class CsiVolumes:
             self._task_for(mount).check(paths[mount.name])
         return paths
 
+    @contextlib.asynccontextmanager
+    async def borrow(self, pod_uid: str, volume_name: str) -> AsyncIterator[str]:
+        """Wait until a pod's volume is published, and yield its path. Raises VolumeFailed.
+
+        The block is cancelled when the pod releases the volume, so that it neither keeps the volume from moving nor
+        carries on in an empty mount point.
+        """
+        with trio.CancelScope() as scope:
+            self._borrowers[scope] = pod_uid
+            try:
+                yield await self._wait_published(pod_uid, volume_name)
+            finally:
+                del self._borrowers[scope]
+        if scope.cancel_called:
+            raise VolumeFailed("the pod that had mounted the volume has stopped")
+
+    async def _wait_published(self, pod_uid: str, volume_name: str) -> str:
+        why = "its pod has not requested it"
+        with trio.move_on_after(_BORROW_SECONDS):
+            while True:
+                for task in self._tasks.values():
+                    if target := task.target_of(pod_uid, volume_name):
+                        try:
+                            task.check(target)
+                            return target
+                        except (VolumePending, VolumeFailed) as error:
+                            why = error.message
+                await trio.sleep(_POLL_SECONDS)
+        raise VolumeFailed(f"the volume was not mounted within {_BORROW_SECONDS:.0f} s: {why}")
+
     def release(self, pod_uid: str) -> None:
+        for scope, uid in self._borrowers.items():
+            if uid == pod_uid:
+                scope.cancel()
         for task in self._tasks.values():
             task.release(pod_uid)
 

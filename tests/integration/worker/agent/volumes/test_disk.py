@@ -21,7 +21,7 @@ from orchestr8.worker.agent.host.volumes import archive
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, NfsShare, VolumeFailed
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
-from orchestr8.worker.agent.host.volumes.pod_mounts import mount_command
+from orchestr8.worker.agent.host.volumes.nfs import mount_command
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import trio
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
-from orchestr8.worker.agent.volumes.trash_keeper import CHECK_SECONDS, TrashKeeper
+from orchestr8.worker.agent.volumes.trash_keeper import TRASH_CHECK_SECONDS, TrashKeeper
 from tests.fakes.trash import FakeTrash
 
 DAY = 86_400
@@ -30,7 +30,7 @@ def claims(trash):
 
 def keeper_of(trash, events, **settings):
     outbox = SimpleNamespace(node_warning=lambda node, reason, message: events.append(message))
-    return TrashKeeper(trash, "w1", outbox, lambda: NodeSettings(**settings))
+    return TrashKeeper(SimpleNamespace(trash=trash), "w1", outbox, lambda: NodeSettings(**settings))
 
 
 async def test_entries_expire_after_seven_days_of_running_time_unless_pinned(autojump_clock, nursery):
@@ -47,7 +47,7 @@ async def test_entries_expire_after_seven_days_of_running_time_unless_pinned(aut
 async def test_the_retention_is_a_setting(autojump_clock, nursery):
     trash = trash_of(new=0)
     nursery.start_soon(keeper_of(trash, [], volume_trash_retention="1h").run)
-    await trio.sleep(3600 + CHECK_SECONDS)
+    await trio.sleep(3600 + TRASH_CHECK_SECONDS)
     assert not claims(trash)
 
 
