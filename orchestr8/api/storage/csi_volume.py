@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.validation.common import check_text, driver_name
 from orchestr8.api.validation.field_errors import FieldErrors
 
@@ -62,8 +63,14 @@ def source_named(unique_name: str) -> CsiSource:
     return CsiSource(driver=driver, volume_handle=handle)
 
 
-def allows_many_nodes(access_modes: tuple[str, ...]) -> bool:
-    return "ReadWriteMany" in access_modes or "ReadOnlyMany" in access_modes
+def is_read_only(volume: PersistentVolume) -> bool:
+    return volume.spec.access_modes == ("ReadOnlyMany",) or bool((volume.spec.csi or {}).get("readOnly"))
+
+
+def allows_many_nodes(volume: PersistentVolume) -> bool:
+    """ReadOnlyMany counts only if no pod can write, or a volume that also lists ReadWriteOnce could get two writers."""
+    modes = volume.spec.access_modes
+    return "ReadWriteMany" in modes or ("ReadOnlyMany" in modes and is_read_only(volume))
 
 
 def check_persistent_source(errors: FieldErrors, fields: Mapping[str, Any], path: str) -> None:

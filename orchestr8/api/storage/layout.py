@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8.api.machinery import quantity
-from orchestr8.api.storage.csi_volume import csi_source
+from orchestr8.api.storage.csi_volume import csi_source, is_read_only
 from orchestr8.api.storage.nas import NFS_FEATURE, NfsExport, volume_export
 from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY, PersistentVolume, is_locally_provisioned
 
@@ -59,7 +59,6 @@ def is_managed(volume: PersistentVolume) -> bool:
 
 def supports_backups(volume: PersistentVolume) -> bool:
     """Return whether the volume is managed, or is a CSI volume whose files pods can change."""
-    spec, source = volume.spec, csi_source(volume.spec.csi)
-    if source is None:
+    if csi_source(volume.spec.csi) is None:
         return is_managed(volume)
-    return spec.volume_mode != "Block" and not source.read_only and spec.access_modes != ("ReadOnlyMany",)
+    return volume.spec.volume_mode != "Block" and not is_read_only(volume)

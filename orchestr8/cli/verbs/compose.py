@@ -223,7 +223,7 @@ def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **optio
 
 @compose.command(epilog="Example: orchestr8 compose down -v")
 @_services
-@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes; their data goes to the trash.")
+@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes; built-in classes have a trash.")
 @click.option("--remove-orphans", is_flag=True, hidden=True, help="Accepted for compatibility with Docker; always on.")
 @_dry_run
 @_timeout

@@ -118,10 +118,11 @@ async function askAndRestore(target, listSources) {
   return isRestored;
 }
 
-function consequences(claim, { node, previousNode, pods, keepsData }) {
+function consequences(claim, { node, previousNode, pods, keepsData, keepsFilesIn }) {
   const sentences = [
     `All data in claim ${claim} will be replaced.`,
     previousNode && (keepsData ? "The current data will be moved to the trash." : "The current data will be lost."),
+    keepsFilesIn && `The current data will be moved to ${keepsFilesIn}.`,
     previousNode && previousNode !== node && `The volume will move from node ${previousNode} to ${node}.`,
     pods.length > 0 && `These pods will restart: ${pods.join(", ")}.`,
   ];

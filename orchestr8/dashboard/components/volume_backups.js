@@ -98,7 +98,7 @@ function trashList(page, inScope) {
     empty: "No deleted or replaced data was found.",
     columns: [
       textColumn("Claim", ({ entry: { origin } }) => (origin.claim ? claimName(origin) : origin.volume)),
-      textColumn("Node", (item) => item.node),
+      textColumn("Node", (item) => (item.export ? `NFS server ${item.export.server}` : item.node)),
       { title: "Reason", cell: ({ entry }) => [`${entry.origin.reason} `, age(entry.trashedAt), " ago"] },
       textColumn("Size", (item) => bytes(item.sizeBytes)),
       textColumn("Kept for", (item) => (item.isPinned ? "its snapshots" : duration(item.remainingSeconds))),
@@ -109,7 +109,8 @@ function trashList(page, inScope) {
     try {
       const { items, problems } = await api.get(TRASH, { signal: page.signal });
       list.show(items.filter(({ entry }) => inScope(entry.origin)));
-      const unlisted = ([node, reason]) => notice("warn", `The trash of node ${node} is not listed: ${reason}`);
+      const unlisted = ([place, reason]) =>
+        notice("warn", `The trash of ${place.includes("/") ? place : `node ${place}`} is not listed: ${reason}`);
       fill(notices, Object.entries(problems).map(unlisted), list);
     } catch (error) {
       fill(notices, notice("warn", `The trash cannot be listed: ${error.message}`));

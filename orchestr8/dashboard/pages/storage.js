@@ -17,6 +17,7 @@ import { VOLUMES } from "../components/volume_actions.js";
 import { backupSections } from "../components/volume_backups.js";
 import { bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
 
+const PROVISIONED_BY = "pv.kubernetes.io/provisioned-by";
 const SELECTED_NODE = "volume.kubernetes.io/selected-node";
 const DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class";
 const TONES = { Bound: "ok", Available: "idle", Pending: "busy", Terminating: "busy", Released: "warn" };
@@ -156,7 +157,11 @@ const claimTable = (namespace) =>
     ],
   });
 
-const reclaimText = (policy) => (policy === "Delete" ? "data goes to the trash" : "data is kept");
+/** Says what happens when a claim is deleted. Only the built-in provisioners have a trash. */
+function reclaimText(policy, provisioner = "") {
+  if (policy !== "Delete") return "data is kept";
+  return provisioner.startsWith("orchestr8.io/") ? "data goes to the trash" : "data is deleted permanently";
+}
 
 const volumeTable = () =>
   table({
@@ -174,7 +179,9 @@ const volumeTable = () =>
         ],
       },
       textColumn("Claim", ({ spec }) => (spec.claimRef ? keyOf({ metadata: spec.claimRef }) : "none")),
-      textColumn("Reclaim policy", (volume) => reclaimText(volume.spec.persistentVolumeReclaimPolicy)),
+      textColumn("Reclaim policy", ({ metadata, spec }) =>
+        reclaimText(spec.persistentVolumeReclaimPolicy, metadata.annotations?.[PROVISIONED_BY]),
+      ),
       ageColumn,
     ],
   });
@@ -197,7 +204,7 @@ const classTable = () =>
       textColumn("Volume binding", (each) =>
         each.volumeBindingMode === "WaitForFirstConsumer" ? "with the first pod" : "immediate",
       ),
-      textColumn("Reclaim policy", (each) => reclaimText(each.reclaimPolicy)),
+      textColumn("Reclaim policy", (each) => reclaimText(each.reclaimPolicy, each.provisioner)),
       textColumn("Expandable", (each) => (each.allowVolumeExpansion ? "yes" : "no")),
     ],
   });

@@ -44,7 +44,7 @@ def decide_grant(view: View, node_name: str, request: VolumeRequest) -> tuple[Vo
     source, node = bound.source, view.get(Node, "", node_name)
     if node is None or is_out_of_service(node):
         raise Forbidden(f"node {node_name} is fenced or deleted, so it may not mount volumes")
-    if not allows_many_nodes(bound.volume.spec.access_modes):
+    if not allows_many_nodes(bound.volume):
         _check_unused(bound, [each for each in nodes if each.metadata.name != node_name])
     driver = driver_spec(view, source.driver)
     attachments = [_finished_attachment(view, node_name, bound)] if driver.attach_required else []
@@ -118,7 +118,7 @@ def _finished_attachment(view: View, node_name: str, bound: BoundCsiVolume) -> V
             return own
         if own.status.attach_error is not None:
             raise Forbidden(f"CSI driver {driver} failed to attach the volume: {own.status.attach_error.message}")
-    elif own is not None or not allows_many_nodes(bound.volume.spec.access_modes):
+    elif own is not None or not allows_many_nodes(bound.volume):
         for old in [own] if own is not None else view.list(VolumeAttachment):
             if old.spec.source.persistent_volume_name == bound.volume.metadata.name:
                 task = f"to detach the volume from node {old.spec.node_name}"

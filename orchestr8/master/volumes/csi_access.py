@@ -1,6 +1,6 @@
 """Gets a CSI volume mounted on a node for a backup or restore.
 
-If no running pod has the volume, a *mount pod* requests it. That pod is scheduled and gets its volume like any other,
+If no pod has the volume, a *mount pod* requests it. That pod is scheduled and gets its volume like any other,
 but never starts a container. Its deadline is extended while it is needed, so its node releases the volume if this
 master dies.
 """
@@ -36,21 +36,42 @@ from orchestr8.store.view import View
 T = TypeVar("T")
 _HOLD_SECONDS, _RENEW_SECONDS = 180, 30
 _SCHEDULE_SECONDS, _POLL_SECONDS = 120.0, 0.2
+_GIVE_WAY_SECONDS = 2.0
 _CLEANUP_SECONDS = 10.0
 
 
-def running_user(view: View, claim: PersistentVolumeClaim) -> Pod | None:
-    """Return a pod that has the claim's volume mounted on a ready node."""
-    for pod in view.list(Pod, claim.metadata.namespace):
-        if pod.status.phase == "Running" and may_start_containers(pod) and uses_claim(pod, claim.metadata.name):
-            node = view.get(Node, "", pod.spec.node_name or "")
-            if node is not None and node.is_ready:
-                return pod
-    return None
+def current_user(view: View, claim: PersistentVolumeClaim) -> Pod | None:
+    """Return a pod on a ready node that has mounted the claim's volume, or else one that is about to."""
+    ready = {node.metadata.name for node in view.list(Node) if node.is_ready}
+    placed = (pod for pod in _live_users(view, claim) if pod.spec.node_name in ready)
+    return min(placed, key=lambda pod: pod.status.phase != "Running", default=None)
 
 
-async def with_mount_pod(deps: ApiDeps, claim: PersistentVolumeClaim, work: Callable[[Pod], Awaitable[T]]) -> T:
-    """Call ``work`` with a scheduled mount pod. Raises its error, or why the pod cannot be scheduled."""
+def _live_users(view: View, claim: PersistentVolumeClaim) -> list[Pod]:
+    pods = view.list(Pod, claim.metadata.namespace)
+    return [
+        pod
+        for pod in pods
+        if uses_claim(pod, claim.metadata.name) and may_start_containers(pod) and not is_mount_pod(pod)
+    ]
+
+
+async def _fail_on_new_user(deps: ApiDeps, claim: PersistentVolumeClaim) -> None:
+    waiting = {pod.metadata.uid for pod in _live_users(deps.store.view(), claim) if not pod.spec.node_name}
+    while True:
+        await trio.sleep(_GIVE_WAY_SECONDS)
+        for pod in _live_users(deps.store.view(), claim):
+            if pod.spec.node_name or pod.metadata.uid not in waiting:
+                raise Conflict(f"pod {pod.metadata.name} needs the volume")
+
+
+async def with_mount_pod(
+    deps: ApiDeps, claim: PersistentVolumeClaim, work: Callable[[Pod], Awaitable[T]], *, gives_way: bool = False
+) -> T:
+    """Call ``work`` with a scheduled mount pod. Raises its error, or why the pod cannot be scheduled.
+
+    With ``gives_way``, the work fails as soon as another pod needs the volume.
+    """
     pod, propose = _new_pod(deps, claim), VolumeLocks(deps.store, deps.clock, deps.names).propose
 
     def extend(view: View) -> TransactionStep | None:
@@ -77,6 +98,8 @@ async def with_mount_pod(deps: ApiDeps, claim: PersistentVolumeClaim, work: Call
         await propose(lambda view: put_step([pod]))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(keep_extending)
+            if gives_way:
+                nursery.start_soon(_fail_on_new_user, deps, claim)
             result = await work(await _wait_scheduled(deps, pod))
             nursery.cancel_scope.cancel()
     except ExceptionGroup as group:

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage.csi_volume import allows_many_nodes
 from orchestr8.api.storage.volume import is_locally_provisioned, node_of
 from orchestr8.master.scheduler.volume_matching import hostname_of
+from orchestr8.master.state.batches import key_of
+from orchestr8.master.state.csi_volumes import bound_csi_volumes
 from orchestr8.master.state.volume_backups import backup_health
 from orchestr8.master.volume_health.backups import claimed_volumes, describe_backup
 from orchestr8.master.whatif.outcome import MayRead
@@ -35,4 +38,13 @@ def lost_volume_notes(view: View, nodes: Collection[str], may_read: MayRead, now
     if rest := lost[_VOLUMES_SHOWN:]:
         unprotected = sum(health.last is None for _, health in rest)
         notes.append(f"Claims not listed: {len(rest)}, including {unprotected} without a backup")
-    return notes
+    return [*notes, *_fencing_notes(view, nodes, may_read)]
+
+
+def _fencing_notes(view: View, nodes: Collection[str], may_read: MayRead) -> Iterator[str]:
+    for node in sorted(nodes):
+        bound = (each for pod in view.pods_on(node) if not pod.has_finished for each in bound_csi_volumes(view, pod))
+        keys = {key_of(each.claim) for each in bound if not allows_many_nodes(each.volume)}
+        if names := [f"{key.namespace}/{key.name}" for key in sorted(keys) if may_read(*key)]:
+            listed = ", ".join(names[:_VOLUMES_SHOWN])
+            yield f"Pods that use these CSI claims wait until you run `orchestr8 node fence {node}`: {listed}"

@@ -39,9 +39,11 @@ def storage(plugin_cluster, here, tmp_path_factory):
         yield system
 
 
-@pytest.fixture(scope="package")
-def backup_target(plugin_cluster, tmp_path_factory):
-    plugin_cluster.cli("backup", "target", "set", f"file://{tmp_path_factory.mktemp('target')}")
+@pytest.fixture
+def backup_target(cluster, tmp_path_factory):
+    cluster.cli("backup", "target", "set", f"file://{tmp_path_factory.mktemp('target')}")
+    yield
+    cluster.cli("backup", "target", "remove")
 
 
 @pytest.fixture
@@ -49,3 +51,4 @@ def driver(cluster, storage):
     """The CSI driver on w1, where it is a plain process that restarts without backoff."""
     with Driver(cluster.lab["w1"], "csi_driver", storage.directory) as running:
         yield running
+        storage.delete_claims()

@@ -32,12 +32,12 @@ def restart_worker(cluster, name="w1"):
 
 
 def wait_for_text(cluster, text, *command):
-    until(
-        f"`{' '.join(command)}` says {text!r}",
-        lambda: " ".join(cluster.cli(*command, check=False).split()),
-        holds=lambda output: text in output,
-        step=1,
-    )
+    """Wait until a command's JSON output, in which lines are not wrapped, contains the text."""
+
+    def read():
+        return str(json.loads(cluster.cli(*command, "-o", "json", check=False) or "{}"))
+
+    until(f"`{' '.join(command)}` says {text!r}", read, holds=lambda output: text in output, seconds=60, step=1)
 
 
 class Driver:
@@ -121,6 +121,13 @@ class Storage:
         source = {"driver": NAME, "volumeHandle": name, **(csi or {})}
         spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "16Mi"}, "csi": source, **spec}
         self._api.request("POST", VOLUMES, {"metadata": {"name": name}, "spec": spec})
+
+    def delete_claims(self):
+        """Delete a test's pods and claims, so that no later test backs them up."""
+        for kind in ("Pod", "PersistentVolumeClaim"):
+            for each in self._here.objects(kind):
+                with contextlib.suppress(Refused):
+                    self._here.delete(kind, each["metadata"]["name"])
 
     def create_claim(self, name, csi=None, mode="Filesystem", **spec):
         self.create_volume(name, csi, volumeMode=mode, **spec)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from tests.cluster.api import NODES, until
 from tests.cluster.lab.segment import LabFailed
 from tests.cluster.manifests import container, pod
 from tests.cluster.plugins.drivers import MERGE, NAME, STORAGE, VOLUMES, calls_in
-from tests.cluster.volumes.objects import claim, ended, inside, mount, of_claim, output, runs, secret, user
+from tests.cluster.volumes.objects import claim, ended, inside, mount, of_claim, output, runs, secret, user, volume_of
 
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 
@@ -135,6 +136,18 @@ def test_volume_is_backed_up_on_schedule_and_without_a_pod_and_restored(cluster,
     replaced, restored = sorted(files.iterdir())
     assert (restored.read_text(), (replaced / "f").read_text()) == ("second\n", "third\n")
     until("the mount pod has released the volume", lambda: storage.attached_to("saved"), holds=lambda nodes: not nodes)
+
+
+def test_backup_gives_way_to_a_pod_that_needs_the_volume(cluster, here, storage, driver, backup_target):
+    storage.create_claim("wanted", {"driver": "missing.example.com"})  # keeps the backup waiting
+    volume_of(here, "wanted")
+    with ThreadPoolExecutor() as pool:
+        backup = pool.submit(cluster.cli, "volume", "backup", "wanted")
+        until("the backup has requested the volume", lambda: storage.attached_to("wanted"), holds=bool)
+        here.create(user("wanted", "wanted"))
+        with pytest.raises(LabFailed, match="pod wanted needs the volume"):
+            backup.result()
+    assert not any(each["metadata"]["name"].startswith("orchestr8-mount") for each in here.objects("Pod"))
 
 
 def run_scheduled_backup(cluster, volume):

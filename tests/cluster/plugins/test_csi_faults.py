@@ -83,7 +83,7 @@ def test_missing_hanging_and_failing_drivers_are_explained_and_delay_no_other_po
         wait_for_text(cluster, reason, "why", f"pod/{name}")
     for reason in reasons.values():
         wait_for_text(cluster, reason, "status")
-    ended(here, "bystander", "missing")
+    ended(here, "missing")
     # The worker never learns that staging succeeded, and no longer sees the pod or its volume after the restart.
     cluster.kill("w1", "worker")
     here.delete("Pod", "hanging", gracePeriodSeconds=0)
@@ -91,6 +91,7 @@ def test_missing_hanging_and_failing_drivers_are_explained_and_delay_no_other_po
     cluster.start_worker("w1")
     wait_released(cluster, storage, "hanging")
     wait_released(cluster, storage, "failing")
+    ended(here, "bystander")
 
 
 def test_volume_is_mounted_again_after_a_reboot_and_leaves_a_lost_node_only_when_fenced(cluster, here, storage, driver):

@@ -68,7 +68,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
             writes.append(Remove(attachment))
     for node_name, bound in needed.values():
         holders = occupied[bound.source.unique_name]
-        if holders <= {node_name} or allows_many_nodes(bound.volume.spec.access_modes):
+        if holders <= {node_name} or allows_many_nodes(bound.volume):
             holders.add(node_name)
             writes.append(Create(_new_attachment(node_name, bound)))
     for node in nodes:

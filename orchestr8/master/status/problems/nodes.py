@@ -90,14 +90,14 @@ def _under_pressure(node: Node) -> Iterator[Problem]:
 def _driver_problems(node: Node) -> Iterator[Problem]:
     name, condition = node.metadata.name, find_condition(node, DRIVER_PROBLEM_CONDITION)
     if condition is not None:
-        for line in (condition.message or "").splitlines():
-            yield Problem(
-                reason="DriverFailing",
-                cause=f"on node {name}, {line}",
-                hurts=f"node {name}",
-                remedy=driver_remedy(name, line),
-                since=condition.last_transition_time,
-            )
+        lines = (condition.message or "").split("\n")
+        yield Problem(
+            reason="DriverFailing",
+            cause="; ".join(lines),
+            hurts=f"node {name}",
+            remedy=driver_remedy(name, lines[0]),
+            since=condition.last_transition_time,
+        )
 
 
 def _network_problems(node: Node, encrypted: bool) -> Iterator[Problem]:

@@ -19,6 +19,7 @@ from orchestr8.api.storage.backup_status import (
     with_failure,
     with_verification,
 )
+from orchestr8.api.storage.csi_volume import allows_many_nodes
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.backup.restic.address import volume_repository
@@ -32,7 +33,7 @@ from orchestr8.master.state.volume_backups import status_in
 from orchestr8.master.volumes import listing
 from orchestr8.master.volumes.backups import hook, plan
 from orchestr8.master.volumes.backups.catalog import check_has_restic, read_repository
-from orchestr8.master.volumes.csi_access import running_user, with_mount_pod
+from orchestr8.master.volumes.csi_access import current_user, with_mount_pod
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.progress import Progress
 from orchestr8.master.volumes.streams import call_node
@@ -138,8 +139,9 @@ class BackupRunner:
 
         if self._bound.volume.spec.csi is None:
             return await read_from(None)
-        user = running_user(self._deps.store.view(), claim)
-        return await (read_from(user) if user is not None else with_mount_pod(self._deps, claim, read_from))
+        if (user := current_user(self._deps.store.view(), claim)) is not None:
+            return await read_from(user)
+        return await with_mount_pod(self._deps, claim, read_from, gives_way=not allows_many_nodes(self._bound.volume))
 
     def _check_available(self) -> BoundClaim:
         """Return the claim's current state. Raises Conflict if its volume must not be backed up now."""

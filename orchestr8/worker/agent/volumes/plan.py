@@ -21,7 +21,7 @@ from orchestr8.api.pods.pod import HostPathVolumeSource, NFSVolumeSource, Pod, V
 from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for, uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.csi_volume import csi_source
+from orchestr8.api.storage.csi_volume import csi_source, is_read_only
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.worker.agent.environment import ConfigMissing, Lookup
@@ -246,7 +246,7 @@ def _plan_claim(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Co
             f'volume uses the ReadWriteOncePod access mode and is already in use by another pod: "{other}"'
         )
     if (source := csi_source(volume.spec.csi)) is not None:
-        read_only = use.read_only or source.read_only or volume.spec.access_modes == ("ReadOnlyMany",)
+        read_only = use.read_only or is_read_only(volume)
         return CsiMount(name=use.volume, pod=pod, source=source, volume=volume, read_only=read_only)
     return _plan_persistent_volume(use, volume)
 

@@ -319,12 +319,12 @@ async def test_object_and_status_support_put_and_every_patch_type(
 
 
 @pytest.mark.conformance("CSIInlineVolumes should support Pods with inline volumes")
-async def test_pod_with_inline_csi_volumes_is_accepted_with_a_warning(api: Api) -> None:
+async def test_pod_with_inline_csi_volumes_is_accepted(api: Api) -> None:
     body, path = example("Pod"), f"{path_of('Pod')}/web"
     sources = [{"driver": DRIVER}, {"driver": DRIVER, "fsType": "ext4", "readOnly": True}]
     body["spec"]["volumes"] += [{"name": f"csi-{index}", "csi": source} for index, source in enumerate(sources)]
     made = await api.call("POST", path_of("Pod"), body)
-    assert made.status == 201 and sum("the pod will not start" in warning for warning in made.warnings) == 2
+    assert made.status == 201 and not any("csi" in warning for warning in made.warnings)
     assert (await api.call("POST", path_of("Pod"), body)).status == 409
     assert [each["csi"] for each in (await api.request("GET", path))["spec"]["volumes"] if "csi" in each] == sources
     assert (await api.request("GET", path_of("Pod")))["items"] == [made.value]

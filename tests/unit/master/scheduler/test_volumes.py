@@ -87,7 +87,8 @@ async def test_external_provisioner_gets_a_node_regardless_of_disk_size(autojump
     theirs = msgspec.structs.replace(local_class(), provisioner="rancher.io/local-path")
     store = await placed(*NODES, theirs, claim(size="9Ti"), pod("web", "data"))
     stored_claim = store.view().get(PersistentVolumeClaim, "default", "data")
-    assert stored_claim is not None and stored_claim.metadata.annotations[storage.SELECTED_NODE] == on(store) != ""
+    assert stored_claim is not None and stored_claim.metadata.annotations[storage.SELECTED_NODE] in ("w1", "w2")
+    assert on(store) == "", "the pod must stay free to move until its claim is bound"
 
 
 async def test_existing_volume_is_reserved_only_if_its_node_is_chosen(autojump_clock: trio.abc.Clock) -> None:

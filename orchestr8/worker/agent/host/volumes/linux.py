@@ -7,6 +7,7 @@ import functools
 import os
 import secrets
 import threading
+from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
@@ -63,6 +64,7 @@ class LinuxVolumes:
         self._mounts = PodMounts(run / "mounts")
         self._state, self._run = state, run
         self._exports = PodMounts(run / "exports")
+        self._export_slots: dict[str, trio.CapacityLimiter] = defaultdict(lambda: trio.CapacityLimiter(_THREADS))
         self._nfs = NfsMonitor()
         self._pods = state / "pods"
         self.trash = LinuxTrash(self._directories.trash)
@@ -82,7 +84,8 @@ class LinuxVolumes:
         if export is None:
             yield self
             return
-        name = secrets.token_hex(8)
+        name, slots = secrets.token_hex(8), self._export_slots[export.server]
+        await slots.acquire_on_behalf_of(name)
         try:
             target, _ = await self._in_thread(self._exports.share_mount_point, name, "export")
             await self._mount_export(export, target)
@@ -96,6 +99,7 @@ class LinuxVolumes:
         finally:
             with trio.CancelScope(shield=True), contextlib.suppress(VolumeFailed):
                 await run_isolated(name, _RESPONSE_SECONDS, self._unmount_export, name)
+            slots.release_on_behalf_of(name)
 
     async def _mount_export(self, export: NfsExport, target: str) -> None:
         share = NfsShare(server=export.server, path=export.path, options=(*export.options, *_EXPORT_OPTIONS))

@@ -109,6 +109,6 @@ def needs_expansion(record: CsiRecord, claim: PersistentVolumeClaim, volume: Per
     if size_bytes <= record.size_bytes:
         return False
     if storage_bytes(status.capacity) >= size_bytes:  # another node has completed the resize, but each must expand
-        return allows_many_nodes(volume.spec.access_modes) and _NO_NODE_EXPANSION not in claim.metadata.annotations
+        return allows_many_nodes(volume) and _NO_NODE_EXPANSION not in claim.metadata.annotations
     is_pending = status.allocated_resource_statuses.get("storage") in ("NodeResizePending", "NodeResizeInProgress")
     return is_pending or any(each.type == "FileSystemResizePending" for each in status.conditions)

@@ -7,9 +7,11 @@ import trio
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.storage.attachment import VolumeAttributesClass
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi import CSINode
 from orchestr8.master.controllers.storage import csi_nodes, volume_attributes
 from orchestr8.master.scheduler import volume_matching
+from orchestr8.master.scheduler.volume_matching import selected_node
 from tests.kubernetes.scheduler import for_case
 from tests.support.controllers.cluster import World
 from tests.support.controllers.published_objects import follow
@@ -41,16 +43,20 @@ async def test_pod_waits_for_its_csi_driver_and_for_a_free_attachment_slot(
         assert nodes_of(store) == {"x-q": "a"}
 
 
-async def test_pod_is_scheduled_when_storage_capacity_becomes_available(autojump_clock: trio.abc.Clock) -> None:
+def selected_nodes(store) -> set[str]:
+    return set(map(selected_node, store.view().list(PersistentVolumeClaim)))
+
+
+async def test_node_is_selected_when_storage_capacity_becomes_available(autojump_clock: trio.abc.Clock) -> None:
     waiting, _, more, _ = map(stored, for_case("too-little", [pod("p", "a"), *room(capacity="5Gi")]))
     async with scheduler(
         labelled_node("a", labels={"rack": "one"}), waiting, *map(stored, objects("too-little"))
     ) as store:
         await trio.sleep(1)
-        assert nodes_of(store) == {"too-little-p": None}
+        assert selected_nodes(store) == {""}
         store.put(more)
         await trio.sleep(1)
-        assert nodes_of(store) == {"too-little-p": "a"}
+        assert "a" in selected_nodes(store)
 
 
 def test_a_node_gets_a_csinode_that_it_owns() -> None:

@@ -50,8 +50,7 @@ def test_a_container_gets_the_devices_of_the_requests_that_it_names(asking: Cont
     [
         (Assignments(), "is not allocated and reserved for the pod"),
         (allocated(pod("other")), "is not allocated and reserved for the pod"),
-        (allocated(driver="gpu.example.com"), "does not call driver plugins"),
-        (allocated(pool="elsewhere"), "supports only the devices of"),
+        (allocated(pool="elsewhere"), "has a device of node elsewhere"),
     ],
 )
 def test_unusable_claim_blocks_all_containers_of_the_pod(assignments: Assignments, why: str) -> None:

@@ -9,7 +9,15 @@ from orchestr8.api.pods.pod import ResourceRequirements
 from orchestr8.errors import ConfigError
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.agent.host.devices import Gpu, HostDevices
-from orchestr8.worker.agent.pods.devices import LABEL_DEVICES, DevicePattern, DeviceUnit, device_patterns, inventory
+from orchestr8.worker.agent.pods.devices import (
+    LABEL_DEVICES,
+    DeviceManager,
+    DevicePattern,
+    DeviceUnit,
+    device_patterns,
+    inventory,
+)
+from tests.fakes.host import FakeHost
 from tests.support.agent.devices import FOUND, GADGETS, devices
 from tests.support.agent.world import Cluster, container, pod, world
 
@@ -69,6 +77,15 @@ def test_gpus_are_discovered_and_cdi_takes_precedence() -> None:
         {}, HostDevices(gpus=cards[:1], cdi={"f": b"cdiVersion: 0.5.0\nkind: amd.com/gpu\ndevices: [{name: '0'}]"})
     )
     assert known == {"amd.com/gpu": (DeviceUnit("0", ("amd.com/gpu=0",)),)}
+
+
+async def test_shares_of_discovered_cards_are_spread_across_the_cards() -> None:
+    host, manager = FakeHost(), DeviceManager({}, gpu_shares=2)
+    host.found = HostDevices(gpus=(Gpu("0x8086", ("/dev/dri/a",)), Gpu("0x8086", ("/dev/dri/b",))), cdi=FOUND.cdi)
+    await manager.refresh(host)
+    assert manager.capacity() == {"gpu.intel.com/i915": 4, "example.com/gadget": 2}
+    held = [manager.take(uid, "main", {"gpu.intel.com/i915": 1}, instead_of=()) for uid in "pqrs"]
+    assert list(map(manager.paths, held)) == [("/dev/dri/a",), ("/dev/dri/b",)] * 2
 
 
 async def test_device_is_exclusive_and_kept_across_container_restarts() -> None:
