@@ -215,6 +215,15 @@ MANIFESTS: dict[str, Manifest] = {
         json_patch({"op": "replace", "path": "/data/x"}),
         json_patch({"op": "remove", "path": "/data/none"}),
     ),
+    "missing-member": good(
+        "ConfigMap",
+        json_patch({"op": "test", "path": "/data/x", "value": None}),
+        json_patch({"op": "test", "path": "/data/x", "value": "1"}),
+        json_patch({"op": "replace", "path": "/metadata/annotations", "value": {"a": "b"}}),
+        json_patch({"op": "replace", "path": "/binaryData/x", "value": "YQ=="}),
+        json_patch({"op": "copy", "from": "/data/none", "path": "/data/y"}),
+        json_patch({"op": "move", "from": "/data/none", "path": "/data/z"}),
+    ),
     "whole-seconds": good(
         "Lease", spec(renewTime="2026-01-01T12:00:01.000000Z"), spec={"acquireTime": "2026-01-01T12:00:00.000000Z"}
     ),

@@ -21,22 +21,40 @@ def json_patch(target: dict[str, Any], operations: Any) -> dict[str, Any]:
     _check(operations)
     document: Any = msgspec.json.decode(msgspec.json.encode(target))
     copied_bytes = 0
-    for index, operation in enumerate(operations):
+    for index, written in enumerate(operations):
         try:
+            if (operation := _as_in_kubernetes(document, written)) is None:
+                continue
             if operation["op"] == "copy":  # the only operation that can grow a document exponentially
                 copied_bytes += _size_bytes(jsonpointer.resolve_pointer(document, operation["from"]))
                 if copied_bytes > HTTP_BODY_BYTES:
                     raise Invalid(f"the patch copies more than {HTTP_BODY_BYTES} bytes")
-            # Go's library treats a missing value as null.
-            document = jsonpatch.JsonPatch([{"value": None, **operation}]).apply(document, in_place=True)
+            document = jsonpatch.JsonPatch([operation]).apply(document, in_place=True)
         except jsonpatch.JsonPatchTestFailed as error:
-            raise Invalid(f"operation {index}: testing path {operation['path']} failed") from error
+            raise Invalid(f"operation {index}: testing path {written['path']} failed") from error
         except (jsonpatch.JsonPatchException, jsonpointer.JsonPointerException, TypeError) as error:
-            raise Invalid(f"operation {index} ({operation['op']} {operation['path']}): {error}") from error
+            raise Invalid(f"operation {index} ({written['op']} {written['path']}): {error}") from error
     if not isinstance(document, dict):
         raise Invalid("the result of the patch is not a JSON object")
     check_depth(document)
     return document
+
+
+def _as_in_kubernetes(document: Any, operation: dict[str, Any]) -> dict[str, Any] | None:
+    """Return the RFC 6902 operation with the same effect as in Kubernetes, or None if it has no effect.
+
+    Go's library reads a missing value or object member as null. Controllers rely on that, for example to replace
+    annotations that may not exist.
+    """
+    operation, name = {"value": None, **operation}, operation["op"]
+    if name not in ("replace", "test", "copy"):
+        return operation
+    parent, key = jsonpointer.JsonPointer(operation["from" if name == "copy" else "path"]).to_last(document)
+    if key is None or not isinstance(parent, dict) or key in parent:
+        return operation
+    if name == "test":
+        return None if operation["value"] is None else operation
+    return {"op": "add", "path": operation["path"], "value": operation["value"] if name == "replace" else None}
 
 
 def _check(operations: Any) -> None:

@@ -247,6 +247,8 @@ def _reconcile_content(view: View, content: CustomObject) -> Plan:
             return Plan((Update(_with_finalizer(content)),))
         is_orphan = not is_used and objects.HANDLE in meta.annotations  # its snapshot's finalizer was removed by hand
         return Plan((Remove(content),)) if is_orphan and _deletes_data(content) else NOTHING
+    if objects.DRIVER_FINALIZER in meta.finalizers:
+        return Plan((Update(without_finalizer(content, objects.DRIVER_FINALIZER)),))
     if FINALIZER not in meta.finalizers or not _is_released(view, content):
         return NOTHING
     release = Update(without_finalizer(content, FINALIZER))

@@ -14,6 +14,8 @@ CONTENT_KIND = f"VolumeSnapshotContent.{GROUP}"
 CLASS_KIND = f"VolumeSnapshotClass.{GROUP}"
 DEFAULT_CLASS = "snapshot.storage.kubernetes.io/is-default-class"  # annotation
 FINALIZER = "orchestr8.io/snapshot"  # keeps a snapshot and its content until the deletion policy has been applied
+# If Kubernetes' snapshot-controller is installed, it adds this finalizer and expects the content's driver to remove it.
+DRIVER_FINALIZER = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
 # Annotation of a content that we created: its handle. It is recorded before the node is asked, so that a snapshot can
 # be deleted even if the node's response was lost.
 HANDLE = "orchestr8.io/snapshot-handle"

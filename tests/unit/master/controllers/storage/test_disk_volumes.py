@@ -195,6 +195,14 @@ def test_a_deleted_snapshot_stays_until_the_node_has_deleted_it(lab):
     assert lab.snapshot() is None and not lab.contents()
 
 
+def test_the_finalizer_of_kubernetes_snapshot_controller_does_not_block_deletion(lab):
+    (content,), added = lab.contents(), "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
+    lab.add(with_metadata(content, finalizers=(*content.metadata.finalizers, added)))
+    lab.delete(lab.snapshot())
+    lab.respond("snapshot.delete")
+    assert lab.snapshot() is None and not lab.contents()
+
+
 def test_retain_keeps_the_data(lab):
     (content,) = lab.contents()
     lab.add(with_content(content, spec={**content.spec, "deletionPolicy": "Retain"}))
