@@ -65,8 +65,8 @@ class BackupNode:
         keep = Retention(last=last, daily=0, weekly=0, monthly=0)
         await self._call("backup.prune", PruneRequest(repository=self.repository, volume_uid="uid", keep=keep))
 
-    async def verify(self, backup: BackupRecord) -> None:
-        await self._call("backup.verify", VerifyRequest(repository=self.repository, backup=backup))
+    async def verify(self, backup: BackupRecord, **options: bool) -> None:
+        await self._call("backup.verify", VerifyRequest(repository=self.repository, backup=backup, **options))
 
     async def restore(self, backup: BackupRecord) -> None:
         await self._call("backup.restore", RestoreRequest(name=VOLUME, repository=self.repository, backup=backup))

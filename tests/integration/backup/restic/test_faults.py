@@ -163,6 +163,7 @@ async def test_full_target_and_full_node_lose_nothing(tmp_path: Path) -> None:
         (disk / "filler").write_bytes(bytes(11 * MIB))
         with pytest.raises(ResticFailed, match="can spare only 0 MiB"):
             await node.verify(good)
+        await node.verify(good, may_stream=True)
         with pytest.raises(ResticFailed, match="no space left"):
             await node.restore(good)
         assert await node.files() == table.parent

@@ -1,5 +1,7 @@
 import datetime as dt
+from contextlib import nullcontext
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import trio
 
@@ -30,7 +32,8 @@ def claims(trash):
 
 def keeper_of(trash, events, **settings):
     outbox = SimpleNamespace(node_warning=lambda node, reason, message: events.append(message))
-    return TrashKeeper(SimpleNamespace(trash=trash), "w1", outbox, lambda: NodeSettings(**settings))
+    volumes = SimpleNamespace(trash=trash, opened=lambda export: nullcontext(volumes))
+    return TrashKeeper(volumes, "w1", outbox, lambda: NodeSettings(**settings))
 
 
 async def test_entries_expire_after_seven_days_of_running_time_unless_pinned(autojump_clock, nursery):
@@ -48,6 +51,16 @@ async def test_the_retention_is_a_setting(autojump_clock, nursery):
     trash = trash_of(new=0)
     nursery.start_soon(keeper_of(trash, [], volume_trash_retention="1h").run)
     await trio.sleep(3600 + TRASH_CHECK_SECONDS)
+    assert not claims(trash)
+
+
+async def test_entries_on_an_export_age_by_whole_intervals_whichever_node_is_asked():
+    trash, params = trash_of(new=0), {"export": {"server": "nas", "path": "/"}}
+    for _ in range(7):  # the first pass only notices the entry
+        assert claims(trash) == {"new"}
+        await keeper_of(trash, [], volume_trash_retention="1h").service.streams["trash.expire"](
+            None, params, AsyncMock()
+        )
     assert not claims(trash)
 
 
