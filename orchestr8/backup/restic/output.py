@@ -30,7 +30,7 @@ class _ItemError(msgspec.Struct, frozen=True):
     message: str = ""
 
 
-class Message(msgspec.Struct, frozen=True):
+class ResticMessage(msgspec.Struct, frozen=True):
     """The fields that we use from the lines of `restic --json`."""
 
     message_type: str = ""
@@ -45,12 +45,12 @@ class Message(msgspec.Struct, frozen=True):
     snapshot_id: str = ""
 
 
-def parse_message(line: bytes) -> Message:
+def parse_message(line: bytes) -> ResticMessage:
     """Parse one line. Warnings and the output of ssh are plain text even with --json."""
     try:
-        return msgspec.json.decode(line, type=Message)
+        return msgspec.json.decode(line, type=ResticMessage)
     except (msgspec.DecodeError, UnicodeDecodeError):
-        return Message(message=line.decode(errors="replace"))
+        return ResticMessage(message=line.decode(errors="replace"))
 
 
 class Diagnostics:

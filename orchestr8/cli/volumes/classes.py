@@ -37,9 +37,9 @@ Examples:
 @click.option("--mount-option", "options", metavar="OPTION", multiple=True, help="An NFS mount option; repeatable.")
 @with_cluster
 def add(cluster: Cluster, name: str, address: str, options: tuple[str, ...]) -> None:
-    """Add a storage class that gives each claim a directory on an NFS export.
+    """Add a storage class on an NFS export.
 
-    Its volumes support ReadWriteMany. The nodes test the export first.
+    Each claim gets a directory there, and may be ReadWriteMany. The nodes test the export first.
     """
     if (match := _EXPORT.fullmatch(address.strip())) is None:
         raise click.BadParameter("write HOST:/PATH, such as nas.example.org:/export", param_hint="--nfs")

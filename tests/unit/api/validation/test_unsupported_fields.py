@@ -38,7 +38,6 @@ C = "spec.containers[0]"
         (pod(os={"name": "windows"}), "spec.os.name"),
         (pod(volumes=[{"name": "v", "fc": {"lun": 1}}]), "spec.volumes[0].fc"),
         (pod(volumes=[{"name": "v", "emptyDir": {"medium": "HugePages"}}]), "spec.volumes[0].emptyDir.medium"),
-        (container(volumeDevices=[{"name": "d", "devicePath": "/dev/x"}]), f"{C}.volumeDevices"),
     ],
 )
 def test_fields_that_are_unsafe_to_ignore_are_rejected(spec: dict[str, Any], path: str) -> None:
@@ -116,7 +115,6 @@ def test_every_rule_names_a_field_that_exists() -> None:
 @pytest.mark.parametrize(
     ("kind", "spec", "path"),
     [
-        ("PersistentVolumeClaim", {"volumeMode": "Block"}, "spec.volumeMode"),
         (
             "PersistentVolumeClaim",
             {"dataSourceRef": {"kind": "A", "name": "s", "namespace": "n"}},
@@ -124,7 +122,7 @@ def test_every_rule_names_a_field_that_exists() -> None:
         ),
         ("PersistentVolume", {"volumeMode": "Block"}, "spec.volumeMode"),
         ("PersistentVolume", {"persistentVolumeReclaimPolicy": "Recycle"}, "spec.persistentVolumeReclaimPolicy"),
-        ("PersistentVolume", {"csi": {"driver": "d"}}, "spec.csi"),
+        ("PersistentVolume", {"fc": {"lun": 1}}, "spec.fc"),
     ],
 )
 def test_unsupported_storage_is_rejected(kind: str, spec: dict[str, Any], path: str) -> None:
@@ -136,7 +134,7 @@ def test_every_source_of_a_volume_is_mounted_or_refused() -> None:
         rule.path.removeprefix("volumes[].") for rule in UNSUPPORTED_POD_FIELDS if rule.path.startswith("volumes[].")
     }
     mounted = {"name", "emptyDir", "hostPath", "configMap", "secret", "downwardAPI", "projected", "nfs"}
-    mounted |= {"persistentVolumeClaim", "ephemeral", "image"}
+    mounted |= {"persistentVolumeClaim", "ephemeral", "image", "csi"}
     assert set(fields_of(Volume)) <= refused | mounted
 
 
@@ -204,6 +202,7 @@ RUN_CONTAINER = {
     "terminationMessagePath",
     "terminationMessagePolicy",
     "tty",
+    "volumeDevices",
     "volumeMounts",
     "workingDir",
 }
