@@ -48,6 +48,11 @@ def test_containers_are_created_at_once_but_start_after_the_network() -> None:
     assert kinds(TWO, observed(*created)) == [StartContainer, StartContainer]
 
 
+def test_created_container_does_not_start_before_its_volumes_are_mounted_again() -> None:
+    after_reboot = msgspec.structs.replace(observed(state(phase="created")), files=ObservedPod().files, paths={})
+    assert kinds(pod(), after_reboot) == [PrepareFiles]
+
+
 def test_running_pod_needs_no_steps() -> None:
     decision = decide(DesiredPod(pod=TWO), observed(state("a"), state("b")), {}, 100.0)
     assert decision.steps == () and decision.wake_at is None
