@@ -80,7 +80,7 @@ class LinuxVolumes:
 
     @asynccontextmanager
     async def opened(self, export: NfsExport | None, changing: str = "") -> AsyncIterator[LinuxVolumes]:
-        """Mount the export anew for each operation, so that nothing is cached from before another node's changes."""
+        """Each operation gets a new mount, so that nothing is cached from before another node's changes."""
         if export is None:
             yield self
             return

@@ -23,7 +23,7 @@ from orchestr8.worker.agent.plugins.csi.mounts import CsiMount
 
 _CALL_SECONDS = 10.0
 _RETRY_SECONDS = 2.0
-_RESYNC_SECONDS = 60.0  # repairs a CSINode that somebody has deleted or edited
+_RESYNC_SECONDS = 60.0  # repairs a CSINode that a user has deleted or edited
 _TOKEN_SECONDS = 3_600
 
 

@@ -48,7 +48,7 @@ class CsiMount(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def inline_mount(pod: Pod, name: str, source: CsiSource) -> CsiMount:
-    """Return an inline volume's mount. Its handle is generated, so a pod cannot name somebody else's volume."""
+    """Return an inline volume's mount. Its handle is generated, so a pod cannot name another pod's volume."""
     source = msgspec.structs.replace(source, volume_handle=f"csi-{sha256(pod.metadata.uid + name)}")
     return CsiMount(name=name, pod=pod, source=source, read_only=source.read_only)
 

@@ -1,4 +1,4 @@
-"""The task of one CSI volume: runs the steps of steps.py one at a time, with backoff, and tells pods the result.
+"""The task of one CSI volume: runs the steps of steps.py one at a time, with backoff, and notifies pods.
 
 Pods never wait inside a driver's call, so a slow driver delays nothing but its own volumes.
 """
