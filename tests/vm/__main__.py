@@ -16,12 +16,14 @@ _LANES = (
     ("main_job", "power", "slow_host", "confinement", "resources", "uninstall"),
     (*PLATFORMS, "network", "storage", "nfs"),
 )
+# These tests take hours and keep two cores busy, so they run only on request.
+_REPLICATED = "replicated"
 
 
 def _test_path(part: str) -> str:
     if part in PLATFORMS:
         return f"tests/vm/test_platforms.py::test_a_restricted_pod_answers_behind_a_service[{part}]"
-    return f"tests/vm/test_{part}.py"
+    return "tests/vm/replicated" if part == _REPLICATED else f"tests/vm/test_{part}.py"
 
 
 def _print_output(lane: int, process: subprocess.Popen[str]) -> None:
@@ -30,15 +32,16 @@ def _print_output(lane: int, process: subprocess.Popen[str]) -> None:
 
 
 def main(only: str = "") -> int:
-    known = [part for lane in _LANES for part in lane]
-    chosen = only.split(",") if only else known
+    default = [part for lane in _LANES for part in lane]
+    known = [*default, _REPLICATED]
+    chosen = only.split(",") if only else default
     if unknown := [part for part in chosen if part not in known]:
         print(f"ONLY: there is no part {unknown[0]!r}; choose from {', '.join(known)}", file=sys.stderr)
         return 2
     pytest = [sys.executable, "-m", "pytest", "-v", "--no-header", "--show-capture=no", "--tb=short", "--durations=20"]
     processes = [
         subprocess.Popen([*pytest, "-pno:cacheprovider", *paths], stdout=subprocess.PIPE, text=True)
-        for lane in _LANES
+        for lane in (*_LANES, (_REPLICATED,))
         if (paths := [_test_path(part) for part in lane if part in chosen])
     ]
     # The threads also outlast Ctrl-C, so that pytest can still report while it removes the VMs.

@@ -24,8 +24,8 @@ _SYSTEM = (
     *("systemd-sysv", "udev", "dbus", "libpam-systemd", "systemd-resolved", "apparmor", "openssh-server", "sudo"),
     *("kmod", "procps", "e2fsprogs", "mount", "curl", "ca-certificates"),
 )
-# The manual asks the user to install these for NFS volumes and for logical volumes.
-_OPTIONAL = ("nfs-common", "nfs-kernel-server", "lvm2")
+# The manual asks the user to install these for NFS volumes, logical volumes and replicated volumes.
+_OPTIONAL = ("nfs-common", "nfs-kernel-server", "lvm2", "drbd-utils")
 _MASKED = (
     *("apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer"),
     *("e2scrub_reap.service", "ldconfig.service", "getty.target", "systemd-hwdb-update.service"),
@@ -58,7 +58,7 @@ _FILES = {
             f"[Match]\nMACAddress=52:54:00:00:00:0{number}\n"
             f"[Network]\nAddress=192.0.2.1{number}/24\nGateway=192.0.2.1\nIPv6AcceptRA=no\nLinkLocalAddressing=no\n"
         )
-        for number in (1, 2)
+        for number in (1, 2, 3)
     },
 }
 

@@ -6,6 +6,7 @@ import contextlib
 import functools
 import os
 import platform
+import signal
 import subprocess
 import tempfile
 import time
@@ -80,25 +81,40 @@ def network() -> Iterator[Network]:
     with tempfile.TemporaryDirectory(prefix=f"{name}-", dir="/var/tmp") as directory:  # /tmp may be in memory
         run("ip", "netns", "add", name)
         try:
-            created = Network(name, Path(directory))
+            net = Network(name, Path(directory))
             setup = f"link set lo up\nlink add br0 up type bridge\naddress add {GATEWAY}/24 dev br0\n"
-            created.run("ip", "-batch", "-", input=setup)
-            yield created
+            net.run("ip", "-batch", "-", input=setup)
+            yield net
         finally:
             run("ip", "netns", "delete", name)
 
 
 @contextlib.contextmanager
 def booted(net: Network, image: Image, number: int = 1) -> Iterator[Vm]:
-    """Boot VM 1 or 2 of a network with a new disk, and power it off at the end."""
+    """Boot VM 1, 2 or 3 of a network with a new disk, and power it off at the end."""
+    with created(net, image, number) as vm:
+        vm.power_on()
+        yield vm
+
+
+@contextlib.contextmanager
+def created(net: Network, image: Image, number: int) -> Iterator[Vm]:
+    """Create a VM that is still off, and power it off at the end."""
     vm = Vm(net, image, number)
     run("qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", image.directory / "disk", vm.disk)
     net.run("ip", "-batch", "-", input=f"tuntap add {vm.name} mode tap\nlink set {vm.name} master br0 up\n")
     try:
-        vm.power_on()
         yield vm
     finally:
         vm.power_off()
+
+
+def power_on(*vms: Vm) -> None:
+    """Boot several VMs at the same time."""
+    for vm in vms:
+        vm.start()
+    for vm in vms:
+        vm.connect()
 
 
 class Vm:
@@ -109,6 +125,7 @@ class Vm:
         self.name = f"vm{number}"
         self.address = f"192.0.2.1{number}"
         self.disk = net.directory / f"{self.name}.qcow2"
+        self.is_paused = False
         self._console = net.directory / f"{self.name}.console"
         self._ssh_socket = net.directory / f"{self.name}.ssh"
         self._image = image
@@ -136,6 +153,10 @@ class Vm:
 
     def power_on(self) -> None:
         """Start the VM, and wait until it accepts ssh connections."""
+        power_on(self)
+
+    def start(self) -> None:
+        """Start qemu. Call this from the main thread, because qemu is killed when the calling thread exits."""
         mac = f"52:54:00:00:00:0{self._number}"
         kvm = _kvm_works(self._image)
         options = f"root=/dev/nvme0n1 rootwait rw systemd.hostname={self.name} {'' if kvm else _LONG_TIME_SLICES}"
@@ -148,12 +169,28 @@ class Vm:
         # The kernel kills qemu if the test process dies before its cleanup.
         guarded = self.network.command("setpriv", "--pdeathsig=KILL", *command)
         self._qemu = subprocess.Popen(guarded, stdin=subprocess.DEVNULL)
-        self._connect()
+
+    @property
+    def is_on(self) -> bool:
+        return self._qemu is not None and self._qemu.poll() is None
+
+    def pause(self) -> None:
+        """Freeze the whole VM, as a hypervisor does."""
+        assert self._qemu is not None
+        self._qemu.send_signal(signal.SIGSTOP)
+        self.is_paused = True
+
+    def resume(self) -> None:
+        assert self._qemu is not None
+        self._qemu.send_signal(signal.SIGCONT)
+        self.is_paused = False
+        self.connect()
 
     def power_off(self) -> None:
         """Cut the power."""
         _kill(self._qemu)
         _kill(self._ssh_master)
+        self.is_paused = False
 
     def reboot(self) -> None:
         """Shut down cleanly with `systemctl reboot`, and boot again."""
@@ -168,7 +205,7 @@ class Vm:
         journal = self.attempt("journalctl --no-pager --lines=40 --unit='orchestr8-*'; dmesg | tail").stdout
         return f"{self._console.read_text(errors='replace')[-2000:]}\n{journal}"
 
-    def _connect(self) -> None:
+    def connect(self) -> None:
         """Open the connection that all commands share, because a login takes seconds under emulation."""
         _kill(self._ssh_master)
         self._ssh_socket.unlink(missing_ok=True)

@@ -1,0 +1,65 @@
+"""Reads DRBD's state from a VM's kernel, independently of the worker. Only one volume may exist on the VM."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import NamedTuple
+
+from tests.cluster.api import until
+from tests.vm.qemu import TIMEOUT_SECONDS, Vm
+
+_DEVICE_LINE = re.compile(r"(\d+): cs:(\w+) ro:(\w+)/\w+ ds:(\w+)/(\w+) . (.)")
+
+
+class Device(NamedTuple):
+    minor: int
+    connection: str
+    role: str
+    disk: str
+    peer_disk: str
+    is_frozen: bool
+
+
+def read_devices(vm: Vm) -> list[Device]:
+    lines = _DEVICE_LINE.findall(vm.run("test ! -e /proc/drbd || cat /proc/drbd"))
+    return [Device(int(minor), *states, is_frozen=io == "s") for minor, *states, io in lines]
+
+
+def read_device(vm: Vm) -> Device:
+    (device,) = read_devices(vm)
+    return device
+
+
+def wait_for_device(vm: Vm, what: str, holds: Callable[[Device], object]) -> Device:
+    (device,) = until(
+        f"DRBD on {vm.name} {what}",
+        lambda: read_devices(vm),
+        holds=lambda devices: any(map(holds, devices)),
+        seconds=TIMEOUT_SECONDS,
+        step=1,
+    )
+    return device
+
+
+def wait_until_frozen(vm: Vm) -> None:
+    wait_for_device(vm, "is frozen", lambda device: device.is_frozen)
+
+
+def read_backing_device(vm: Vm) -> str:
+    (backing,) = re.findall(r'^\s*disk\s+"(/dev/\S+)";', vm.run("drbdsetup show all"), re.MULTILINE)
+    return str(backing)
+
+
+def read_local_address(vm: Vm) -> str:
+    (address,) = re.findall(r"_this_host {\s*address\s+ipv4 ([\d.]+):", vm.run("drbdsetup show all"))
+    return str(address)
+
+
+def read_file_from_secondary(vm: Vm, name: str) -> str:
+    """Extract a file of the claim from the btrfs on the secondary's backing device, without mounting it."""
+    backing = read_backing_device(vm)
+    return vm.run(
+        f"cd $(mktemp -d) && blockdev --flushbufs {backing}"
+        f" && btrfs restore --path-regex '^/(|data(|/files(|/{name})))$' {backing} . >&2 && cat data/files/{name}"
+    )

@@ -1,0 +1,31 @@
+"""The masters' view of a replicated volume, which they keep in annotations of its PersistentVolume."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, NamedTuple
+
+VOLUMES = "/api/v1/persistentvolumes"
+RECORD = "orchestr8.io/replication"
+
+
+class Volume(NamedTuple):
+    """All fields are empty if the volume is not replicated."""
+
+    epoch: int
+    primary: str
+    current: list[str]
+    state: str
+    message: str
+
+
+def read_volume(persistent_volume: dict[str, Any]) -> Volume:
+    annotations = persistent_volume["metadata"].get("annotations", {})
+    record, status = (json.loads(annotations.get(key, "{}")) for key in (RECORD, f"{RECORD}-status"))
+    return Volume(
+        epoch=record.get("epoch", 0),
+        primary=record.get("primary", ""),
+        current=record.get("current", []),
+        state=status.get("state", ""),
+        message=status.get("message", ""),
+    )
