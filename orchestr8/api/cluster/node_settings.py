@@ -95,6 +95,10 @@ class NodeSettings(ApiStruct, frozen=True, kw_only=True):
         tuple[ShutdownGracePeriodByPodPriority, ...],
         about("Grace periods by pod priority, lowest stopped first. Replaces the other two shutdown settings."),
     ] = ()
+    volume_rebuild_delay: Annotated[
+        str | None,
+        about("How long a replicated volume waits for a lost copy before another node builds one. Defaults to 10m."),
+    ] = None
     volume_trash_retention: Annotated[
         str | None, about("How long a node keeps deleted and replaced volume data. Defaults to 168h (seven days).")
     ] = None
@@ -134,6 +138,7 @@ def check_node_settings(errors: FieldErrors, nodes: NodeSettings, path: str) -> 
             errors.invalid(f"{path}.systemReserved[{name}]", text, "must be a quantity such as 500m or 1Gi")
     for field, value in (
         ("evictionPressureTransitionPeriod", nodes.eviction_pressure_transition_period),
+        ("volumeRebuildDelay", nodes.volume_rebuild_delay),
         ("volumeTrashRetention", nodes.volume_trash_retention),
         ("shutdownGracePeriod", nodes.shutdown_grace_period),
         ("shutdownGracePeriodCriticalPods", nodes.shutdown_grace_period_critical_pods),

@@ -189,8 +189,10 @@ def check_class(errors: FieldErrors, storage_class: StorageClass) -> None:
         errors.one_of(
             "parameters[fsType]", storage_class.parameters.get("fsType", BTRFS), (BTRFS, EXT4), optional=False
         )
-        for name in sorted(storage_class.parameters.keys() - {"fsType"}):
-            errors.forbidden(f"parameters[{name}]", f"{storage.DISK_PROVISIONER} has only the parameter fsType")
+        errors.one_of("parameters[copies]", storage_class.parameters.get("copies", "1"), ("1", "2"), optional=False)
+        for name in sorted(storage_class.parameters.keys() - {"fsType", "copies"}):
+            message = f"{storage.DISK_PROVISIONER} has only the parameters fsType and copies"
+            errors.forbidden(f"parameters[{name}]", message)
     if storage_class.provisioner == NFS_PROVISIONER:
         parameters = storage_class.parameters
         check_nfs(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.fields import change
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm
@@ -24,8 +25,6 @@ def provision_local_volume(claim: PersistentVolumeClaim, storage_class: StorageC
     """Return a local volume for the claim. ``node`` creates it when the first pod starts."""
     fs_type = rules.requested_layout(claim, storage_class).fs_type
     name = f"pvc-{claim.metadata.uid}"
-    on_node = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(node),))
-    term = NodeSelectorTerm(match_expressions=(on_node,))
     volume = PersistentVolume(
         metadata=ObjectMeta(
             name=name,
@@ -35,16 +34,22 @@ def provision_local_volume(claim: PersistentVolumeClaim, storage_class: StorageC
         spec=PersistentVolumeSpec(
             access_modes=claim.spec.access_modes,
             capacity={"storage": storage_of(claim)},
-            local=LocalVolumeSource(
-                path=f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{name}/data", fs_type=fs_type or None
-            ),
+            local=LocalVolumeSource(fs_type=fs_type or None),
             mount_options=storage_class.mount_options,
-            node_affinity=VolumeNodeAffinity(required=NodeSelector(node_selector_terms=(term,))),
             persistent_volume_reclaim_policy=storage_class.reclaim_policy or "Delete",
             storage_class_name=storage_class.metadata.name,
         ),
     )
-    return apply_defaults(volume)
+    return apply_defaults(placed_on(volume, node))
+
+
+def placed_on(volume: PersistentVolume, node: Node) -> PersistentVolume:
+    """Return a local volume with the node affinity and the path that it has on ``node``."""
+    on_node = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(node),))
+    selector = NodeSelector(node_selector_terms=(NodeSelectorTerm(match_expressions=(on_node,)),))
+    path = f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{volume.metadata.name}/data"
+    local = change(volume.spec.local or LocalVolumeSource(), path=path)
+    return change(volume, spec=change(volume.spec, local=local, node_affinity=VolumeNodeAffinity(required=selector)))
 
 
 def provision_nfs_volume(

@@ -1,0 +1,130 @@
+"""The agent's interface to the copies of replicated volumes on this host. ``drbd/host.py`` implements it."""
+
+from __future__ import annotations
+
+from typing import Literal, Protocol
+
+import msgspec
+
+from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.replication import DiskState, Replication
+from orchestr8.api.storage.trash_entry import TrashOrigin
+
+
+class LocalCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What a node durably knows about its copy: the newest record that it has acted on, and whether its disk failed."""
+
+    record: Replication
+    slot: int
+    has_failed: bool = False
+
+
+class DeviceStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of a DRBD device. A device that is Connected may still be resynchronizing."""
+
+    connection: Literal["StandAlone", "Connecting", "Connected"]
+    is_primary: bool
+    is_peer_primary: bool
+    disk: DiskState
+    peer_disk: DiskState
+    is_frozen: bool
+    out_of_sync_bytes: int = 0
+
+
+class Link(msgspec.Struct, frozen=True, kw_only=True):
+    """The connection between two copies. ``secret`` differs for every other link."""
+
+    own_address: str
+    peer_address: str
+    peer_slot: int
+    secret: str
+
+
+class ObservedCopy(msgspec.Struct, frozen=True, kw_only=True):
+    """One volume on this host.
+
+    ``has_data`` is also true for a volume that is not replicated, which has no ``copy``. ``device`` is None until the
+    copy is attached. ``link`` is the last one that the device was told to connect over.
+    """
+
+    has_data: bool = False
+    copy: LocalCopy | None = None
+    device: DeviceStatus | None = None
+    link: Link | None = None
+    is_mounted: bool = False
+    size_bytes: int = 0
+
+
+class ReplicaHost(Protocol):
+    """Operations on a volume's copy, by the volume's name. Each may be repeated, and raises VolumeFailed.
+
+    Only ``mount`` and ``demote`` can block while the device is frozen, and no other method waits for them.
+    """
+
+    async def names(self) -> frozenset[str]:
+        """Return the names of the volumes that have a copy here."""
+        ...
+
+    async def observe(self, name: str) -> ObservedCopy: ...
+
+    async def wait_for_change(self) -> None:
+        """Return soon after the state of any device has changed."""
+        ...
+
+    async def create(self, name: str, record: Replication, layout: VolumeLayout, replaced: TrashOrigin) -> None:
+        """Create an empty copy, whose disk is Inconsistent. Any data of the volume here goes to the trash."""
+        ...
+
+    async def adopt(self, name: str, record: Replication) -> None:
+        """Make the volume's data a copy with new metadata, whose disk is Consistent. No pod may be using it."""
+        ...
+
+    async def retire(self, name: str) -> None:
+        """Turn the copy into a plain disk volume. No pod may be using it."""
+        ...
+
+    async def save(self, name: str, copy: LocalCopy) -> None:
+        """Durably replace the node's record. This also works on a full disk."""
+        ...
+
+    async def reserve(self, name: str, size_bytes: int) -> None:
+        """Grow the space under the copy."""
+        ...
+
+    async def attach(self, name: str) -> None:
+        """Create the device, as a secondary that is StandAlone."""
+        ...
+
+    async def take_down(self, name: str) -> None:
+        """Kill the pods' processes that use the device, fail their pending writes, and remove the device."""
+        ...
+
+    async def connect(self, name: str, link: Link, *, discard_own_data: bool) -> None: ...
+
+    async def disconnect(self, name: str) -> None:
+        """Cut the link without telling the peer, so that a primary freezes."""
+        ...
+
+    async def skip_first_sync(self, name: str) -> None:
+        """Declare two connected, empty copies UpToDate."""
+        ...
+
+    async def promote(self, name: str, *, alone: bool) -> None:
+        """Make the device primary. With ``alone`` it first disconnects. Otherwise it fails if the peer is gone."""
+        ...
+
+    async def resume(self, name: str) -> None:
+        """Unfreeze the device. Its pending writes succeed without the peer."""
+        ...
+
+    async def mount(self, name: str, *, may_format: bool) -> None:
+        """Mount the file system. With ``may_format``, first create it if the device has none."""
+        ...
+
+    async def demote(self, name: str) -> None:
+        """Unmount the file system and make the device secondary. Fails while a process still uses it."""
+        ...
+
+    async def pause_users(self, name: str, *, paused: bool) -> None:
+        """Stop or continue the pods' processes that use the device."""
+        ...

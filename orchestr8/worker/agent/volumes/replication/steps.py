@@ -1,0 +1,214 @@
+"""Decide what a node does next with its copy of a replicated volume, and what it reports. Pure.
+
+The node's side of the rules in master/controllers/storage/replication/arbiter.py:
+
+- It records an epoch on disk before it acts on it or reports in it.
+- It writes alone only on a grant: a record that names it the only current copy, and that is newer than the record
+  which it had when it began to wait. An older record may be followed by a report of its own that is still under way.
+- If it is the only current copy, it connects only as the primary, so DRBD never overwrites it from the other copy.
+- If it is primary but no longer current, its pending writes must fail, so it takes the device down and never resumes.
+
+The caller must read the record before it observes the device.
+"""
+
+from __future__ import annotations
+
+import enum
+
+import msgspec
+from msgspec.structs import replace
+
+from orchestr8.api.storage.replication import INTACT, CopyReport, DiskState, Replication
+from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link, LocalCopy, ObservedCopy
+
+_PERCENT_STEP = 5  # every report is a write to the store
+
+
+class Step(enum.Enum):
+    """A method of ``ReplicaHost``."""
+
+    CREATE = "create the copy"
+    ADOPT = "start replicating the data"
+    RETIRE = "stop replicating the data"
+    SAVE = "record the copy's state"
+    RESERVE = "grow the copy"
+    ATTACH = "attach the copy"
+    TAKE_DOWN = "take the copy down"
+    CONNECT = "connect to the other copy"
+    DISCONNECT = "disconnect from the other copy"
+    SKIP_FIRST_SYNC = "initialize the empty copies"
+    PROMOTE = "promote the copy"
+    PROMOTE_ALONE = "promote the copy without its peer"
+    RESUME = "resume writing"
+    MOUNT = "mount the volume"
+    DEMOTE = "release the volume"
+
+
+BLOCKING_STEPS = (Step.MOUNT, Step.DEMOTE)  # the caller runs one at a time, and continues to decide meanwhile
+
+
+class Desired(msgspec.Struct, frozen=True, kw_only=True):
+    """What the node knows from the masters.
+
+    - ``record`` is the masters' record. It is None if the volume has none, or is not assigned to this node.
+    - ``is_trusted`` is false until a master has confirmed the assignments, and while a restored record has not been
+      verified. The node then follows its own record.
+    - ``is_locked``: a restore or move may be writing the volume's data here.
+    - ``link`` is the link of the record that the node follows, or None if the peer's address is not known.
+    """
+
+    node: str
+    record: Replication | None
+    is_trusted: bool
+    is_locked: bool = False
+    link: Link | None = None
+
+
+class Decision(msgspec.Struct, frozen=True, kw_only=True):
+    """The next steps, of which the caller runs the first that is not backing off, and then decides again.
+
+    ``copy`` is what SAVE records. ``waiting_since`` is the epoch in which the node began to wait for a grant, and is
+    passed to the next decision. ``report`` is None if the node has nothing to say yet.
+    """
+
+    steps: tuple[Step, ...] = ()
+    copy: LocalCopy | None = None
+    waiting_since: int | None = None
+    report: CopyReport | None = None
+
+
+def followed_record(record: Replication | None, is_trusted: bool, observed: ObservedCopy) -> Replication | None:
+    """Return the record that the node acts on."""
+    if is_trusted:
+        return record
+    return observed.copy.record if observed.copy is not None else None
+
+
+def decide(desired: Desired, observed: ObservedCopy, waiting_since: int | None, failing: frozenset[Step]) -> Decision:
+    """Return the next steps and the report. ``failing`` holds the steps whose last attempt failed."""
+    decision = _decide(desired, observed, waiting_since, failing)
+    if desired.is_trusted or (desired.record is not None and not desired.record.verification):
+        return decision
+    answer = replace(
+        decision.report or CopyReport(epoch=0, disk="Missing", has_data=observed.has_data),
+        verification=desired.record.verification if desired.record is not None else 0,
+        recorded=observed.copy.record if observed.copy is not None else None,
+    )
+    return replace(decision, report=answer)
+
+
+def _decide(desired: Desired, observed: ObservedCopy, waiting_since: int | None, failing: frozenset[Step]) -> Decision:
+    node, device = desired.node, observed.device
+    record = followed_record(desired.record, desired.is_trusted, observed)
+    if record is None or node not in record.nodes:
+        return Decision(steps=(Step.TAKE_DOWN,) if device is not None else ())
+    if record.stage == "Removing" and observed.copy is not None:
+        return Decision(steps=(Step.RETIRE,), report=CopyReport(epoch=record.epoch, has_data=True))
+    if observed.copy is None or observed.copy.record.copy_on(node) != record.copy_on(node):
+        return _without_copy(desired, record, observed, failing)
+    copy = replace(observed.copy, record=record, has_failed=_has_failed(observed.copy, device))
+    is_deposed = device is not None and device.is_primary and node not in record.current
+    if copy != observed.copy:
+        unrecorded = CopyReport(epoch=record.epoch, disk="Unavailable", has_data=True, has_failed=copy.has_failed)
+        steps = (Step.SAVE, Step.TAKE_DOWN) if is_deposed else (Step.SAVE,)
+        report = unrecorded if Step.SAVE in failing else None
+        return Decision(steps=steps, copy=copy, waiting_since=waiting_since, report=report)
+    report = _report(copy, observed, failing)
+    if device is None:
+        # A failed disk that is attached again looks intact, so it stays down until the masters know.
+        return Decision(steps=() if copy.has_failed and node in record.current else (Step.ATTACH,), report=report)
+    if is_deposed or (device.disk == "Diskless" and not _writes_through_peer(device)):
+        return Decision(steps=(Step.TAKE_DOWN,), report=report)
+    if device.connection != "StandAlone" and _is_outdated_link(desired, observed):
+        return Decision(steps=(Step.DISCONNECT,), waiting_since=waiting_since, report=report)
+    role_step, waiting_since = _role_step(node, copy, observed, device, waiting_since)
+    may_connect = device.is_primary or record.current != (node,)
+    steps = (
+        *([role_step] if role_step is not None else []),
+        *([Step.RESERVE] if observed.size_bytes < record.size_bytes else []),
+        *([Step.CONNECT] if device.connection == "StandAlone" and desired.link is not None and may_connect else []),
+    )
+    is_asking = waiting_since is not None and not _is_granted(node, record, waiting_since)
+    return Decision(steps=steps, waiting_since=waiting_since, report=replace(report, asks_to_write_alone=is_asking))
+
+
+def _without_copy(desired: Desired, record: Replication, observed: ObservedCopy, failing: frozenset[Step]) -> Decision:
+    """Create the copy that the record assigns to this node, unless that would stand in for lost data."""
+    is_primary = record.primary == desired.node
+    if record.stage == "Adopting":
+        step = Step.ADOPT if observed.has_data else None
+    elif record.stage == "Creating":
+        step = None if is_primary and observed.has_data else Step.CREATE
+    else:
+        step = None if desired.node in record.current else Step.CREATE
+    disk: DiskState = "Missing" if step is None else "Unavailable" if step in failing else "Unknown"
+    report = CopyReport(epoch=record.epoch, disk=disk, has_data=observed.has_data)
+    if step is not Step.ADOPT and observed.device is not None:
+        return Decision(steps=(Step.TAKE_DOWN,), report=report)
+    return Decision(steps=() if step is None or desired.is_locked or not record.size_bytes else (step,), report=report)
+
+
+def _has_failed(copy: LocalCopy, device: DeviceStatus | None) -> bool:
+    if device is None:
+        return copy.has_failed
+    is_synchronized = device.connection == "Connected" and device.disk == device.peer_disk == "UpToDate"
+    return device.disk == "Diskless" or (copy.has_failed and not is_synchronized)
+
+
+def _writes_through_peer(device: DeviceStatus) -> bool:
+    return device.is_primary and device.connection == "Connected" and device.peer_disk == "UpToDate"
+
+
+def _is_outdated_link(desired: Desired, observed: ObservedCopy) -> bool:
+    """A node that has restarted without its assignments does not know the link, and must not cut a working one."""
+    return observed.link != desired.link and (desired.link is not None or desired.is_trusted)
+
+
+def _role_step(
+    node: str, copy: LocalCopy, observed: ObservedCopy, device: DeviceStatus, waiting_since: int | None
+) -> tuple[Step | None, int | None]:
+    """Return the step towards the role in the record, and the epoch since which the node waits for a grant."""
+    record, is_connected = copy.record, device.connection == "Connected"
+    if record.primary != node:
+        # A frozen device keeps its pending writes, because the masters may yet return the volume to this node.
+        return Step.DEMOTE if device.is_primary and not device.is_frozen else None, None
+    if device.is_primary and not device.is_frozen:
+        return None if observed.is_mounted else Step.MOUNT, None
+    if is_connected and record.stage == "Creating" and device.disk == device.peer_disk == "Inconsistent":
+        return Step.SKIP_FIRST_SYNC, None
+    if copy.has_failed or device.disk not in INTACT or (is_connected and device.is_peer_primary):
+        return None, None
+    if is_connected and device.peer_disk == "UpToDate":
+        # The kernel is about to unfreeze a primary. Its report will make the peer current, which voids any grant.
+        return None if device.is_primary else Step.PROMOTE, None
+    if waiting_since is None or not _is_granted(node, record, waiting_since):
+        return None, record.epoch if waiting_since is None else waiting_since
+    return Step.RESUME if device.is_primary else Step.PROMOTE_ALONE, waiting_since
+
+
+def _is_granted(node: str, record: Replication, waiting_since: int) -> bool:
+    return record.epoch > waiting_since and record.current == (node,)
+
+
+def _report(copy: LocalCopy, observed: ObservedCopy, failing: frozenset[Step]) -> CopyReport:
+    report = CopyReport(
+        epoch=copy.record.epoch,
+        has_data=True,
+        has_failed=copy.has_failed,
+        slot=copy.slot,
+        size_bytes=observed.size_bytes,
+    )
+    device = observed.device
+    if device is None:
+        return replace(report, disk="Unavailable" if Step.ATTACH in failing else "Unknown")
+    is_source = device.connection == "Connected" and device.peer_disk == "Inconsistent"
+    percent = 100 - 100 * device.out_of_sync_bytes // max(observed.size_bytes, 1) if is_source else 0
+    return replace(
+        report,
+        disk=device.disk,
+        peer_disk=device.peer_disk,
+        is_connected=device.connection == "Connected",
+        is_primary=device.is_primary,
+        is_mounted=observed.is_mounted and device.is_primary,
+        percent=max(0, min(percent, 99)) // _PERCENT_STEP * _PERCENT_STEP,
+    )
