@@ -17,6 +17,7 @@ from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.objects.volume_copies import CopyWaiter
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.client.resources import Resource
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, TooManyRequests
@@ -140,7 +141,10 @@ class _Eviction:
 
 @dataclass(slots=True)
 class PodRemoval:
-    """The eviction of a set of pods. Without ``with_budgets``, they are deleted regardless of their budgets."""
+    """The eviction of a node's pods. Without ``with_budgets``, they are deleted regardless of their budgets.
+
+    ``copies`` waits for the node's replicated volumes. If it is None, they are ignored.
+    """
 
     cluster: Cluster
     grace_seconds: int = -1
@@ -148,12 +152,26 @@ class PodRemoval:
     with_budgets: bool = True
     dry_run: bool = False
     rules: DrainRules = field(default_factory=DrainRules)
+    copies: CopyWaiter | None = None
 
-    def run(self, pods: Iterable[Pod]) -> None:
+    def run(self, node: str, pods: Iterable[Pod], labels: str | None = None) -> None:
+        """Remove the node's ``pods``, which ``labels`` selected, and leave no volume dependent on the node.
+
+        Raises Failure on timeout.
+        """
+        deadline = time.monotonic() + self.timeout_seconds if self.timeout_seconds else float("inf")
+        if self.copies is None or self.dry_run:
+            self._remove_pods(pods, deadline)
+            return
+        if self.copies.wait(node, deadline):  # a pod of the same name may be on another node by now
+            pods = pods_to_remove(self.cluster, node, labels, self.rules)
+        self._remove_pods(pods, deadline)
+        self.copies.wait(node, deadline)  # the other copy may have failed during the evictions
+
+    def _remove_pods(self, pods: Iterable[Pod], deadline: float) -> None:
         """Remove the pods and wait until all are deleted. On timeout, raises Failure listing the remaining pods."""
         remaining = [_Eviction(pod) for pod in pods]
         total = len(remaining)
-        deadline = time.monotonic() + self.timeout_seconds if self.timeout_seconds else float("inf")
         resource = self.cluster.find("pods")
         with output.ProgressLine() as progress:
             while True:
@@ -257,7 +275,8 @@ def drain_for_removal(
     pods = pods_to_remove(cluster, node, None, rules)
     cluster.api.request("PATCH", f"/api/v1/nodes/{node}", {"spec": {"unschedulable": True}}, content_type=MERGE)
     print_forecast(cluster, [node], pods)
-    PodRemoval(cluster, timeout_seconds=timeout_seconds, rules=rules).run(pods)
+    copies = None if force or by_node else CopyWaiter(cluster, "--force")  # a node may not list volumes
+    PodRemoval(cluster, timeout_seconds=timeout_seconds, rules=rules, copies=copies).run(node, pods)
 
 
 def print_dry_run(pods: Iterable[Pod]) -> None:

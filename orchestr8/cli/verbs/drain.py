@@ -11,6 +11,7 @@ from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_c
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.evictions import DrainRules, Pod, PodRemoval, pods_to_remove, print_dry_run, print_forecast
+from orchestr8.cli.objects.volume_copies import CopyWaiter
 from orchestr8.cli.transport.http import STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.errors import BadRequest
@@ -70,12 +71,13 @@ Examples:
 @click.option("--reboot", is_flag=True, help="Reboot and uncordon the node afterwards; implies --ignore-daemonsets.")
 @click.option("--pod-selector", metavar="LABELS", help="Evict only pods with these labels.")
 @click.option("--ignore-daemonsets", is_flag=True, help="Leave DaemonSet pods on the node.")
+@click.option("--ignore-replication", is_flag=True, help="Do not wait until replicated volumes are Protected.")
 @click.option(
     "--delete-emptydir-data", is_flag=True, help="Also evict pods with emptyDir volumes, whose data will be lost."
 )
 @click.option("--force", is_flag=True, help="Also evict pods without a controller, which will not be recreated.")
 @click.option("--grace-period", type=int, default=-1, metavar="SECONDS", help="Seconds that a pod gets to terminate.")
-@click.option("--timeout", default="0s", metavar="TIME", help="How long to wait for all pods; default: no limit.")
+@click.option("--timeout", default="0s", metavar="TIME", help="How long to wait for each node; default: no limit.")
 @click.option("--disable-eviction", is_flag=True, help="Delete pods regardless of disruption budgets.")
 @click.option(
     "--skip-wait-for-delete-timeout",
@@ -93,6 +95,7 @@ def drain(
     reboot: bool,
     pod_selector: str | None,
     ignore_daemonsets: bool,
+    ignore_replication: bool,
     delete_emptydir_data: bool,
     force: bool,
     grace_period: int,
@@ -101,10 +104,14 @@ def drain(
     skip_wait_for_delete_timeout: int,
     sender: ChangeSender,
 ) -> None:
-    """Evict all pods from nodes, respecting disruption budgets."""
+    """Evict all pods from nodes, respecting disruption budgets.
+
+    If a node has a current copy of a replicated volume, the drain first waits until that volume is Protected.
+    """
+    copies = None if ignore_replication else CopyWaiter(cluster, "--ignore-replication")
     rules = DrainRules(force, ignore_daemonsets or reboot, delete_emptydir_data, skip_wait_for_delete_timeout)
     removal = PodRemoval(
-        cluster, grace_period, duration_seconds(timeout), not disable_eviction, sender.is_server_dry_run, rules
+        cluster, grace_period, duration_seconds(timeout), not disable_eviction, sender.is_server_dry_run, rules, copies
     )
     items = _selected_nodes(cluster, nodes, selector)
     if not reboot:
@@ -129,7 +136,9 @@ def _drain(
         try:
             pods = pods_to_remove(cluster, item.name, pod_selector, removal.rules)
             print_forecast(cluster, [each.name for each in items], pods, simulated_moves)
-            print_dry_run(pods) if sender.is_local else removal.run(pods)
+            if sender.is_dry and removal.copies is not None:
+                removal.copies.print_forecast(item.name)
+            print_dry_run(pods) if sender.is_local else removal.run(item.name, pods, pod_selector)
         except Failure as failure:
             failed.append(failure)
             failure.show()

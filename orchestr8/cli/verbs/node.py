@@ -14,6 +14,7 @@ from typing import Any
 import click
 
 from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.api.storage.redundancy import ReplicatedVolume
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.cli import node_control
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
@@ -22,11 +23,12 @@ from orchestr8.cli.display.problem_list import print_reported_problems
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.evictions import drain_for_removal
+from orchestr8.cli.objects.volume_copies import list_replicated_volumes
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.cert import revoke_name
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.data_loss import announce_node_data, hostname_of
-from orchestr8.errors import BadRequest, Conflict, NotFound, OutcomeUnknown
+from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, OutcomeUnknown
 
 TAINT = {"key": OUT_OF_SERVICE_TAINT, "value": "nodeshutdown", "effect": "NoExecute"}
 _MAX_ATTEMPTS = 10
@@ -151,8 +153,12 @@ def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeo
     announce_node_data(
         cluster, hostname_of(document), f"stays on {item.name}, out of the cluster's reach once it is removed"
     )
-    if not force and (claims := list(_claims_on(cluster, document))):
+    copies = [each for each in list_replicated_volumes(cluster) if item.name in each.record.nodes]
+    surviving = {each.label for each in copies if each.survives_without(item.name)}
+    if not force and (claims := [each for each in _claims_on(cluster, document) if each not in surviving]):
         hint = "move them first (orchestr8 volume move), or abandon them with --force"
+        if set(claims) <= {each.label for each in copies}:
+            hint = "wait until they are Protected (orchestr8 volume list), or abandon them with --force"
         if not document_is_ready(document):
             hint = "bring the node back, restore them elsewhere (see orchestr8 status), or abandon them with --force"
         raise Failure(f"node {item.name} stores the data of these volume claims: {', '.join(claims)}", hint, 4)
@@ -162,8 +168,19 @@ def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeo
             raise Conflict(
                 f"node {item.name} is not Ready and may still be running pods: power it off, then add --force"
             )
-        return
-    drain_for_removal(cluster, item.name, timeout_seconds, force=force)
+    else:
+        drain_for_removal(cluster, item.name, timeout_seconds, force=force)
+    for volume in copies:
+        if volume.label in surviving:
+            _announce_remaining_copy(volume, item.name)
+
+
+def _announce_remaining_copy(volume: ReplicatedVolume, node: str) -> None:
+    echo(
+        f"note: {volume.label} keeps its copy on {volume.record.peer_of(node)}, and is Degraded until a second copy "
+        "is built on another node with DRBD",
+        err=True,
+    )
 
 
 def _claims_on(cluster: Cluster, document: node_control.Document) -> Iterator[str]:
@@ -246,7 +263,8 @@ Example:
 def fence(cluster: Cluster, name: str) -> None:
     """Declare a node dead so that all its pods are replaced.
 
-    This includes StatefulSet pods, so first make sure that the host is powered off.
+    This includes StatefulSet pods, so first make sure that the host is powered off. Pods whose volumes are all
+    replicated and Protected fail over without this command.
     """
     item = ResourceRef(cluster.find("nodes"), name)
     document = cluster.get(item)
@@ -254,6 +272,12 @@ def fence(cluster: Cluster, name: str) -> None:
         raise BadRequest(f"node {name} is Ready: power it off first, or move its pods with: orchestr8 drain {name}")
     _replace_taint(cluster, item, [TAINT])
     echo(f"node {name} fenced: its pods are being replaced; when it is back: orchestr8 node unfence {name}")
+    with contextlib.suppress(Forbidden):  # fencing requires no permission for volumes
+        output.print_warnings(
+            f"the pods of {each.label} keep waiting, because {name} has its only current copy: see orchestr8 status"
+            for each in list_replicated_volumes(cluster)
+            if each.record.current == (name,)
+        )
 
 
 @node.command()

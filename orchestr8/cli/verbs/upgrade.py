@@ -56,6 +56,7 @@ Examples:
     "--timeout", metavar="DURATION", help="Roll a host back if it is not healthy within this time; default: 2m."
 )
 @click.option("--skip-doctor", is_flag=True, help="Upgrade even if `orchestr8 doctor --all` finds failures.")
+@click.option("--ignore-replication", is_flag=True, help="Do not wait until replicated volumes are Protected.")
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Print the state once.")
 @click.option("--carry-out", is_flag=True, hidden=True)  # these two flags are for orchestr8-upgrade.service
 @click.option("--place-units", is_flag=True, hidden=True)
@@ -95,6 +96,7 @@ def _params(options: _Json) -> _Json:
         "dryRun": options["dry_run"],
         "pauseAfter": options["pause_after"],
         "workersAtOnce": options["workers_at_once"],
+        "ignoreReplication": options["ignore_replication"],
     }
     if options["timeout"] is not None:
         from orchestr8.upgrade.messages import TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN

@@ -14,6 +14,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.layout import TRASH_FEATURE, supports_backups
 from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.redundancy import as_replicated
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.cli.cluster import Cluster, ResourceRef
@@ -86,14 +87,19 @@ def announce_scale_down(cluster: Cluster, item: ResourceRef, replicas: int) -> N
 
 
 def announce_node_data(cluster: Cluster, hostname: str, fate: str) -> None:
-    """Name each volume on a node with its last backup. ``fate`` completes the sentence "the data of CLAIM ..."."""
+    """Name each volume whose data is only on this node, with its last backup.
+
+    ``fate`` completes the sentence "the data of CLAIM ...".
+    """
     try:
         volumes = _list_volumes(cluster, lambda each: storage.node_of(each) == hostname and each.spec.nfs is None)
     except Orchestr8Error as error:
         _say(f"any volume data on {hostname} {fate}; cannot check for backups: {error.message}")
         return
     for volume in volumes:
-        _say(f"the data of {_label(volume)} {fate}; {_backup_of(volume)}")
+        replicated = as_replicated(volume)
+        if replicated is None or not replicated.survives_without(replicated.record.primary):
+            _say(f"the data of {_label(volume)} {fate}; {_backup_of(volume)}")
 
 
 def _claims_deleted_with(cluster: Cluster, item: ResourceRef) -> Iterator[tuple[str, str]]:

@@ -7,12 +7,13 @@ docs/development/design/upgrades.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal
 
 import msgspec
 from msgspec.structs import replace
 
+from orchestr8.api.storage.redundancy import ReplicatedVolume
 from orchestr8.master.upgrade.record import (
     AWAY,
     COPYING,
@@ -61,13 +62,14 @@ class HostState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Observation(msgspec.Struct, frozen=True, kw_only=True):
-    """The leader's observation of the cluster: every master and node, and the state's feature level."""
+    """The leader's observation of the cluster: every host and replicated volume, and the feature level."""
 
     leader: str
     leader_version: str
     voters: tuple[str, ...]
     level: int
     hosts: Mapping[Target, HostState]
+    volumes: Sequence[ReplicatedVolume] = ()
 
 
 class Copy(msgspec.Struct, frozen=True):
@@ -229,7 +231,9 @@ def _start_next(upgrade: Upgrade, observation: Observation) -> tuple[Upgrade, bo
     if active:
         return upgrade, False  # wait for the whole batch, because a slow host may be about to fail
     if role == WORKER:
-        return _start_steps(upgrade, _next_workers(upgrade, ready), SWITCHING), False
+        if obstacle := _replication_obstacle(upgrade, ready[0].name, observation):
+            return replace(upgrade, message=obstacle), False
+        return _start_steps(upgrade, _next_workers(upgrade, ready, observation), SWITCHING), False
     return _next_master(upgrade, ready, observation)
 
 
@@ -237,12 +241,35 @@ def _next_master(upgrade: Upgrade, ready: list[HostStep], observation: Observati
     if upgrade.rollback and (obstacle := level_obstacle(upgrade, observation.level)):
         return replace(upgrade, state=STOPPED, message=obstacle), False
     step = min(ready, key=lambda each: each.name == observation.leader)
-    if obstacle := quorum_obstacle(step.name, observation):
+    node = _colocated_node(step, observation)
+    if obstacle := quorum_obstacle(step.name, observation) or _replication_obstacle(upgrade, node, observation):
         return replace(upgrade, message=obstacle), False
     if step.name == observation.leader and len(observation.voters) > 1:
         is_last = [each for each in upgrade.having(PREPARED) if each.role == MASTER] == [step]
         return upgrade, is_last
-    return _start_steps(upgrade, [replace(step, node=_colocated_node(step, observation))], SWITCHING), False
+    return _start_steps(upgrade, [replace(step, node=node)], SWITCHING), False
+
+
+def _replication_obstacle(upgrade: Upgrade, node: str, observation: Observation) -> str:
+    """Return why the node must wait for a volume that depends on it or has a copy on an upgraded node, or "".
+
+    A rollback never waits, because the new version may be the reason why a volume is not Protected.
+    """
+    if upgrade.ignore_replication or upgrade.rollback:
+        return ""
+    upgraded = {step.name for step in upgrade.having(DONE) if step.role == WORKER}
+    awaited = [
+        each
+        for each in observation.volumes
+        if each.depends_on(node) or not (each.is_protected or upgraded.isdisjoint(each.record.nodes))
+    ]
+    if not awaited:
+        return ""
+    others = f" and {len(awaited) - 1} more" if awaited[1:] else ""
+    return (
+        f"waiting for volume {awaited[0].label} ({awaited[0].status.state}){others} to be Protected: to continue "
+        "anyway, run orchestr8 upgrade --resume --ignore-replication"
+    )
 
 
 def _colocated_node(step: HostStep, observation: Observation) -> str:
@@ -254,12 +281,21 @@ def _colocated_node(step: HostStep, observation: Observation) -> str:
     return ""
 
 
-def _next_workers(upgrade: Upgrade, ready: list[HostStep]) -> list[HostStep]:
-    """Return the next batch of workers: a single canary until one has succeeded, and none after ``pause_after``."""
+def _next_workers(upgrade: Upgrade, ready: list[HostStep], observation: Observation) -> list[HostStep]:
+    """Return the next batch of workers: a single canary until one has succeeded, and none after ``pause_after``.
+
+    A batch ends before a worker that must wait for a volume, or that shares a volume with an earlier worker.
+    """
     has_succeeded = any(step.role == WORKER and step.request for step in upgrade.having(DONE))
-    chosen = ready[: upgrade.workers_at_once if has_succeeded else 1]
-    names = [step.name for step in chosen]
-    return chosen[: names.index(upgrade.pause_after) + 1] if upgrade.pause_after in names else chosen
+    chosen: list[HostStep] = []
+    for step in ready[: upgrade.workers_at_once if has_succeeded else 1]:
+        peers = {each.record.peer_of(step.name) for each in observation.volumes if step.name in each.record.nodes}
+        if any(each.name in peers for each in chosen) or _replication_obstacle(upgrade, step.name, observation):
+            break
+        chosen.append(step)
+        if step.name == upgrade.pause_after:
+            break
+    return chosen
 
 
 def _start_steps(upgrade: Upgrade, chosen: list[HostStep], state: str) -> Upgrade:

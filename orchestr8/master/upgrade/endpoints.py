@@ -46,6 +46,7 @@ class _Params(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_
     pause_after: str = ""
     workers_at_once: Annotated[int, msgspec.Meta(ge=1)] | None = None
     timeout_seconds: Annotated[int, msgspec.Meta(ge=TRIAL_SECONDS_MIN, le=TRIAL_SECONDS_MAX)] | None = None
+    ignore_replication: bool = False
 
 
 class UpgradeHandler:
@@ -92,7 +93,7 @@ class UpgradeHandler:
             case "POST", ["rollback" | "resume" as verb]:
                 return await self._continue(request.json(_Params), back=verb == "rollback")
             case "POST", ["pause"]:
-                return await self._pause()
+                return await self._change_running(state=PAUSED, pause_after="")
         raise NotFound(NO_SUCH_RESOURCE)
 
     async def _last(self) -> tuple[Upgrade | None, int]:
@@ -131,6 +132,8 @@ class UpgradeHandler:
             raise NotFound("`orchestr8 upgrade` has not upgraded this cluster: there is nothing to resume or roll back")
         if not back and last.state == RUNNING and params == _Params():
             return _answer(last)
+        if not back and last.state == RUNNING and params == _Params(ignore_replication=True):
+            return await self._change_running(ignore_replication=True)
         _reject_if_busy(last)
         if back and not last.rollback:
             now = to_seconds(self._clock.now())
@@ -141,18 +144,18 @@ class UpgradeHandler:
             upgrade, revision, params, observation, checks.continuing_obstacles(upgrade, observation)
         )
 
-    async def _pause(self) -> dict[str, Any]:
+    async def _change_running(self, **changes: Any) -> dict[str, Any]:
         for _ in range(_ATTEMPTS):
             last, revision = await self._last()
             if last is None or last.state != RUNNING:
                 raise Conflict("no upgrade is running")
-            paused = replace(last, state=PAUSED, message="", pause_after="")
+            changed = replace(last, message="", **changes)
             try:
-                await self._write(paused, revision)
+                await self._write(changed, revision)
             except Conflict:
                 continue  # the leader updated the record concurrently
-            return _answer(paused)
-        raise Conflict("the upgrade is progressing too quickly to be paused: try again")
+            return _answer(changed)
+        raise Conflict("the upgrade is progressing too quickly to be changed: try again")
 
     def _plan(self, upgrade: Upgrade, params: _Params, observation: Observation) -> Upgrade:
         upgrade = replace(
@@ -162,6 +165,7 @@ class UpgradeHandler:
             pause_after=params.pause_after,
             workers_at_once=params.workers_at_once or upgrade.workers_at_once,
             timeout_seconds=params.timeout_seconds or upgrade.timeout_seconds,
+            ignore_replication=params.ignore_replication,
         )
         upgrade = checks.with_steps(upgrade, observation)
         return replace(upgrade, state=RUNNING if upgrade.having(WAITING) else DONE)

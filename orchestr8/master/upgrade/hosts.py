@@ -10,6 +10,8 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage.redundancy import replicated_volumes
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.upgrade.decide import Copy, HostState, Observation
@@ -98,6 +100,7 @@ class ClusterHosts:
             voters=tuple(members.voters),
             level=view.level,
             hosts=hosts,
+            volumes=replicated_volumes(view.list(PersistentVolume)),
         )
 
 

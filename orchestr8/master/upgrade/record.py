@@ -60,7 +60,8 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """An upgrade or rollback to ``version``. Its state is Running, Paused, Stopped or Done.
 
     ``old_level`` is the feature level of the older of the two versions. ``requests`` counts the requests to hosts.
-    ``message`` says why it has stopped, or what it is waiting for.
+    ``message`` says why it has stopped, or what it is waiting for. With ``ignore_replication``, it does not wait for
+    replicated volumes.
     """
 
     id: str
@@ -73,6 +74,7 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     pause_after: str = ""
     workers_at_once: int = 1
     timeout_seconds: int = 0
+    ignore_replication: bool = False
     state: str = RUNNING
     message: str = ""
     requests: int = 0

@@ -7,6 +7,8 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from orchestr8.api.storage.redundancy import replicated_volumes
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import StorageFull
 from orchestr8.master.upgrade import checks
 from orchestr8.master.upgrade.decide import Copy, HostState, Observation, decide
@@ -27,6 +29,7 @@ class Model:
         self.now, self.level, self.leader = 0, 1, self.masters[0]
         self.off: set[str] = set()
         self.sick: set[str] = set()
+        self.volumes: list[PersistentVolume] = []
         self.restarts: list[tuple[int, str]] = []
         self.hosts = {name: self._host(name) for name in (*self.masters, *self.workers)}
         self.hosts[self.leader].received[MASTER] = NEW
@@ -67,7 +70,12 @@ class Model:
         }
         version = self.hosts[self.leader].version
         return Observation(
-            leader=self.leader, leader_version=version, voters=tuple(self.masters), level=self.level, hosts=hosts
+            leader=self.leader,
+            leader_version=version,
+            voters=tuple(self.masters),
+            level=self.level,
+            hosts=hosts,
+            volumes=replicated_volumes(self.volumes),
         )
 
     def elect(self) -> None:

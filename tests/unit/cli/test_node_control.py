@@ -12,6 +12,7 @@ import pytest
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.cli.node_control import master_on, missing_for_quorum
+from orchestr8.cli.objects import volume_copies
 from orchestr8.errors import Conflict, NotFound, Unavailable
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.controllers.node import reboot
@@ -22,6 +23,7 @@ from tests.support.apiserver.fakes import FakeMasters, FakeWorker
 from tests.support.apiserver.samples import PODS, pod
 from tests.support.cli.drain import NODES, owned
 from tests.support.cli.kubectl_comparison import both
+from tests.support.volumes.replicated_states import annotations
 
 SETS = "/apis/apps/v1/namespaces/default/replicasets"
 MERGE = "application/merge-patch+json"
@@ -219,6 +221,72 @@ async def test_node_removal_that_would_lose_pods_or_data_requires_force(tmp_path
         assert words in result.stderr and "--force" in result.stderr
         assert (hosts.api.store.revision, hosts.asked) == (revision, [])
         assert (await hosts.cli("node remove w1 --force")).stdout.endswith("node w1 removed\n")
+
+
+async def set_replication(hosts, state, nodes="w1 w2", **status):
+    change = {"metadata": {"annotations": annotations(state, nodes, **status)}}
+    await hosts.api.request("PATCH", "/api/v1/persistentvolumes/v", change, content_type=MERGE)
+
+
+async def test_drain_evicts_nothing_while_a_volume_needs_the_node(tmp_path):
+    async with cluster(tmp_path) as hosts:
+        await claim(hosts)
+        await set_replication(hosts, "Rebuilding", percent=41, message="copying to w2")
+        forecast = await hosts.cli("drain w1 --dry-run")
+        assert "would wait until volume default/data is Protected" in forecast.stderr
+        result = await hosts.cli("drain w1 --reboot --timeout 0.01s")
+        assert (result.exit_code, hosts.asked, len(hosts.api.store.view().pods_on("w1"))) == (7, [], 1)
+        assert "to be Protected: default/data is Rebuilding (41%): copying to w2" in result.stderr
+        assert (await hosts.cli("drain w2 --timeout 0.01s")).exit_code == 0  # its copy is not current
+        assert (await hosts.cli("drain w1 --ignore-replication")).stdout.endswith("pod/web evicted\nnode/w1 drained\n")
+
+
+async def test_second_host_reboots_only_when_the_volume_is_protected_again(tmp_path, monkeypatch):
+    monkeypatch.setattr(volume_copies, "_POLL_SECONDS", 0)
+    async with cluster(tmp_path) as hosts:
+        await claim(hosts)
+        await set_replication(hosts, "Protected")
+        boot, read_barrier, reads = hosts.set_status, hosts.api.store.read_barrier, []
+
+        async def boot_with_stale_copy(node, **how):
+            await boot(node, **how)
+            if node == "w1":
+                await set_replication(hosts, "Rebuilding", "w2 w1")
+                monkeypatch.setattr(hosts.api.store, "read_barrier", finish_rebuild_after_many_reads)
+
+        async def finish_rebuild_after_many_reads():
+            reads.append(None)
+            if len(reads) == 40:  # more than the whole command makes if it does not wait
+                hosts.asked.append("protected")
+                await set_replication(hosts, "Protected", "w2 w1")
+            return await read_barrier()
+
+        hosts.set_status = boot_with_stale_copy
+        result = await hosts.cli("drain w1 w2 --reboot --timeout 30s")
+        assert hosts.asked == [("reboot", "w1", "w1"), "protected", ("reboot", "w2", "w2")]
+        assert "waiting until volume default/data is Protected, because it needs its copy on w2" in result.stderr
+
+
+async def test_node_is_removed_without_force_only_if_the_other_copy_is_current(tmp_path):
+    async with cluster(tmp_path) as hosts:
+        await claim(hosts)
+        await set_replication(hosts, "Rebuilding")
+        refused = await hosts.cli("node remove w1")
+        assert (refused.exit_code, hosts.cordoned()) == (4, [])
+        assert "wait until they are Protected" in refused.stderr
+        await set_replication(hosts, "Protected")
+        removed = await hosts.cli("node remove w1")
+        assert removed.stdout.endswith("node w1 removed\n")
+        assert "default/data keeps its copy on w2" in removed.stderr
+        assert "out of the cluster's reach" not in removed.stderr
+
+
+async def test_fence_warns_that_it_does_not_promote_a_stale_copy(tmp_path):
+    async with cluster(tmp_path) as hosts:
+        await claim(hosts)
+        await set_replication(hosts, "Waiting")
+        await silence(hosts)
+        assert "default/data keep waiting, because w1 has its only current" in (await hosts.cli("node fence w1")).stderr
 
 
 async def test_only_administrators_can_control_hosts(tmp_path):

@@ -12,6 +12,8 @@ from orchestr8.master.upgrade.decide import Observation, after_restore
 from orchestr8.master.upgrade.record import AWAY, DONE, PAUSED, RUNNING, STOPPED
 from tests.fakes.upgrade_host import FakeUpgradeHost
 from tests.support.upgrade.model import NEW, OLD, Model
+from tests.support.volumes.objects import volume
+from tests.support.volumes.replicated_states import in_state
 
 
 def on(model: Model, version: str) -> list[str]:
@@ -30,6 +32,38 @@ def test_every_host_switches_once_whatever_roles_it_has(masters: str, workers: s
     model = Model(masters, workers)
     assert model.run() == DONE
     assert all(host.history == [OLD, NEW] and not host.received for host in model.hosts.values())
+
+
+def test_the_two_nodes_of_a_replicated_volume_never_restart_together() -> None:
+    model = Model(workers="w1 w2 w3 w4 w5")
+    model.volumes = [in_state(volume("db"), "Protected", "w2 w3")]
+    assert model.run() == DONE
+    assert model.order()[3:] == [["w1"], ["w2"], ["w3", "w4", "w5"]]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "upgraded"),
+    [("m1 w5", "m2 m3"), ("w3 w5", "m1 m2 m3 w1 w2"), ("w5 w1", "m1 m2 m3 w1")],
+    ids=["current copy on a master", "current copy in a batch", "stale copy on an upgraded node"],
+)
+def test_upgrade_waits_until_a_volume_is_protected(nodes: str, upgraded: str) -> None:
+    model = Model()
+    model.volumes = [in_state(volume("db"), "Rebuilding", nodes)]
+    for _ in range(200):
+        model.tick()
+    assert on(model, NEW) == upgraded.split()
+    assert "waiting for volume pv/db (Rebuilding) to be Protected" in record.summary(model.upgrade)
+    model.volumes = [in_state(volume("db"), "Protected", nodes)]
+    assert (model.run(), on(model, OLD)) == (DONE, [])
+
+
+def test_ignore_replication_and_rollbacks_do_not_wait_for_volumes() -> None:
+    model = Model(ignore_replication=True)
+    model.volumes = [in_state(volume("db"), "Degraded")]
+    assert (model.run(), on(model, OLD)) == (DONE, [])
+    model.begin(ignore_replication=False)
+    model.roll_back()
+    assert (model.run(), on(model, NEW)) == (DONE, [])
 
 
 def test_no_host_restarts_before_all_have_the_file() -> None:
