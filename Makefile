@@ -10,7 +10,7 @@
 #   make fuzz         Fuzz our own parsers, outside CI (ONLY=TARGET,..., CPU_SECONDS=N)
 #   make dist         Build the binary, the .deb and the wheel in dist/ (ARCH=aarch64, SIGNING_KEY=FILE)
 #
-#   make bench, bench-api, bench-node, bench-store, bench-release, bench-ui
+#   make bench, bench-api, bench-node, bench-store, bench-release, bench-replicated, bench-ui
 #                     Run benchmarks (QUICK=1, ONLY=PART,...: see docs/development/benchmarks.md)
 #   make conformance  Regenerate the conformance pages by running their tests (ONLY=PATH)
 #   make screenshots  Regenerate docs/images/
@@ -33,7 +33,7 @@ VM_PACKAGES := qemu-system-x86 qemu-system-arm qemu-utils qemu-user-static mmdeb
                openssh-client iproute2 busybox-static curl zstd
 BENCH_PACKAGES := wrk etcd-server
 
-.PHONY: dist demo demo-down test test-unit test-system test-vm check bench bench-api bench-node bench-release bench-store bench-ui screenshots kubernetes-server simulate fuzz conformance lock packages test-packages bench-packages store-bench-packages venv clean
+.PHONY: dist demo demo-down test test-unit test-system test-vm check bench bench-api bench-node bench-release bench-replicated bench-store bench-ui screenshots kubernetes-server simulate fuzz conformance lock packages test-packages vm-packages replicated-packages bench-packages store-bench-packages venv clean
 
 demo: venv packages
 	$(BIN)/python -m tests.demo up $(if $(KEEP),--keep)
@@ -52,8 +52,8 @@ test: venv packages
 test-system: venv packages test-packages
 	@.ci/tests $(ONLY)
 
-test-vm: venv
-	@.ci/packages $(VM_PACKAGES)
+# The part `replicated` runs its masters and a registry on this host.
+test-vm: venv vm-packages $(if $(findstring replicated,$(ONLY)),replicated-packages)
 	$(BIN)/python -m tests.vm $(ONLY)
 
 check: venv .tmp/actionlint .tmp/biome .tmp/typescript
@@ -91,6 +91,9 @@ bench-ui: venv
 screenshots: venv packages .tmp/fonts
 	@.ci/packages chromium fonts-dejavu-core
 	$(BIN)/python -m tests.cluster.dashboard.screenshots
+
+bench-replicated: venv vm-packages replicated-packages
+	$(BIN)/python -m tests.vm.replicated.bench
 
 bench-store: venv store-bench-packages
 	$(BIN)/python -m tests.bench.store $(BENCH_OPTIONS)
@@ -166,6 +169,12 @@ test-packages: .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp
 .tmp/axe.min.js: | venv
 	@echo "fetching axe-core from npm"
 	@$(BIN)/python -m tests.cluster.dashboard.browser
+
+vm-packages:
+	@.ci/packages $(VM_PACKAGES)
+
+replicated-packages: packages .tmp/restic .tmp/garage
+	@.ci/packages postgresql
 
 bench-packages:
 	@.ci/packages $(BENCH_PACKAGES)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from pathlib import Path
+
 import pytest
 
 from tests.cluster.api import NODES, PODS, is_ready
@@ -9,6 +12,7 @@ from tests.cluster.lab import LabFailed
 from tests.cluster.lab.registry import WEB, WEB2
 from tests.cluster.manifests import container, pod
 from tests.cluster.volumes.objects import claim, user
+from tests.support.backup.servers import Garage
 from tests.vm.qemu import Vm, until
 from tests.vm.replicated import drbd, writers
 from tests.vm.replicated.cluster import FEATURE, MASTERS, Object, VmCluster
@@ -86,9 +90,19 @@ def test_snapshots_and_rollback_work_after_a_failover(cluster: VmCluster, worklo
     workload.verify_both_copies()
 
 
+@pytest.fixture
+def backup_target(cluster: VmCluster, tmp_path: Path) -> Iterator[None]:
+    with Garage(tmp_path, cluster.lab) as garage:
+        keys = [f"--from-literal={name}={value}" for name, value in garage.credentials.items()]
+        cluster.kubectl("create", "secret", "generic", "s3-keys", "-n", "kube-system", *keys)
+        cluster.cli("backup", "target", "set", garage.address, "--secret=s3-keys")
+        yield
+        cluster.cli("backup", "target", "remove")
+        cluster.kubectl("delete", "secret", "s3-keys", "-n", "kube-system")
+
+
+@pytest.mark.usefixtures("backup_target")
 def test_a_backup_is_restored_to_both_copies(cluster: VmCluster, workload: Workload) -> None:
-    (target := cluster.lab.directory / f"{workload.name}-backups").mkdir()
-    cluster.cli("backup", "target", "set", f"file://{target}")
     workload.start()
     workload.wait_until_protected()
     with workload.checker.paused() as last_in_backup:
@@ -98,7 +112,6 @@ def test_a_backup_is_restored_to_both_copies(cluster: VmCluster, workload: Workl
     with workload.rewound_to(last_in_backup):
         cluster.cli("volume", "restore", workload.claim, "--from=latest", "--yes")
     workload.verify_both_copies()
-    cluster.cli("backup", "target", "remove")
 
 
 def test_a_drain_waits_for_a_complete_copy_and_moves_the_pod(cluster: VmCluster, workload: Workload) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
+
 from tests.vm.qemu import Vm
 from tests.vm.replicated import drbd
 from tests.vm.replicated.cluster import MASTERS, VmCluster
-from tests.vm.replicated.volume import read_volume
+from tests.vm.replicated.volume import REPORTS, read_volume
 from tests.vm.replicated.workload import Workload
 
 
@@ -20,6 +22,16 @@ def start_paused_rebuild(workload: Workload) -> tuple[Vm, Vm]:
     drbd.wait_for_device(target, "is an incomplete copy", lambda device: device.connection == "PausedSyncT")
     assert workload.wait_for_state("Rebuilding").current == [source.name]
     return source, target
+
+
+def deliver_in_sync_report(workload: Workload, source: Vm, epoch: int) -> None:
+    """Store the report that the source made in ``epoch``, as a master would that had held it back until now."""
+    cluster = workload.cluster
+    annotations = cluster.api.get(workload.volume_path)["metadata"]["annotations"]
+    reports = json.loads(annotations[REPORTS])
+    reports[source.name] |= {"epoch": epoch, "isConnected": True, "peerDisk": "UpToDate"}
+    patch = {"metadata": {"annotations": {REPORTS: json.dumps(reports)}}}
+    cluster.api.request("PATCH", workload.volume_path, patch, media_type="application/merge-patch+json")
 
 
 def test_11_the_source_of_a_rebuild_loses_power(workload: Workload) -> None:
@@ -37,6 +49,7 @@ def test_11_the_report_of_a_finished_rebuild_is_delayed_past_a_new_break(
     cluster: VmCluster, workload: Workload
 ) -> None:
     source, target = start_paused_rebuild(workload)
+    rebuild_epoch = workload.wait_for_state("Rebuilding").epoch
     cluster.partitions.cut(source.name, *MASTERS)
     source.run(f"drbdsetup resume-sync {drbd.read_device(source).minor}")
     drbd.wait_for_device(source, "is in sync", lambda device: device.peer_disk == "UpToDate")
@@ -46,6 +59,8 @@ def test_11_the_report_of_a_finished_rebuild_is_delayed_past_a_new_break(
     cluster.partitions.join(source.name, *MASTERS)
     cluster.wait_ready(source)
     workload.wait_until_alone(source)
+    deliver_in_sync_report(workload, source, rebuild_epoch)
+    workload.checker.wait_for_writes(source.name)
 
     # The target's disk is UpToDate as far as its kernel knows, so only the masters keep it from being promoted.
     assert drbd.read_device(target).disk == "UpToDate"

@@ -6,7 +6,7 @@ import json
 from typing import Any, NamedTuple
 
 VOLUMES = "/api/v1/persistentvolumes"
-RECORD = "orchestr8.io/replication"
+RECORD, STATUS, REPORTS = (f"orchestr8.io/replication{suffix}" for suffix in ("", "-status", "-reports"))
 
 
 class Volume(NamedTuple):
@@ -21,7 +21,7 @@ class Volume(NamedTuple):
 
 def read_volume(persistent_volume: dict[str, Any]) -> Volume:
     annotations = persistent_volume["metadata"].get("annotations", {})
-    record, status = (json.loads(annotations.get(key, "{}")) for key in (RECORD, f"{RECORD}-status"))
+    record, status = (json.loads(annotations.get(key, "{}")) for key in (RECORD, STATUS))
     return Volume(
         epoch=record.get("epoch", 0),
         primary=record.get("primary", ""),

@@ -76,7 +76,7 @@ class Workload:
 
         copies = until("the kernel confirms that the volume is protected", find_copies)
         for vm in copies:
-            # Podman does not sync a pulled image, and its store does not survive a power cut in the next 30 seconds.
+            # Podman does not sync new layers, and its store does not survive a power cut in the next 30 seconds.
             self.cluster.wait_for_image(vm, self._image)
             vm.run("sync --file-system /var/lib/containers")
         return copies
