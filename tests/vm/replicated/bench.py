@@ -39,7 +39,7 @@ def measure_writes(cluster: VmCluster) -> list[Figure]:
         addresses = {vm: drbd.read_local_address(vm) for vm in (primary, secondary)}
         device = f"/dev/drbd{drbd.read_device(primary).minor}"
         size_mib = int(primary.run(f"blockdev --getsize64 {device}")) >> 20
-        ours = primary.run(f"findmnt --noheadings --first-only --output=TARGET {device}") + "/data/files"
+        ours = drbd.find_claim_directory(primary)
         with workload.checker.paused(), by_hand.mounted(primary, secondary, addresses, size_mib) as theirs:
             commits: dict[str, list[float]] = {ours: [], theirs: []}
             streams: dict[str, list[float]] = {ours: [], theirs: []}

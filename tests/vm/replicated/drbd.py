@@ -56,6 +56,11 @@ def read_local_address(vm: Vm) -> str:
     return str(address)
 
 
+def find_claim_directory(vm: Vm) -> str:
+    """Return the directory on the primary's host that pods see as their volume."""
+    return vm.run(f"findmnt --noheadings --first-only --output=TARGET /dev/drbd{read_device(vm).minor}") + "/data/files"
+
+
 def read_file_from_secondary(vm: Vm, name: str) -> str:
     """Extract a file of the claim from the btrfs on the secondary's backing device, without mounting it."""
     backing = read_backing_device(vm)

@@ -72,9 +72,7 @@ def test_10_the_disks_of_both_hosts_are_full(cluster: VmCluster, workload: Workl
     primary, secondary = workload.wait_until_protected()
     with full_disk(primary), full_disk(secondary):
         # This write reaches blocks of the image files that have never been written.
-        cluster.kubectl(
-            "exec", workload.pod, "--", "dd", "if=/dev/zero", "of=/data/big", "bs=1M", "count=32", "conv=fsync"
-        )
+        primary.run(f"dd if=/dev/zero of={drbd.find_claim_directory(primary)}/big bs=1M count=32 conv=fsync")
         assert workload.wait_until_protected() == (primary, secondary)
 
         cluster.partitions.cut(primary.name, secondary.name)
