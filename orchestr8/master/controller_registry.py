@@ -53,6 +53,7 @@ from orchestr8.master.controllers.storage import (
     volume_binding,
     volume_lifecycle,
 )
+from orchestr8.master.controllers.storage.replication import controller as replication
 from orchestr8.master.controllers.storage.snapshots import binding as snapshot_binding
 from orchestr8.master.controllers.storage.snapshots import installation as snapshot_installation
 from orchestr8.master.controllers.workloads import (
@@ -85,6 +86,7 @@ _SUBJECTS = {
     deployment: ("Deployment",),
     disruption: ("PodDisruptionBudget",),
     replicaset: ("ReplicaSet", "ReplicationController"),
+    replication: ("PersistentVolume",),
     resource_quotas: ("ResourceQuota",),
     statefulset: ("StatefulSet",),
     volume_lifecycle: ("PersistentVolume", "PersistentVolumeClaim"),
@@ -193,6 +195,7 @@ def controllers(
         _controller(volume_binding.NAME, volume_binding, *volume_binding.WATCHED_KINDS, pause_seconds=0.02),
         _controller("snapshot-installation-controller", snapshot_installation, *snapshot_installation.WATCHED_KINDS),
         _controller(snapshot_binding.NAME, snapshot_binding, *snapshot_binding.WATCHED_KINDS),
+        _controller("volume-replication-controller", replication, *replication.WATCHED_KINDS, names=names),
         _controller("volume-protection-controller", volume_lifecycle, *_STORAGE),
         _controller("volumeattributesclass-protection-controller", volume_attributes, *volume_attributes.WATCHED_KINDS),
         _controller("attachdetach-controller", attachments, *attachments.WATCHED_KINDS),

@@ -20,6 +20,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeC
 from orchestr8.api.storage.csi_volume import check_persistent_source
 from orchestr8.api.storage.layout import BTRFS, EXT4
 from orchestr8.api.storage.nas import NFS_PROVISIONER
+from orchestr8.api.storage.replication import COPIES_PARAMETER
 from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeSpec, StorageClass
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
@@ -189,8 +190,9 @@ def check_class(errors: FieldErrors, storage_class: StorageClass) -> None:
         errors.one_of(
             "parameters[fsType]", storage_class.parameters.get("fsType", BTRFS), (BTRFS, EXT4), optional=False
         )
-        errors.one_of("parameters[copies]", storage_class.parameters.get("copies", "1"), ("1", "2"), optional=False)
-        for name in sorted(storage_class.parameters.keys() - {"fsType", "copies"}):
+        copies = storage_class.parameters.get(COPIES_PARAMETER, "1")
+        errors.one_of(f"parameters[{COPIES_PARAMETER}]", copies, ("1", "2"), optional=False)
+        for name in sorted(storage_class.parameters.keys() - {"fsType", COPIES_PARAMETER}):
             message = f"{storage.DISK_PROVISIONER} has only the parameters fsType and copies"
             errors.forbidden(f"parameters[{name}]", message)
     if storage_class.provisioner == NFS_PROVISIONER:

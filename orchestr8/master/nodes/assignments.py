@@ -1,8 +1,8 @@
 """Decide which objects a node may see, and build the messages that bring it up to date.
 
 A node sees its own Pods and their Namespaces; the ConfigMaps, Secrets, claims and volumes that they reference; the
-volumes whose directories it must remove; every Service, EndpointSlice and ClusterTrustBundle; the ClusterSettings; and
-every Node, reduced to the fields needed for routing.
+volumes whose directories it must remove; the replicated volumes that it has a copy of; every Service, EndpointSlice and
+ClusterTrustBundle; the ClusterSettings; and every Node, reduced to the fields needed for routing.
 
 ``NodeAssignments`` remembers which node-specific objects the worker was sent, so it can turn any set of possibly
 changed keys into messages. A key is sent once no matter how often it changed, so a slow worker skips versions but never
@@ -28,6 +28,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Container, Pod, PodStatus, Volume
 from orchestr8.api.pods.volume_claims import claims_of
+from orchestr8.api.storage import replication
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import ZONE_LABEL
@@ -67,9 +68,9 @@ ObjectUpdate = tuple[Key, bytes | None]  # None: the worker must delete the key
 class NodeAssignments:
     """Record of the objects that one worker has been sent.
 
-    ``refers_to`` counts references from the node's pods and the settings to objects of non-public kinds, whether or not
-    they exist. ``policies`` tracks network policies. ``peers`` holds the peer sets, which are shared by all nodes
-    connected to this master.
+    ``refers_to`` counts references from the node's pods, its copies of volumes and the settings to objects of
+    non-public kinds, whether or not they exist. ``policies`` tracks network policies. ``peers`` holds the peer sets,
+    which are shared by all nodes connected to this master.
     """
 
     def __init__(self, node: str, peers: PolicyPeerSets | None = None) -> None:
@@ -119,7 +120,7 @@ class NodeAssignments:
         claims = {key for key in dirty if key.kind == "PersistentVolumeClaim"}
         if claims:  # a newly bound claim adds a reference to its volume
             dirty |= dict.fromkeys(pod for pod, needs in self._pods.items() if needs & claims)
-        for key in [key for key in dirty if key.kind in ("Pod", "ClusterSettings")]:
+        for key in [key for key in dirty if key.kind in ("Pod", "ClusterSettings", "PersistentVolume")]:
             for reference in self._update_references(view, key):
                 dirty[reference] = None
         dirty |= dict.fromkeys(self.policies.update(view, dirty))
@@ -139,11 +140,14 @@ class NodeAssignments:
         return updates
 
     def _update_references(self, view: View, key: Key) -> frozenset[Key]:
-        """Update the references of one pod or of the settings. Return those that were added or removed."""
+        """Update the references of a pod, a volume or the settings. Return those that were added or removed."""
         old = self._pods.pop(key, frozenset())
         new: frozenset[Key] = frozenset()
         if key.kind == "ClusterSettings":
             self._pods[key] = new = registry_secrets(cluster_settings.cluster_settings(view))
+        elif key.kind == "PersistentVolume":
+            if new := _secrets_for_copy(view.get(PersistentVolume, "", key.name), self.node):
+                self._pods[key] = new
         elif (pod := view.get(Pod, key.namespace, key.name)) is not None and self._is_assigned(view, pod):
             # Logs of deleted pods are stored under the namespace's uid, so that a re-created namespace cannot read
             # them.
@@ -236,6 +240,18 @@ def referenced_objects(pod: Pod) -> frozenset[Key]:
     if pod.spec.resource_claims:
         named |= {("ResourceClaim", name) for name in claim_names(pod).values()}
     return frozenset(Key(kind, namespace, name) for kind, name in named if name)
+
+
+def _secrets_for_copy(volume: PersistentVolume | None, node: str) -> frozenset[Key]:
+    """Return the Secrets that a node with a copy of the volume needs: the copies' key, and the pods' pull secrets."""
+    record = replication.read_replication(volume) if volume is not None else None
+    if volume is None or record is None or node not in record.nodes:
+        return frozenset()
+    key = Key("Secret", replication.SECRET_NAMESPACE, replication.secret_name(volume.metadata.name))
+    status, claim = replication.read_status(volume), volume.spec.claim_ref
+    if status is None or claim is None:
+        return frozenset({key})
+    return frozenset({key, *(Key("Secret", claim.namespace or "", name) for name in status.pull_secrets)})
 
 
 def registry_secrets(config: ClusterSettings) -> frozenset[Key]:

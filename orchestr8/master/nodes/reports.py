@@ -5,7 +5,8 @@ under the same name is rejected; a mirror pod is matched by its static pod's uid
 final phase. Rejections are returned rather than raised, so one bad report does not block the rest of the batch.
 
 A node removes a volume's directory when the volume is deleted and unclaimed, or has moved to another node. Apart from
-those, it only sees the volumes that its pods use, and it may only report on its own directories.
+those, it only sees the volumes that its pods use or that it has a copy of, and it may only report on its own
+directories.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from orchestr8.api.meta import DeleteOptions, with_metadata, without_finalizer
 from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
+from orchestr8.api.storage import replication
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, NODE_FINALIZER, PersistentVolume
 from orchestr8.errors import Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
@@ -221,6 +223,23 @@ def volume_report_step(view: View, node: str, report: VolumeDirectoryReport) -> 
         return None
     write = Delete(key_of(volume)) if is_finished(changed) else put(changed)
     return TransactionStep((unchanged(volume),), (write,))
+
+
+def copy_report_step(view: View, node: str, params: replication.ReportParams) -> TransactionStep | None:
+    """Return the write for a node's report on its copy of a replicated volume, or None if the report is obsolete.
+
+    The volume's own node may also report a copy that the masters have no record of, so that they can recover it.
+    """
+    volume = view.get(PersistentVolume, "", params.name)
+    if volume is None or volume.metadata.uid != params.uid:
+        return None
+    record, report = replication.read_replication(volume), params.report
+    if record is None:
+        is_relevant = report.recorded is not None and node in report.recorded.nodes and _is_on_node(view, volume, node)
+    else:
+        is_relevant = node in record.nodes
+    changed = replication.with_reports(volume, {**replication.read_reports(volume), node: report})
+    return TransactionStep((unchanged(volume),), (put(changed),)) if is_relevant and changed != volume else None
 
 
 def _must_delete_data(view: View, volume: PersistentVolume, node: str) -> bool:

@@ -21,7 +21,7 @@ from orchestr8.api.cluster.node import Node, NodeStatus
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
-from orchestr8.api.storage import csi_messages
+from orchestr8.api.storage import csi_messages, replication
 from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid, NotFound, Unavailable
 from orchestr8.master.nodes import csi_grants, csi_reports, registration, reports
 from orchestr8.master.nodes.feed import Feeds
@@ -110,6 +110,7 @@ class NodeService:
                 "node.usage": self._record_usage,
                 "node.events": self._events,
                 "node.volumes": self._volumes,
+                replication.REPORT_METHOD: self._record_copy_report,
                 csi_messages.ACQUIRE: self._acquire_csi_volume,
                 csi_messages.EXPANDED: self._record_csi_expansion,
                 csi_messages.REPORT: self._record_csi_report,
@@ -231,6 +232,11 @@ class NodeService:
         await self._write_all(
             [("", functools.partial(reports.volume_report_step, node=name, report=each)) for each in request.words]
         )
+        return {}
+
+    async def _record_copy_report(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+        name, request = node_name(peer), msgspec.convert(params, replication.ReportParams)
+        await self._write(lambda view: reports.copy_report_step(view, name, request))
         return {}
 
     async def _acquire_csi_volume(self, peer: RpcPeer, params: Any) -> Any:

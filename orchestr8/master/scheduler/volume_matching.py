@@ -18,6 +18,7 @@ from orchestr8.api.pods.pod import NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
+from orchestr8.api.storage.replication import REPLICATION_FEATURE, is_replicated_class
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.scheduler.info import node_info
@@ -45,6 +46,12 @@ def requested_layout(claim: PersistentVolumeClaim, storage_class: StorageClass |
     if storage_class is None or storage_class.provisioner != storage.DISK_PROVISIONER:
         return VolumeLayout(size_bytes=requested_bytes(claim))
     return VolumeLayout(fs_type=storage_class.parameters.get("fsType", BTRFS), size_bytes=requested_bytes(claim))
+
+
+def required_features(claim: PersistentVolumeClaim, storage_class: StorageClass | None) -> frozenset[str]:
+    """Return the features that a node needs to create a volume of the class for the claim."""
+    features = requested_layout(claim, storage_class).features
+    return features | {REPLICATION_FEATURE} if is_replicated_class(storage_class) else features
 
 
 def target_layout(volume: PersistentVolume) -> VolumeLayout:

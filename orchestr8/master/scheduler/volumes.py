@@ -19,6 +19,7 @@ from orchestr8.api.pods.pod import NodeSelectorRequirement, NodeSelectorTerm, Po
 from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.replication import REPLICATION, REPLICATION_FEATURE, read_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, TopologySelectorTerm, class_of
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler.csi import CSI_KINDS, CsiIndex
@@ -33,6 +34,7 @@ from orchestr8.master.scheduler.info import (
     UnboundClaim,
     VolumeRequirements,
 )
+from orchestr8.master.scheduler.volume_space import second_copy_node
 from orchestr8.store.command import Key
 
 STORAGE_KINDS = (*CSI_KINDS, "StorageClass", "PersistentVolume", "PersistentVolumeClaim")
@@ -51,28 +53,27 @@ class VolumeIndex:
         self._pods: dict[_Name, Pod] = {}
         self._users: dict[_Name, dict[_Name, None]] = {}  # claim -> pods that reference it
         self._on_disk: Counter[str] = Counter()  # hostname -> bytes of its volumes
+        self._second_copies: Counter[str] = Counter()  # node -> bytes of its copies of other nodes' volumes
         self._awaiting_provisioning: Counter[str] = Counter()  # node -> bytes of claims awaiting provisioning there
         self._awaited_bytes: dict[_Name, int] = {}  # claim -> its share of those bytes
 
     def promised_bytes(self, node: str, hostname: str) -> int:
-        return self._on_disk[hostname] + self._awaiting_provisioning[node]
+        return self._on_disk[hostname] + self._second_copies[node] + self._awaiting_provisioning[node]
 
     def apply(self, key: Key, obj: Object | None) -> tuple[list[Pod], bool]:
         """Apply a change; ``obj`` None means deleted.
 
         Return the pods that it may affect, and whether any node's allocated bytes changed.
         """
-        before = (Counter(self._on_disk), Counter(self._awaiting_provisioning))
+        counters = (self._on_disk, self._second_copies, self._awaiting_provisioning)
+        before = tuple(map(Counter, counters))
         affected = [*self._affected_pods(key)]
         self._store(key, obj)
         affected += self._affected_pods(key)
-        return list({_name(pod): pod for pod in affected}.values()), before != (
-            self._on_disk,
-            self._awaiting_provisioning,
-        )
+        return list({_name(pod): pod for pod in affected}.values()), before != counters
 
     def put_pod(self, pod: Pod) -> list[Pod]:
-        """Add a pod, and return the other pods that reference one of its ReadWriteOncePod claims."""
+        """Add a pod, and return the other pods whose requirements depend on it."""
         uses = claims_of(pod)
         if not uses:
             return []
@@ -82,7 +83,7 @@ class VolumeIndex:
         return self._rivals(pod, uses)
 
     def remove_pod(self, namespace: str, name: str) -> list[Pod]:
-        """Remove a pod, and return the other pods that reference one of its ReadWriteOncePod claims."""
+        """Remove a pod, and return the other pods whose requirements depended on it."""
         pod = self._pods.pop((namespace, name), None)
         if pod is None:
             return []
@@ -135,7 +136,7 @@ class VolumeIndex:
         if "ReadWriteOncePod" in claim.spec.access_modes and self._is_taken(name, pod):
             return f'ReadWriteOncePod persistentvolumeclaim "{use.claim}" is in use by another pod'
         if claim.spec.volume_name:
-            return self._bound_requirement(claim, claim.spec.volume_name)
+            return self._bound_requirement(pod, claim, claim.spec.volume_name)
         storage_class = self._classes.get(class_of(claim) or "")
         if rules.is_local(storage_class) and rules.has_data_source(claim):  # the source decides the node
             return f'persistentvolumeclaim "{use.claim}" is waiting for the data of its dataSource'
@@ -144,11 +145,12 @@ class VolumeIndex:
         if node := rules.selected_node(claim):
             if storage_class is not None and rules.has_external_provisioner(storage_class):
                 return f'waiting for {storage_class.provisioner} to provision persistentvolumeclaim "{use.claim}"'
-            on_node = NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,))
-            return (NodeSelectorTerm(match_fields=(on_node,)),)
+            return _terms_for((node,))
         return self._unbound_claim(claim, storage_class)
 
-    def _bound_requirement(self, claim: PersistentVolumeClaim, name: str) -> str | tuple[NodeSelectorTerm, ...] | None:
+    def _bound_requirement(
+        self, pod: Pod, claim: PersistentVolumeClaim, name: str
+    ) -> str | tuple[NodeSelectorTerm, ...] | None:
         volume = self._volumes.get(name)
         if volume is None:
             return f'persistentvolumeclaim "{claim.metadata.name}" bound to non-existent persistentvolume "{name}"'
@@ -156,7 +158,14 @@ class VolumeIndex:
             return f'persistentvolumeclaim "{claim.metadata.name}" is not bound to persistentvolume "{name}" yet'
         if storage.BUSY in volume.metadata.annotations:
             return f'the data of persistentvolumeclaim "{claim.metadata.name}" is being moved or restored'
-        return rules.node_terms(volume)
+        record = read_replication(volume)
+        if record is None or record.stage != "Active" or record.verification:
+            return rules.node_terms(volume)
+        # The volume follows its pods to either current copy, but all of its pods must be on the same node.
+        others = (self._pods[user] for user in self._users.get(_name(claim), ()) if user != _name(pod))
+        used = {other.spec.node_name for other in others if _is_running(other) and not _is_terminating(other)}
+        in_order = sorted(record.current, key=lambda node: node != record.primary)
+        return _terms_for([node for node in in_order if node in used][:1] or record.current)
 
     def _unbound_claim(self, claim: PersistentVolumeClaim, storage_class: StorageClass | None) -> UnboundClaim:
         free = [volume for volume in self._volumes.values() if rules.satisfies(volume, claim)]
@@ -166,7 +175,7 @@ class VolumeIndex:
         return UnboundClaim(
             existing_volumes=tuple(map(rules.node_terms, free)),
             new_volume_bytes=layout.reserved_bytes if can_provision else 0,
-            features=layout.features,
+            features=rules.required_features(claim, storage_class),
             is_provisioned_externally=rules.has_external_provisioner(storage_class),
             topologies=storage_class.allowed_topologies if storage_class is not None else (),
             nodes_with_capacity=self._csi.nodes_with_capacity(storage_class, rules.requested_bytes(claim)),
@@ -194,9 +203,13 @@ class VolumeIndex:
         for use in uses:
             name = (pod.metadata.namespace, use.claim)
             claim = self._claims.get(name)
-            if claim is not None and "ReadWriteOncePod" in claim.spec.access_modes:
+            if claim is not None and ("ReadWriteOncePod" in claim.spec.access_modes or self._is_replicated(claim)):
                 rivals |= dict.fromkeys(user for user in self._users.get(name, ()) if user != _name(pod))
         return [self._pods[user] for user in rivals]
+
+    def _is_replicated(self, claim: PersistentVolumeClaim) -> bool:
+        volume = self._volumes.get(claim.spec.volume_name or "")
+        return volume is not None and REPLICATION in volume.metadata.annotations
 
     # -- Index maintenance --
 
@@ -235,7 +248,10 @@ class VolumeIndex:
     def _count(self, obj: PersistentVolumeClaim | PersistentVolume | None, sign: int) -> None:
         if isinstance(obj, PersistentVolume):
             if storage.is_locally_provisioned(obj):
-                self._on_disk[storage.node_of(obj)] += sign * rules.target_layout(obj).reserved_bytes
+                size_bytes = sign * rules.target_layout(obj).reserved_bytes
+                self._on_disk[storage.node_of(obj)] += size_bytes
+                if node := second_copy_node(obj):
+                    self._second_copies[node] += size_bytes
         elif obj is not None and not obj.spec.volume_name and (node := rules.selected_node(obj)):
             if sign > 0:  # remember the amount, because the class may change before it is subtracted
                 storage_class = self._classes.get(class_of(obj) or "")
@@ -253,8 +269,17 @@ def _is_running(pod: Pod) -> bool:
     return bool(pod.spec.node_name) and not pod.has_finished
 
 
-def _name(pod: Pod) -> _Name:
-    return (pod.metadata.namespace, pod.metadata.name)
+def _is_terminating(pod: Pod) -> bool:
+    return pod.metadata.deletion_timestamp is not None
+
+
+def _name(obj: Pod | PersistentVolumeClaim) -> _Name:
+    return (obj.metadata.namespace, obj.metadata.name)
+
+
+def _terms_for(nodes: Iterable[str]) -> tuple[NodeSelectorTerm, ...]:
+    requirements = (NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,)) for node in nodes)
+    return tuple(NodeSelectorTerm(match_fields=(each,)) for each in requirements)
 
 
 class VolumeClaimsFilter:
@@ -303,7 +328,11 @@ class VolumeNodeAffinityFilter:
             remedy = f"the storage class had capacity for {node.name} (kubectl get csistoragecapacities -A)"
             return (FilterResult("volumes", False, "no capacity", _INSUFFICIENT_STORAGE, remedy),)
         unbound = (each for each in requirements.volumes.unbound_claims if not _has_existing(each, node))
-        if any(not each.features <= node.features for each in unbound):
+        missing = frozenset().union(*(each.features for each in unbound)) - node.features
+        if missing == {REPLICATION_FEATURE}:
+            remedy = f"{node.name} had DRBD 8.4 (orchestr8 doctor)"
+            return (FilterResult("volumes", False, "no DRBD", "node(s) cannot replicate volumes", remedy),)
+        if missing:
             summary = "node(s) cannot create disk volumes"
             remedy = f"{node.name} ran a current worker and had loop devices and the file system's tools"
             return (FilterResult("volumes", False, "no disk volumes", summary, remedy),)

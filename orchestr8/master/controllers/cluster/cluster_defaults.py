@@ -18,6 +18,7 @@ from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.token_volume import ROOT_CA, ROOT_CA_ENTRY
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.replication import COPIES_PARAMETER, REPLICATED_CLASS
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.master.access import trust_record
 from orchestr8.master.controllers import Moment
@@ -32,7 +33,11 @@ from orchestr8.store.view import Change, View
 NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 _ALL_NAMESPACES = Key("Namespace", "", "")
 _REJECTED_RETRY = timedelta(seconds=10)
-_STORAGE_CLASSES = {storage.LOCAL_CLASS: storage.PROVISIONER, storage.DISK_CLASS: storage.DISK_PROVISIONER}
+_STORAGE_CLASSES: dict[str, tuple[str, dict[str, str]]] = {  # name -> provisioner and parameters
+    storage.LOCAL_CLASS: (storage.PROVISIONER, {}),
+    storage.DISK_CLASS: (storage.DISK_PROVISIONER, {}),
+    REPLICATED_CLASS: (storage.DISK_PROVISIONER, {COPIES_PARAMETER: "2"}),
+}
 
 
 class InitialObjects:
@@ -109,11 +114,11 @@ class RootCertificate:
 
 
 class LocalStorageClass:
-    """Controller for the StorageClasses ``local`` (directories) and ``disk`` (file systems) on the nodes' own disks.
+    """Controller for the StorageClasses on the nodes' own disks: ``local``, ``disk`` and ``replicated``.
 
-    Both classes always exist, and an existing class of either name is never changed. ``local`` starts as the default;
-    to choose another default, remove its annotation. A volume is provisioned when the claim's first pod is scheduled,
-    because it is usable on only one node.
+    These classes always exist, and an existing class of the same name is never changed. ``local`` starts as the
+    default; to choose another default, remove its annotation. A volume is provisioned when the claim's first pod is
+    scheduled, because it is usable only on the nodes that hold it.
     """
 
     @staticmethod
@@ -124,9 +129,11 @@ class LocalStorageClass:
         if (wake_at := new_kinds_at(view, now.wall)) is not None:
             return Plan(wake_at=wake_at)
         annotations = {storage.DEFAULT_CLASS: "true"} if key.name == storage.LOCAL_CLASS else {}
+        provisioner, parameters = _STORAGE_CLASSES[key.name]
         storage_class = StorageClass(
             metadata=ObjectMeta(name=key.name, annotations=annotations),
-            provisioner=_STORAGE_CLASSES[key.name],
+            provisioner=provisioner,
+            parameters=parameters,
             volume_binding_mode="WaitForFirstConsumer",
             allow_volume_expansion=True,
         )

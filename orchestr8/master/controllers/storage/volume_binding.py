@@ -19,6 +19,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimCondition, storage_of
 from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout, is_managed, layout_of
 from orchestr8.api.storage.nas import NfsExport, class_export, volume_export
+from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import (
     PersistentVolume,
     PersistentVolumeStatus,
@@ -31,6 +32,7 @@ from orchestr8.master.controllers.storage.new_volumes import provision_local_vol
 from orchestr8.master.controllers.storage.snapshots import objects as snapshots
 from orchestr8.master.controllers.storage.snapshots.sources import CLONE_FROM, find_data_source
 from orchestr8.master.scheduler import volume_matching as rules
+from orchestr8.master.scheduler import volume_space
 from orchestr8.master.state.events import EventReport, EventSubject, event_name
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Update, Write
@@ -257,13 +259,16 @@ class _Binder:
         allowed = [
             each for each in ([node] if node is not None else self._nodes) if rules.allows_node(storage_class, each)
         ]
-        capable = [each for each in allowed if layout.features <= set(each.status.declared_features)]
+        features = rules.required_features(claim, storage_class)
+        capable = [each for each in allowed if features <= set(each.status.declared_features)]
         if allowed and not capable:
             subject = f"node {node.metadata.name} cannot" if node is not None else "no node can"
             message = (
                 f"{subject} create {layout.fs_type} volumes: that needs a current worker, loop devices and the file "
                 "system's tools; see `orchestr8 doctor`"
             )
+            if any(layout.features <= set(each.status.declared_features) for each in allowed):
+                message = f"{subject} replicate volumes: that needs DRBD 8.4; see `orchestr8 doctor`"
             self._record_event(claim, "Warning", "ProvisioningFailed", message)
             return claim
         fitting = [each for each in capable if self._free_bytes(each) >= size_bytes]
@@ -274,6 +279,8 @@ class _Binder:
             return claim
         emptiest = max(fitting, key=lambda each: (self._free_bytes(each), each.metadata.name))
         volume = bound_volume(provision_local_volume(claim, storage_class, emptiest), claim, self._now)
+        if is_replicated_class(storage_class):
+            volume = with_new_replication(volume, emptiest.metadata.name, self._view.revision)
         if clone_from:
             # An older leader binds the claim before the copy is complete. DIRECTORY_CREATED then stops the node from
             # starting pods on an empty volume.
@@ -288,13 +295,7 @@ class _Binder:
         return claim if clone_from else bound_claim(claim, volume)
 
     def _free_bytes(self, node: Node) -> int:
-        hostname = rules.hostname_of(node)
-        ours = (
-            each
-            for each in self._volumes.values()
-            if storage.is_locally_provisioned(each) and storage.node_of(each) == hostname
-        )
-        return rules.disk_bytes(node) - sum(rules.target_layout(each).reserved_bytes for each in ours)
+        return volume_space.free_bytes(self._volumes.values(), node)
 
     # -- Shared steps --
 
@@ -345,12 +346,11 @@ class _Binder:
         if volume_export(volume) is not None:
             return True
         extra_bytes = requested.reserved_bytes - rules.target_layout(volume).reserved_bytes
-        node = rules.node_holding(volume, self._nodes)
-        if extra_bytes > 0 and (node is None or self._free_bytes(node) < extra_bytes):
-            message = (
-                f"node {storage.node_of(volume)} does not have another {quantity.format_bytes(extra_bytes)} free for "
-                "volumes"
-            )
+        holders = [node for node in self._nodes if volume_space.is_stored_on(volume, node)]
+        full = [node.metadata.name for node in holders if self._free_bytes(node) < extra_bytes]
+        if extra_bytes > 0 and (full or not holders):
+            name = full[0] if full else storage.node_of(volume)
+            message = f"node {name} does not have another {quantity.format_bytes(extra_bytes)} free for volumes"
             self._record_event(claim, "Warning", "VolumeResizeFailed", message)
             return False
         return True

@@ -4,7 +4,7 @@ The invariant is that every node in ``current`` has every acknowledged write. Th
 
 1. A node writes alone only after a record has named it the only current copy. Until then its kernel freezes all I/O.
 2. Only a current copy becomes the primary, and only the primary may become the only current copy.
-3. A copy becomes current again only on the word of the primary, given in the present epoch. Every decision raises the
+3. A copy becomes current again only on the word of both nodes, given in the present epoch. Every decision raises the
    epoch, so a report that was under way when the link broke again is ignored.
 
 No rule depends on a clock or on knowing whether a node is dead. A wrong guess about a node costs only a restart.
@@ -87,8 +87,9 @@ def _verify(record: Replication, reports: Reports, situation: Situation) -> Repl
     newest = max(recorded.values(), key=lambda each: each.epoch, default=record)
     if newest.epoch > record.epoch:
         return replace(newest, verification=record.verification, checked_revision=record.checked_revision)
-    if all(copy.node in recorded and recorded[copy.node].copy_on(copy.node) == copy for copy in record.copies):
-        return _next_epoch(replace(record, verification=0), situation)
+    if all(node in recorded for node in record.nodes):
+        # Skip the epochs of the decisions that the restore erased, which a third node may have recorded.
+        return _next_epoch(replace(record, epoch=max(record.epoch, situation.revision), verification=0), situation)
     return record
 
 
@@ -112,8 +113,8 @@ def _is_damaged(record: Replication, node: str, reports: Reports, situation: Sit
     states = {own.disk} if own is not None else set()
     if node != record.primary and peer is not None:
         states.add(peer.peer_disk)
-    if record.stage == "Creating":
-        states.discard("Inconsistent")  # both empty copies start like this
+    if record.stage == "Creating" and (peer is None or peer.disk != "Consistent"):
+        states.discard("Inconsistent")  # both empty copies start like this, but a Consistent peer would not connect
     if situation.is_locked and node == record.primary:
         states.discard("Missing")  # the lock's holder is about to start a new record for the new data
     return not states.isdisjoint(_LACKS_WRITES)
@@ -138,19 +139,26 @@ def _can_serve(record: Replication, node: str, situation: Situation) -> bool:
 
 
 def _grant_writing_alone(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
-    """Grant the primary's request. This raises the epoch even if the primary is already the only current copy."""
-    report = reports.get(record.primary)
-    return replace(record, current=(record.primary,)) if report is not None and report.asks_to_write_alone else None
+    """Grant a request. This raises the epoch even if the primary is already the only current copy.
+
+    A secondary that is not current asks too, before it connects a disk that may be stale.
+    """
+    asking = {node for node, report in reports.items() if report.asks_to_write_alone}
+    is_asked = record.primary in asking or not asking.issubset(record.current)
+    return replace(record, current=(record.primary,)) if is_asked else None
 
 
 def _add_synchronized_copy(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
-    report, secondary = reports.get(record.primary), reports.get(record.secondary)
-    if report is None or not record.secondary or record.secondary in record.current:
+    """Both nodes must agree, because a primary takes a while to notice that its peer has gone."""
+    primary, secondary = reports.get(record.primary), reports.get(record.secondary)
+    if primary is None or secondary is None or record.secondary in record.current:
         return None
-    if secondary is not None and (secondary.has_failed or secondary.disk == "Unavailable"):
-        return None
-    is_synchronized = report.is_primary and report.is_connected and report.peer_disk == "UpToDate"
+    is_synchronized = primary.is_primary and _is_synchronized(primary) and _is_synchronized(secondary)
     return replace(record, current=record.nodes) if is_synchronized else None
+
+
+def _is_synchronized(report: CopyReport) -> bool:
+    return report.is_connected and report.disk == report.peer_disk == "UpToDate"
 
 
 def _activate(record: Replication, reports: Reports, situation: Situation) -> Replication | None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.custom.object import CustomObject, with_content
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.volume import DISK_PROVISIONER
 from orchestr8.store.view import View
 
@@ -17,7 +18,7 @@ FINALIZER = "orchestr8.io/snapshot"  # keeps a snapshot and its content until th
 # If Kubernetes' snapshot-controller is installed, it adds this finalizer and expects the content's driver to remove it.
 DRIVER_FINALIZER = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
 # Annotation of a content that we created: its handle. It is recorded before the node is asked, so that a snapshot can
-# be deleted even if the node's response was lost.
+# be deleted even if the node's response was lost. Any content has it after its replicated volume has changed nodes.
 HANDLE = "orchestr8.io/snapshot-handle"
 
 
@@ -65,8 +66,22 @@ def is_ready(obj: CustomObject) -> bool:
 
 def handle_of(content: CustomObject) -> Handle | None:
     """Return where the content's snapshot is, or None if its handle is malformed."""
-    parts = (text(content, "spec.source.snapshotHandle") or content.metadata.annotations.get(HANDLE, "")).split("/")
+    parts = (content.metadata.annotations.get(HANDLE) or text(content, "spec.source.snapshotHandle")).split("/")
     return Handle(*parts) if len(parts) == len(Handle._fields) and all(parts) else None
+
+
+def contents_moved(view: View, volume: str, old_node: str, new_node: str) -> list[CustomObject]:
+    """Return the contents of a replicated volume's snapshots, changed to name the volume's new primary."""
+    moved = []
+    for content in list_all(view, CONTENT_KIND) if old_node != new_node else ():
+        handle = handle_of(content)
+        if is_ours(content) and handle is not None and (handle.node, handle.volume) == (old_node, volume):
+            location = str(handle._replace(node=new_node))
+            content = with_metadata(content, annotations={**content.metadata.annotations, HANDLE: location})
+            if text(content, "status.snapshotHandle"):
+                content = with_content(content, status={**(content.status or {}), "snapshotHandle": location})
+            moved.append(content)
+    return moved
 
 
 def content_name(snapshot: CustomObject) -> str:
