@@ -28,7 +28,9 @@ from orchestr8.worker.agent.assignments import ASSIGNMENTS_FILE
 from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import volume_failures
-from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, remove_generation
+from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, is_replica, remove_generation
+from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy
+from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
 from orchestr8.worker.agent.images import garbage_collection, loaded_images, pull_records
 from orchestr8.worker.agent.node.builds.files import BuildFiles
 from orchestr8.worker.main import known_masters
@@ -91,7 +93,10 @@ def _pod_cidrs(state: Path) -> tuple[str, ...]:
 
 
 def unmount(settings: WorkerSettings) -> None:
-    """Unmount everything that the worker mounted for pods. Raises OSError."""
+    """Unmount everything that the worker mounted for pods, and stop replicating. Raises OSError or VolumeFailed."""
+    for generation in filter(is_replica, _disk_generations(settings)):
+        DiskCopy(generation).take_down()
+    FenceHandler(Path(settings.worker.data_dir), Path(settings.worker.run_dir)).uninstall()
     for directory in _own_mount_directories(settings):
         for target in reversed(kernel.mounted_below(directory)):
             kernel.detach(target)

@@ -45,6 +45,17 @@ class _NoDisks:
         raise VolumeFailed("this node has no volumes of the class disk")
 
 
+class _NoReplicas:
+    """The ``ReplicaHost`` of a host that does not declare the feature ReplicatedVolumes."""
+
+    async def names(self) -> frozenset[str]:
+        await trio.lowlevel.checkpoint()
+        return frozenset()
+
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError(f"{name}: this node has no replicated volumes")
+
+
 class FakeVolumes:
     """A fake ``VolumeHost``.
 
@@ -61,6 +72,7 @@ class FakeVolumes:
         self.filled: dict[str, str] = {}  # path of a volume -> source path in the image
         self.trash = FakeTrash()
         self.disks = _NoDisks()
+        self.replicas = _NoReplicas()
 
     @asynccontextmanager
     async def opened(self, export: NfsExport | None, changing: str = "") -> AsyncIterator[FakeVolumes]:

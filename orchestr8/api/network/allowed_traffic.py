@@ -67,7 +67,8 @@ class PodPolicies(msgspec.Struct, frozen=True):
 
     ``protocols`` holds the protocol of each set whose peers have ports. ``masters`` are the addresses at which masters
     serve nodes, which are blocked for every pod. ``own_ports`` are the ports of a master on this host, which are
-    blocked on all its addresses.
+    blocked on all its addresses. ``node_addresses`` are the nodes' IPv4 addresses in their pod CIDRs, which alone may
+    reach each other's ports for replicated volumes.
     """
 
     pods: tuple[PodPolicy, ...] = ()
@@ -75,6 +76,7 @@ class PodPolicies(msgspec.Struct, frozen=True):
     protocols: Mapping[str, str] = {}
     masters: tuple[PolicyPeer, ...] = ()
     own_ports: tuple[int, ...] = ()
+    node_addresses: tuple[str, ...] = ()
 
 
 _PROTOCOLS = {"TCP": "tcp", "UDP": "udp", "SCTP": "sctp"}

@@ -95,6 +95,10 @@ class Replication(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         """Return whether the store, now at ``revision``, was restored or recovered since the record was checked."""
         return revision - self.checked_revision >= limits.RESTORE_REVISIONS
 
+    def is_verified(self, revision: int) -> bool:
+        """Return whether the record is known to be the newest one, and not one that a restore has brought back."""
+        return not self.verification and not self.predates_restore(revision)
+
 
 class CopyReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """What a node saw of its copy after it had durably recorded ``epoch``.

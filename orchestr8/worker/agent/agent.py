@@ -7,7 +7,7 @@ Each component may import only those listed below it (pyproject.toml enforces th
     eviction/        node-pressure and local storage eviction
     pods/            one task per pod: sync.py decides, executor.py executes, status.py reports
     images/          image pulls, manually loaded images and garbage collection
-    volumes/         pod volumes
+    volumes/         pod volumes, and the node's copies of replicated volumes
     plugins/         CSI drivers, device plugins and DRA plugins
     deleted_logs.py  log tails of deleted pods
     host/            host access: files, mounts, measurements and probes
@@ -118,7 +118,7 @@ async def run_on(
             await pods.adopted.wait()
         hold, announce = pods.stop_starting_pods, node.status.announce_stop
         task_status.started(
-            Shutdown(host, context.outbox, assignments, core.tasks, core.plugins, hold, announce, session.leave)
+            Shutdown(context, core.tasks, core.plugins, node.replication, hold, announce, session.leave)
         )
 
 
@@ -211,6 +211,8 @@ class _Agent:
         self._pods.reconcile(before=before, confirmed=confirmed)
         core.plugins.on_assignments()
         node.volume_cleanup.changed()
+        node.replication.changed(confirmed=confirmed)
+        node.prefetcher.changed()
         core.static_pods.changed.set()
 
     def on_static_pods(self, pods: Mapping[str, Pod]) -> None:
@@ -284,6 +286,8 @@ class _Agent:
         nursery.start_soon(core.store.save_changes)
         nursery.start_soon(node.volume_cleanup.run)
         nursery.start_soon(node.snapshots.run)
+        nursery.start_soon(node.replication.run)
+        nursery.start_soon(node.prefetcher.run)
         nursery.start_soon(node.trash.run)
         nursery.start_soon(core.static_pods.follow, self.on_static_pods)
         nursery.start_soon(core.static_pods.keep_mirrors)

@@ -20,6 +20,7 @@ from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.images.garbage_collection import ImageGarbageCollector
 from orchestr8.worker.agent.images.loaded_images import LoadedImages
 from orchestr8.worker.agent.images.manager import ImageManager
+from orchestr8.worker.agent.images.prefetch import ImagePrefetcher
 from orchestr8.worker.agent.images.tag_updates import NewestImages
 from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink, load_addresses
 from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
@@ -45,6 +46,7 @@ from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.volumes.certificates import PodCredentials
 from orchestr8.worker.agent.volumes.persistent_volumes import VolumeDirectoryCleanup
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
+from orchestr8.worker.agent.volumes.replication.manager import ReplicationManager
 from orchestr8.worker.agent.volumes.snapshots import SnapshotService
 from orchestr8.worker.agent.volumes.trash_keeper import TrashKeeper
 from orchestr8.worker.network.base import PodNetwork
@@ -173,6 +175,8 @@ class NodeComponents:
         self.credentials = PodCredentials(host, clock, core.connection)
         self.volume_cleanup = VolumeDirectoryCleanup(context)
         self.snapshots = SnapshotService(context)
+        self.replication = ReplicationManager(context, core.connection, core.notify_pod)
+        self.prefetcher = ImagePrefetcher(context, images, lambda: DISK in self.eviction.conditions)
         self.resources = NodeResources(
             images=images,
             volumes=PodVolumes(

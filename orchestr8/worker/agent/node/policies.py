@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+import msgspec
 import trio
 
 from orchestr8.api.meta import Object
@@ -16,12 +17,14 @@ from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
+from orchestr8.worker.network import families
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
+from orchestr8.worker.network.ipam import node_address
 
 LOAD_SECONDS = 0.05  # minimum interval between loads
 RESYNC_SECONDS = 10.0  # rules that another program flushed are restored within this time
 _RETRY_SECONDS = 1.0
-_KINDS = ("Pod", "NetworkPolicy", "PeerSet")
+_KINDS = ("Node", "Pod", "NetworkPolicy", "PeerSet")
 
 
 class NodeNetworkPolicies:
@@ -79,6 +82,7 @@ class NodeNetworkPolicies:
                 resolve_policies(pods.values(), assignments.policies(), assignments.peer_sets()), last, leaving
             )
             policies = with_masters(policies, self._masters(), self._node_ips())
+            policies = msgspec.structs.replace(policies, node_addresses=_node_addresses(assignments))
             try:
                 if policies != applied or timeout.cancelled_caught:
                     await self._network.sync_policies(policies)
@@ -90,3 +94,8 @@ class NodeNetworkPolicies:
                 applied = None
                 await trio.sleep(_RETRY_SECONDS)
             await trio.sleep(LOAD_SECONDS)
+
+
+def _node_addresses(assignments: Assignments) -> tuple[str, ...]:
+    ranges = (filter(None, map(families.valid_network, node.spec.pod_ranges)) for node in assignments.nodes())
+    return tuple(sorted({node_address(cidr) for each in ranges if (cidr := families.first(4, tuple(each)))}))

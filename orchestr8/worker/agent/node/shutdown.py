@@ -18,13 +18,12 @@ from orchestr8.api.cluster.priority import SYSTEM_CRITICAL
 from orchestr8.api.machinery import durations
 from orchestr8.api.pods.pod import Pod
 from orchestr8.logs import get_logger
-from orchestr8.worker.agent.assignments import Assignments
-from orchestr8.worker.agent.host.base import Host
+from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods import sync
 from orchestr8.worker.agent.pods.pod_task import PodTask
+from orchestr8.worker.agent.volumes.replication.manager import ReplicationManager
 
 FILE = "interrupted"
 DEFAULT_SECONDS, DEFAULT_CRITICAL_SECONDS = 30.0, 10.0
@@ -99,19 +98,19 @@ class Shutdown:
 
     def __init__(
         self,
-        host: Host,
-        outbox: Outbox,
-        assignments: Callable[[], Assignments],
+        context: AgentContext,
         tasks: Mapping[str, PodTask],
         plugins: PluginManager,
+        replication: ReplicationManager,
         hold: Callable[[], None],
         announce: Callable[[], Awaitable[None]],
         leave: Callable[[], Awaitable[None]],
     ) -> None:
         self.leave = leave
-        self._host = host
-        self._outbox = outbox
-        self._assignments = assignments
+        self._host = context.host
+        self._outbox = context.outbox
+        self._assignments = context.assignments
+        self._replication = replication
         self._tasks = tasks
         self._plugins = plugins
         self._hold = hold
@@ -120,7 +119,8 @@ class Shutdown:
     @property
     def seconds(self) -> float:
         """Return the maximum duration of ``run``, or 0 if graceful shutdown is disabled."""
-        return total_seconds(self._settings())
+        seconds = total_seconds(self._settings())
+        return seconds and seconds + self._replication.shutdown_seconds
 
     async def run(self) -> None:
         """Stop the pods, and return once each has stopped or used up its grace period."""
@@ -135,6 +135,7 @@ class Shutdown:
         for each in shutdown_classes((task.pod for task in self._tasks.values()), settings):
             get_logger().info("the host is shutting down: stopping pods", pods=len(each.uids), seconds=each.seconds)
             await self._stop(each)
+        await self._replication.shut_down()
         with trio.move_on_after(FLUSH_SECONDS):
             await self._flush()
 

@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.trash_entry import DELETED, MOVED, origin_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import HOSTNAME_LABEL
@@ -77,7 +78,10 @@ class VolumeDirectoryCleanup:
             own = assignments.node(name)
             hostname = own.metadata.labels.get(HOSTNAME_LABEL, name) if own is not None else name
             directories = await self._context.host.volumes.directories()
-            tasks = volume_directory_tasks(assignments.volumes(), directories, name, hostname)
+            # A restored state may call a copy outdated that has become the current one since.
+            records = ((each, read_replication(each)) for each in assignments.volumes())
+            volumes = [each for each, record in records if record is None or record.is_verified(assignments.revision)]
+            tasks = volume_directory_tasks(volumes, directories, name, hostname)
             for report in tasks.report:
                 self._context.outbox.volume(report)
             for report in tasks.remove:

@@ -23,6 +23,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi_volume import csi_source, is_read_only
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
+from orchestr8.api.storage.replication import read_replication, read_status
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.worker.agent.environment import ConfigMissing, Lookup
 from orchestr8.worker.agent.host.base import VolumeFile
@@ -82,7 +83,8 @@ class NfsMount(msgspec.Struct, frozen=True, kw_only=True):
 class ProvisionedDirectory(msgspec.Struct, frozen=True, kw_only=True):
     """A directory managed by the built-in provisioner.
 
-    ``made`` means that it has already been created, so a missing directory indicates data loss.
+    ``made`` means that it has already been created, so a missing directory indicates data loss. A volume that
+    ``is_replicated`` is created and mounted by its own task (replication/), not for the pod.
     """
 
     name: str
@@ -91,6 +93,7 @@ class ProvisionedDirectory(msgspec.Struct, frozen=True, kw_only=True):
     made: bool
     read_only: bool
     layout: VolumeLayout = PLAIN_DIRECTORY
+    is_replicated: bool = False
 
 
 class LocalVolumeDirectory(msgspec.Struct, frozen=True, kw_only=True):
@@ -241,6 +244,10 @@ def _plan_claim(pod: Pod, use: ClaimUse, assignments: VolumeLookup, prepared: Co
         raise VolumePending(f'persistentvolume "{volume.metadata.name}" is not bound to claim "{name}"')
     if {storage.BUSY, storage.RESTORE_PENDING} & volume.metadata.annotations.keys():
         raise VolumePending(f'the data of persistentvolumeclaim "{name}" is being moved or restored')
+    if (record := read_replication(volume)) is not None and record.stage != "Active":
+        status = read_status(volume)
+        why = f": {status.message}" if status is not None and status.message else ""
+        raise VolumePending(f'the replicated volume of persistentvolumeclaim "{name}" is not ready{why}')
     if "ReadWriteOncePod" in claim.spec.access_modes and (other := _competing_pod(pod, name, assignments, prepared)):
         raise VolumeFailed(
             f'volume uses the ReadWriteOncePod access mode and is already in use by another pod: "{other}"'
@@ -274,6 +281,7 @@ def _plan_persistent_volume(use: ClaimUse, volume: PersistentVolume) -> VolumeNe
             made=made,
             read_only=use.read_only,
             layout=layout if layout.fs_type else PLAIN_DIRECTORY,
+            is_replicated=read_replication(volume) is not None,
         )
     return LocalVolumeDirectory(name=use.volume, path=host_paths.normalized(spec.local.path), read_only=use.read_only)
 

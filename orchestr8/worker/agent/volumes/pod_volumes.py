@@ -19,7 +19,7 @@ from orchestr8.api.well_known import FILL_FROM_IMAGE
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.environment import expand
 from orchestr8.worker.agent.host.base import Host
-from orchestr8.worker.agent.host.volumes.base import DEVICE, FsGroupOwnership, VolumeFailed
+from orchestr8.worker.agent.host.volumes.base import DEVICE, FsGroupOwnership, VolumeFailed, VolumePending
 from orchestr8.worker.agent.outbox import Outbox, VolumeReport
 from orchestr8.worker.agent.plugins.csi.mounts import CsiMount
 from orchestr8.worker.agent.plugins.manager import PluginManager
@@ -288,6 +288,8 @@ class PodVolumes:
                 path = await host.empty_dir(uid, need.name, need.in_memory, need.size_bytes)
                 await self._apply_fs_group(pod, need.name, path, read_only=False, outlives=False)
             case plan.ProvisionedDirectory():
+                if need.is_replicated and not (await host.volumes.replicas.observe(need.volume)).is_mounted:
+                    raise VolumePending(f"waiting for this node to become the primary of volume {need.name!r}")
                 path = await host.volumes.ensure_directory(need.volume, make=not need.made, layout=need.layout)
                 if not need.made:
                     self._outbox.volume(VolumeReport(need.volume, need.uid, "made"))

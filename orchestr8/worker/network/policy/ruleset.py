@@ -22,11 +22,12 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from orchestr8.api.network.allowed_traffic import AllowedTraffic, PodPolicies, PortRange
 from orchestr8.api.network.policy import PolicyPeer
+from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT
 from orchestr8.worker.network.nft_table import NftChain, NftSet, NftTable
 from orchestr8.worker.network.pod_links import GATEWAY, link_name
 
 MASTERS = "masters"  # name of the set of master addresses and ports
-OWN_PORTS = "own_ports"
+OWN_PORTS, NODES = "own_ports", "nodes"
 # All link-local IPv4 addresses, and the IPv6 metadata addresses of Amazon and Google.
 _METADATA = (("ip", "169.254.0.0/16"), ("ip6", "{ fd00:ec2::254, fd20:ce::254 }"))
 _FROM_PODS = 'iifname "o8*"'
@@ -37,8 +38,8 @@ def guard_chains() -> Mapping[str, NftChain]:
 
     A metadata service hands out the host's credentials to any client. It has a link-local address, at which some clouds
     also serve the DNS that pods with ``dnsPolicy: Default`` need. The RPC port is only for masters and nodes; the API
-    port stays open. Host-network pods have no link and are not restricted. The chains refer to the sets ``a_masters``,
-    ``b_masters`` and ``own_ports``.
+    port stays open. Host-network pods have no link and are not restricted. Only nodes may reach the ports of
+    replicated volumes. The chains refer to the sets ``a_masters``, ``b_masters``, ``own_ports`` and ``nodes``.
     """
     metadata = (
         f"{_FROM_PODS} {family} daddr {addresses} th dport != 53 goto c_refuse" for family, addresses in _METADATA
@@ -47,13 +48,15 @@ def guard_chains() -> Mapping[str, NftChain]:
         f"{_FROM_PODS} {family} daddr . meta l4proto . th dport @{letter}_{MASTERS} goto c_refuse"
         for family, letter in (("ip", "a"), ("ip6", "b"))
     )
+    copies = f"tcp dport {FIRST_PORT}-{FIRST_PORT + COPIES_PER_NODE - 1} ip daddr @{NODES} ip saddr != @{NODES}"
     return {
         "c_refuse": NftChain(("meta l4proto tcp reject with tcp reset", "drop")),
         "c_guard_forward": NftChain(
             ("ct state established,related accept", *metadata, *masters), "type filter hook forward priority filter + 9"
         ),
         "c_guard_input": NftChain(
-            (f"{_FROM_PODS} tcp dport @{OWN_PORTS} goto c_refuse",), "type filter hook input priority filter + 9"
+            (f"{_FROM_PODS} tcp dport @{OWN_PORTS} goto c_refuse", f"{copies} goto c_refuse"),
+            "type filter hook input priority filter + 9",
         ),
     }
 
@@ -89,6 +92,7 @@ def policy_table(policies: PodPolicies) -> NftTable:
         sets={
             **_sets(policies),
             OWN_PORTS: NftSet("set", "type inet_service", {str(port): "" for port in policies.own_ports}),
+            NODES: NftSet("set", "type ipv4_addr", dict.fromkeys(policies.node_addresses, "")),
             "own": NftSet("set", "type ifname . ifname", same_link),
             "ingress": NftSet("map", "type ifname : verdict", ingress),
             "egress": NftSet("map", "type ifname : verdict", egress),

@@ -126,7 +126,7 @@ def _is_released(volume: PersistentVolume) -> bool:
 
 def _ended(view: View, volume: PersistentVolume, record: Replication) -> PersistentVolume | None:
     """Return the volume after the next step towards ending its replication, or None if there is no such step."""
-    if record.verification or record.predates_restore(view.revision):
+    if not record.is_verified(view.revision):
         is_abandoned = _is_released(volume) and record.verification
         return replication.without_replication(volume, record.primary) if is_abandoned else None
     primary, report = view.get(Node, "", record.primary), read_reports(volume).get(record.primary)

@@ -36,13 +36,13 @@ def nodes_in_use(view: View, pods: Sequence[Pod], ready: frozenset[str]) -> froz
 
 def evictions(view: View, record: Replication, pods: Sequence[Pod], ready: frozenset[str], now: datetime) -> Plan:
     """Delete the pods that can never get the volume on their node, so that their controllers replace them."""
-    if record.stage != "Active" or record.verification:
+    if record.stage != "Active" or not record.is_verified(view.revision):
         return NOTHING
     is_held = any(pod.spec.node_name == record.primary and not pod.metadata.deletion_timestamp for pod in pods)
     allowed = (record.primary,) if is_held else record.current
     plans = []
     for pod in (pod for pod in pods if pod.spec.node_name and pod.spec.node_name not in allowed):
-        if _is_replaceable(view, pod, ready) and all(_is_fenced(each, pod) for each in _records(view, pod)):
+        if _is_replaceable(view, pod, ready) and all(_is_fenced(view, each, pod) for each in _records(view, pod)):
             message = f"Deleting pod: node {pod.spec.node_name} is lost and can no longer write to the pod's volumes"
             plans.append(Plan((Remove(pod, 0),), (PlannedEvent(pod, "Normal", "VolumeFailover", message),)))
         elif pod.metadata.deletion_timestamp is None and controller_of(pod) is not None:
@@ -65,8 +65,8 @@ def _is_replaceable(view: View, pod: Pod, ready: frozenset[str]) -> bool:
     return is_lost and None not in _records(view, pod)
 
 
-def _is_fenced(record: Replication | None, pod: Pod) -> bool:
-    return record is not None and not record.verification and pod.spec.node_name not in record.current
+def _is_fenced(view: View, record: Replication | None, pod: Pod) -> bool:
+    return record is not None and record.is_verified(view.revision) and pod.spec.node_name not in record.current
 
 
 def _records(view: View, pod: Pod) -> list[Replication | None]:

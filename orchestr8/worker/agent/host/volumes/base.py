@@ -25,6 +25,7 @@ from orchestr8.api.storage.snapshot_messages import (
 )
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.errors import Orchestr8Error
+from orchestr8.worker.agent.host.volumes.replicas import ReplicaHost
 
 PLAIN_DIRECTORY = VolumeLayout()
 DEVICE = "Device"  # our own hostPath type: a device or a directory of devices, which is never created
@@ -167,6 +168,9 @@ class VolumeHost(Protocol):
 
     @property
     def disks(self) -> DiskHost: ...
+
+    @property
+    def replicas(self) -> ReplicaHost: ...
 
     def opened(self, export: NfsExport | None, changing: str = "") -> AbstractAsyncContextManager[VolumeHost]:
         """Provide the volumes and trash on an export, or with None those on the node's disk. Raises VolumeFailed.

@@ -20,8 +20,15 @@ from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.trash_entry import REPLACED, TrashOrigin
 from orchestr8.api.validation import syntax
 from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, VolumeFailed
-from orchestr8.worker.agent.host.volumes.disks.disk import DISK_PREFIX, VolumeDisk, files_in, is_disk, remove_generation
-from orchestr8.worker.agent.host.volumes.disks.snapshots import remove_leftovers
+from orchestr8.worker.agent.host.volumes.disks.disk import (
+    DISK_PREFIX,
+    VolumeDisk,
+    files_in,
+    is_disk,
+    is_replica,
+    remove_generation,
+)
+from orchestr8.worker.agent.host.volumes.disks.snapshots import load_shared_markers, remove_leftovers
 from orchestr8.worker.agent.host.volumes.durable import sync_directory, sync_file_system
 from orchestr8.worker.agent.host.volumes.trash import TrashDirectory
 
@@ -103,20 +110,26 @@ class VolumeDirectories:
             generation = self.generation(name)
             if is_disk(generation) and not (disk := VolumeDisk(generation)).is_mounted:
                 disk.mount()
+                load_shared_markers(disk)
                 with contextlib.suppress(VolumeFailed):  # leftovers only waste space
                     remove_leftovers(disk)
             if not files_in(generation).is_dir():
                 raise VolumeFailed(f"the file system of persistentvolume {name!r} has lost its files")
             return str(files_in(generation))
 
-    def new_files(self, name: str, layout: VolumeLayout = PLAIN_DIRECTORY) -> Path:
-        """Create and return an empty staging generation. ``files_in`` returns the directory to fill."""
+    def new_files(self, name: str, layout: VolumeLayout = PLAIN_DIRECTORY, *, is_blank: bool = False) -> Path:
+        """Create and return an empty staging generation. ``files_in`` returns the directory to fill.
+
+        A generation that ``is_blank`` has its space but no file system, because replication fills it.
+        """
         directory = self._directory(name)
         with self.lock(name):
             prefix = f"{_INCOMING}{DISK_PREFIX}" if layout.fs_type else _INCOMING
             staging = directory / f"{prefix}{self._next_generation(directory)}"
             staging.mkdir()
         try:
+            if is_blank:
+                return VolumeDisk.allocate(staging, layout, self._volume_group).generation
             if layout.fs_type:
                 VolumeDisk.create(staging, layout, self._volume_group)
             files_in(staging).chmod(0o777)
@@ -127,7 +140,7 @@ class VolumeDirectories:
 
     def publish(self, name: str, staging: Path, replaced: TrashOrigin) -> None:
         """Durably replace the volume's files with ``staging``, then move the previous files to the trash."""
-        sync_file_system(files_in(staging))
+        sync_file_system(staging if is_replica(staging) else files_in(staging))
         with self.lock(name):
             generation = self._directory(name) / _published_name(staging, _generation(staging.name))
             staging.rename(generation)
@@ -183,7 +196,7 @@ class VolumeDirectories:
         link.replace(directory / _DATA)
         sync_directory(directory)
         sync_directory(self.root)
-        with contextlib.suppress(OSError):  # the new files are in place; the next start tries again
+        with contextlib.suppress(OSError, VolumeFailed):  # the new files are in place; the next start tries again
             self._trash_superseded(directory, replaced)
 
     def _trash_superseded(self, directory: Path, origin: TrashOrigin) -> None:
@@ -199,10 +212,10 @@ class VolumeDirectories:
             if entry.name.startswith(_INCOMING):
                 with contextlib.suppress(OSError, VolumeFailed):
                     remove_generation(entry)
-            elif is_disk(entry):
+            elif is_disk(entry) and not is_replica(entry):  # a copy may be frozen, and cleans up at its next mount
                 with contextlib.suppress(OSError, VolumeFailed):
                     remove_leftovers(VolumeDisk(entry))  # finds none unless it is still mounted
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError, VolumeFailed):
             if (directory / _DATA).is_symlink():
                 self._trash_superseded(directory, TrashOrigin(volume=directory.name, reason=REPLACED))
             else:

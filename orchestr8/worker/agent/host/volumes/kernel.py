@@ -125,13 +125,20 @@ def mounted_below(directory: Path) -> list[str]:
     return [os.fsdecode(point) for point, _ in _mount_table() if (point + b"/").startswith(prefix)]
 
 
-def _mount_table() -> Iterator[tuple[bytes, bytes]]:
+def mounts_of(device: str, process: str = "self") -> list[str]:
+    """Return the mount points of a device in a process's mount namespace, in the order they were mounted."""
+    source = os.fsencode(device)
+    table = _mount_table(process)
+    return [os.fsdecode(point) for point, rest in table if rest.partition(b" - ")[2].split(b" ")[1:2] == [source]]
+
+
+def _mount_table(process: str = "self") -> Iterator[tuple[bytes, bytes]]:
     """Yield each mount point with the rest of its line.
 
     The table includes directory names chosen by containers, which may contain any bytes except field and line
     separators.
     """
-    for line in filter(None, Path("/proc/self/mountinfo").read_bytes().split(b"\n")):
+    for line in filter(None, Path("/proc", process, "mountinfo").read_bytes().split(b"\n")):
         point, rest = line.split(b" ", 5)[4:]
         yield _ESCAPED.sub(lambda match: bytes((int(match[1], 8),)), point) if b"\\" in point else point, rest
 

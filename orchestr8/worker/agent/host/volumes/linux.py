@@ -17,6 +17,7 @@ import trio
 
 from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, NfsExport
+from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.program import installed_restic
 from orchestr8.worker.agent.host.volumes import archive, image_files, kernel
@@ -33,6 +34,9 @@ from orchestr8.worker.agent.host.volumes.base import (
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks.disk import FILES, disk_features, files_in
 from orchestr8.worker.agent.host.volumes.disks.operations import LinuxDisks
+from orchestr8.worker.agent.host.volumes.drbd import status as drbd_status
+from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
+from orchestr8.worker.agent.host.volumes.drbd.host import DrbdHost
 from orchestr8.worker.agent.host.volumes.isolation import run_isolated
 from orchestr8.worker.agent.host.volumes.nfs import NfsMonitor, check_root_access, mount_share
 from orchestr8.worker.agent.host.volumes.ownership import apply_fs_group
@@ -69,6 +73,9 @@ class LinuxVolumes:
         self._pods = state / "pods"
         self.trash = LinuxTrash(self._directories.trash)
         self.disks = LinuxDisks(self._directories)
+        self.replicas = DrbdHost(self._directories, FenceHandler(state, run))
+        # Checked only once: systemd lets the worker open DRBD's devices only if the module was loaded at its start.
+        self._has_drbd = drbd_status.is_available()
         self._limiter = trio.CapacityLimiter(_THREADS)
 
     def prepare(self) -> None:
@@ -142,6 +149,7 @@ class LinuxVolumes:
             NFS_FEATURE,
             *([RESTIC_FEATURE] if installed_restic() else []),
             *sorted(disk),
+            *([REPLICATION_FEATURE] if disk and self._has_drbd else []),
         )
 
     async def directories(self) -> frozenset[str]:

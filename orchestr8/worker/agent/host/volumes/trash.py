@@ -26,6 +26,7 @@ from orchestr8.api.storage.snapshot_messages import SnapshotInfo
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.disks.disk import is_disk, remove_generation, unmount_below
+from orchestr8.worker.agent.host.volumes.drbd.copy import retire
 from orchestr8.worker.agent.host.volumes.durable import sync_directory
 from orchestr8.worker.disk import disk_bytes, remove_tree
 
@@ -47,7 +48,8 @@ class TrashDirectory:
                     _remove_entry(directory)
 
     def add(self, generation: Path, origin: TrashOrigin) -> None:
-        """Unmount a generation and move it into the trash."""
+        """Unmount a generation and move it into the trash, as a plain volume even if it was replicated."""
+        retire(generation)
         unmount_below(generation)
         entry = TrashEntry(id=f"trash-{secrets.token_hex(4)}", origin=origin, trashed_at=dt.datetime.now(dt.UTC))
         directory = self.root / entry.id

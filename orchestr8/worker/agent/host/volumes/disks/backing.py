@@ -42,6 +42,11 @@ class ImageFile:
                 ) from error
             os.fsync(file.fileno())
 
+    def size_bytes(self) -> int:
+        """Return the reserved space, which does not include holes."""
+        status = self.path.stat()
+        return min(status.st_size, status.st_blocks * BLOCK_BYTES)
+
     def device(self) -> contextlib.AbstractContextManager[str]:
         return loop.attached(self.path)
 
@@ -60,10 +65,12 @@ class LogicalVolume:
 
     def reserve(self, size_bytes: int) -> None:
         """Grow to at least ``size_bytes``."""
-        with self.path.open("rb", buffering=0) as device:
-            current_bytes = device.seek(0, os.SEEK_END)
-        if current_bytes < size_bytes:
+        if self.size_bytes() < size_bytes:
             _run_lvm("lvextend", f"--size={size_bytes}b", "--", f"{self._group}/{self._name}")
+
+    def size_bytes(self) -> int:
+        with self.device() as path, Path(path).open("rb", buffering=0) as device:
+            return device.seek(0, os.SEEK_END)
 
     @contextlib.contextmanager
     def device(self) -> Iterator[str]:

@@ -8,7 +8,8 @@
 
 Pods get a directory inside the subvolume, so that files can be prepared next to it and then renamed into it. That
 directory does not exist while the file system is unmounted, so no pod can write to the bare mount point. A generation
-may be renamed while it is mounted. Only ``create`` formats, and it always uses new space.
+may be renamed while it is mounted. Only new space is ever formatted. A generation that is a copy of a replicated volume
+(../drbd/copy.py) is mounted only through its DRBD device.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from orchestr8.worker.disk import remove_tree
 
 DISK_PREFIX = "disk-"
 FILES = "mnt/data/files"
+REPLICA_RECORD = "replica"
 _RECORD = "disk.json"
 # Neither mkfs nor the mounted file system may discard blocks, because that frees the image's reserved space.
 _FORMAT = {
@@ -58,6 +60,10 @@ def disk_features() -> frozenset[str]:
 def is_disk(generation: Path) -> bool:
     """Return whether a generation is a file system, by its name, because pods control the files in a directory."""
     return DISK_PREFIX in generation.name
+
+
+def is_replica(generation: Path) -> bool:
+    return is_disk(generation) and (generation / REPLICA_RECORD).exists()
 
 
 def unmount_below(directory: Path) -> None:
@@ -90,15 +96,16 @@ class VolumeDisk:
         self.fs_type = record.fs_type
         self.mount_point = generation / "mnt"
         self.files = generation / FILES
-        self._backing = (
-            LogicalVolume(record.volume_group, f"orchestr8-{record.id}")
+        self.backing, self.metadata = (
+            LogicalVolume(record.volume_group, f"orchestr8-{name}")
             if record.volume_group
-            else ImageFile(generation / f"{record.id}.img")
+            else ImageFile(generation / f"{name}.img")
+            for name in (record.id, f"{record.id}-metadata")
         )
 
     @classmethod
-    def create(cls, generation: Path, layout: VolumeLayout, volume_group: str = "") -> VolumeDisk:
-        """Create and mount a file system in the empty directory ``generation``."""
+    def allocate(cls, generation: Path, layout: VolumeLayout, volume_group: str = "") -> VolumeDisk:
+        """Reserve the space for a file system in the empty directory ``generation``."""
         if layout.fs_type not in _FORMAT:
             raise VolumeFailed(f"fsType {layout.fs_type!r} is not supported: use {BTRFS} or {EXT4}")
         (generation / "mnt").mkdir()
@@ -106,15 +113,28 @@ class VolumeDisk:
         record = _Record(fs_type=layout.fs_type, id=uuid.uuid4().hex, volume_group=volume_group)
         write_durably(generation / _RECORD, msgspec.json.encode(record))
         disk = cls(generation)
-        disk._backing.create(layout.reserved_bytes)
-        run_program(*_FORMAT[layout.fs_type], disk._backing.path)
-        disk._backing.reserve(layout.reserved_bytes)  # mkfs zeroes blocks by punching holes
-        disk.mount()
-        if layout.fs_type == BTRFS:
-            run_program("btrfs", "subvolume", "create", disk.files.parent)
-        disk.files.mkdir(parents=True)
-        disk.files.chmod(0o777)
+        disk.backing.create(layout.reserved_bytes)
         return disk
+
+    @classmethod
+    def create(cls, generation: Path, layout: VolumeLayout, volume_group: str = "") -> VolumeDisk:
+        """Create and mount a file system in the empty directory ``generation``."""
+        disk = cls.allocate(generation, layout, volume_group)
+        disk.format(str(disk.backing.path))
+        disk.backing.reserve(layout.reserved_bytes)  # mkfs zeroes blocks by punching holes
+        disk.mount()
+        disk.create_files()
+        return disk
+
+    def format(self, device: str) -> None:
+        run_program(*_FORMAT[self.fs_type], device)
+
+    def create_files(self) -> None:
+        """Create the directory that pods see in a new, mounted file system, unless it exists."""
+        if self.fs_type == BTRFS and not self.files.parent.exists():
+            run_program("btrfs", "subvolume", "create", self.files.parent)
+        self.files.mkdir(parents=True, exist_ok=True)
+        self.files.chmod(0o777)
 
     @property
     def is_mounted(self) -> bool:
@@ -122,10 +142,17 @@ class VolumeDisk:
 
     def mount(self) -> None:
         """Mount the file system unless it is mounted."""
-        if not self.is_mounted:
-            with self._backing.device() as device:
-                options = _MOUNT_OPTIONS[self.fs_type]
-                run_program("mount", "-t", self.fs_type, "-o", options, "--", device, self.mount_point)
+        if self.is_mounted:
+            return
+        if is_replica(self.generation):
+            raise VolumeFailed(
+                "this node's copy of the replicated volume is not the primary: see `orchestr8 volume list`"
+            )
+        with self.backing.device() as device:
+            self.mount_device(device)
+
+    def mount_device(self, device: str) -> None:
+        run_program("mount", "-t", self.fs_type, "-o", _MOUNT_OPTIONS[self.fs_type], "--", device, self.mount_point)
 
     @contextlib.contextmanager
     def mounted(self) -> Iterator[None]:
@@ -140,16 +167,21 @@ class VolumeDisk:
 
     def grow(self, layout: VolumeLayout) -> None:
         """Grow the mounted file system. It never shrinks, and repeating the call completes an interrupted one."""
-        self._backing.reserve(layout.reserved_bytes)
-        with self._backing.device() as device:
-            if self.fs_type == BTRFS:
-                run_program("btrfs", "filesystem", "resize", "max", self.mount_point)
-            else:
-                run_program("resize2fs", device)
+        self.backing.reserve(layout.reserved_bytes)
+        with self.backing.device() as device:
+            self.fill_device(device)
+        self.backing.reserve(layout.reserved_bytes)  # ext4 zeroes its new tables by punching holes
+
+    def fill_device(self, device: str) -> None:
+        """Grow the mounted file system to the size of its device."""
+        if self.fs_type == BTRFS:
+            run_program("btrfs", "filesystem", "resize", "max", self.mount_point)
+        else:
+            run_program("resize2fs", device)
         sync_file_system(self.mount_point)
-        self._backing.reserve(layout.reserved_bytes)  # ext4 zeroes its new tables by punching holes
 
     def destroy(self) -> None:
         """Unmount the file system and free its space. The caller removes the generation's directory."""
         unmount_below(self.mount_point)
-        self._backing.remove()
+        self.metadata.remove()
+        self.backing.remove()

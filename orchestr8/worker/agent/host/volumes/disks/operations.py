@@ -21,7 +21,8 @@ from orchestr8.api.storage.snapshot_messages import (
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
-from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in, is_disk, unmount_below
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in, is_disk, is_replica, unmount_below
+from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy
 
 T = TypeVar("T")
 _THREADS = 4
@@ -102,7 +103,8 @@ class LinuxDisks:
 
     def _grow(self, request: GrowRequest) -> None:
         with self._directories.lock(request.name):
-            self._mounted(request.name).grow(request.layout)
+            disk = self._mounted(request.name)
+            (DiskCopy(disk.generation) if is_replica(disk.generation) else disk).grow(request.layout)
 
     def _create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo:
         with self._directories.lock(request.volume):

@@ -17,8 +17,8 @@ def find_program(name: str) -> str | None:
     return shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
 
 
-def run_program(name: str, *arguments: str | Path) -> None:
-    """Run a program to completion. Raises VolumeFailed."""
+def run_program(name: str, *arguments: str | Path, also_ok: int = 0) -> str:
+    """Run a program and return its output. Raises VolumeFailed unless its exit code is 0 or ``also_ok``."""
     program = find_program(name)
     if program is None:
         raise VolumeFailed(f"{name} is not installed on this node; `orchestr8 doctor` names the missing package")
@@ -28,6 +28,7 @@ def run_program(name: str, *arguments: str | Path) -> None:
         )
     except subprocess.TimeoutExpired as error:
         raise VolumeFailed(f"{name} timed out after {_SECONDS} s") from error
-    if done.returncode:
+    if done.returncode not in (0, also_ok):
         reason = " ".join(done.stderr.decode(errors="replace").split())[:500]
         raise VolumeFailed(f"{name} failed with exit code {done.returncode}: {reason}")
+    return done.stdout.decode(errors="replace")

@@ -1,11 +1,13 @@
 """The snapshots of a btrfs volume. Blocking.
 
     GENERATION/snapshots/ID       a marker with the SnapshotInfo, readable while the file system is unmounted
+    GENERATION/mnt/snapshots/ID   the same marker inside the file system, once the volume has been replicated
     GENERATION/mnt/snapshot-ID    the read-only subvolume
     GENERATION/mnt/temporary-*    a subvolume for a backup, a clone or a rollback in progress
 
 A snapshot exists only if its marker does. The marker is written last and removed first, so a crash can only leave a
-subvolume without a marker, which ``remove_leftovers`` deletes.
+subvolume without a marker, which ``remove_leftovers`` deletes. Markers inside the file system travel with it to the
+other copy, so they are the ones that count, and each mount copies them out.
 """
 
 from __future__ import annotations
@@ -58,15 +60,50 @@ def create_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
     info = SnapshotInfo(**msgspec.structs.asdict(request), created_at=dt.datetime.now(dt.UTC))
     marker.parent.mkdir(exist_ok=True)
     sync_directory(disk.generation)
+    if (shared := disk.mount_point / _MARKERS).is_dir():
+        write_durably(shared / request.id, msgspec.json.encode(info))
     write_durably(marker, msgspec.json.encode(info))
     return info
 
 
 def delete_snapshot(disk: VolumeDisk, snapshot_id: str) -> None:
     marker = _marker(disk.generation, snapshot_id)
-    marker.unlink()
-    sync_directory(marker.parent)
+    for each in (disk.mount_point / _MARKERS / snapshot_id, marker):
+        if each.exists():
+            each.unlink()
+            sync_directory(each.parent)
     _delete_subvolume(_subvolume(disk, snapshot_id))
+
+
+def share_markers(disk: VolumeDisk) -> None:
+    """Keep the markers inside the mounted file system from now on."""
+    shared, unfinished = disk.mount_point / _MARKERS, disk.mount_point / f".{_MARKERS}"
+    if not shared.is_dir():
+        _copy_markers(disk.generation / _MARKERS, unfinished)
+        unfinished.rename(shared)
+    sync_file_system(disk.mount_point)
+
+
+def load_shared_markers(disk: VolumeDisk) -> None:
+    """Replace the node's markers with those inside the file system that it has just mounted, if it has any."""
+    if (shared := disk.mount_point / _MARKERS).is_dir():
+        _copy_markers(shared, disk.generation / _MARKERS)
+
+
+def forget_markers(disk: VolumeDisk) -> None:
+    """Remove the node's markers of a copy that is not mounted, because the other node now manages its snapshots."""
+    for marker in (disk.generation / _MARKERS).glob("*"):
+        marker.unlink()
+
+
+def _copy_markers(source: Path, target: Path) -> None:
+    wanted = {marker.name: marker.read_bytes() for marker in source.glob("[!.]*")}
+    for marker in target.glob("[!.]*"):
+        if marker.name not in wanted:
+            marker.unlink()
+    target.mkdir(exist_ok=True)
+    for name in wanted.keys() - {marker.name for marker in target.iterdir()}:
+        write_durably(target / name, wanted[name])
 
 
 def roll_back(disk: VolumeDisk, snapshot_id: str) -> None:
@@ -97,10 +134,9 @@ def remove_leftovers(disk: VolumeDisk) -> None:
     if disk.fs_type != BTRFS:
         return
     for entry in disk.mount_point.iterdir():
-        is_unmarked = entry.name.startswith(_SNAPSHOT) and not has_snapshot(
-            disk.generation, entry.name.removeprefix(_SNAPSHOT)
-        )
-        if is_unmarked or entry.name.startswith(_TEMPORARY):
+        name = entry.name.removeprefix(_SNAPSHOT)
+        is_marked = any((each / _MARKERS / name).is_file() for each in (disk.generation, disk.mount_point))
+        if (entry.name.startswith(_SNAPSHOT) and not is_marked) or entry.name.startswith(_TEMPORARY):
             _delete_subvolume(entry)
 
 

@@ -1,0 +1,161 @@
+"""A generation of a ``disk`` volume that is a copy of a replicated volume. Blocking.
+
+    GENERATION/replica            the node's record (record_file.py); the generation is a copy exactly while it exists
+    GENERATION/ID-metadata.img    DRBD's metadata, or a logical volume of that name
+
+The metadata is kept apart from the data, so a volume becomes a copy, and a plain volume again, without being rewritten.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import signal
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.disks import snapshots
+from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_replica
+from orchestr8.worker.agent.host.volumes.disks.programs import run_program
+from orchestr8.worker.agent.host.volumes.drbd import record_file, users
+from orchestr8.worker.agent.host.volumes.drbd.device import DrbdDevice, metadata_bytes
+from orchestr8.worker.agent.host.volumes.durable import sync_directory
+from orchestr8.worker.agent.host.volumes.replicas import LocalCopy
+
+_RELEASE_SECONDS, _RELEASE_POLL_SECONDS = 10.0, 0.2  # killed processes take a moment to release their mounts
+_NO_SIGNATURE = 2  # blkid's exit code
+
+
+@contextlib.contextmanager
+def locked(generation: Path) -> Iterator[None]:
+    """Serialize changes to a copy. This is not the volume's lock, whose holder may be waiting for a frozen device."""
+    descriptor = os.open(generation, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def retire(generation: Path) -> None:
+    """Turn a generation into a plain one, if it is a copy."""
+    if is_replica(generation):
+        with locked(generation):
+            if is_replica(generation):
+                DiskCopy(generation).retire()
+
+
+class DiskCopy:
+    def __init__(self, generation: Path) -> None:
+        self.disk = VolumeDisk(generation)
+        self._record_path = generation / REPLICA_RECORD
+        self.state = record_file.read(self._record_path)
+        self.device = DrbdDevice(self.state.slot)
+
+    @staticmethod
+    def create(disk: VolumeDisk, state: LocalCopy, *, has_data: bool) -> None:
+        """Give an unmounted generation new metadata, and make it a copy."""
+        disk.metadata.remove()
+        disk.metadata.create(metadata_bytes(max(disk.backing.size_bytes(), state.record.size_bytes)))
+        with disk.metadata.device() as metadata:
+            DrbdDevice(state.slot).create_metadata(metadata, has_data=has_data)
+        record_file.create(disk.generation / REPLICA_RECORD, state)
+
+    def save(self, state: LocalCopy) -> None:
+        record_file.update(self._record_path, state)
+
+    def reserve(self, size_bytes: int) -> None:
+        for space, needed_bytes in ((self.disk.metadata, metadata_bytes(size_bytes)), (self.disk.backing, size_bytes)):
+            space.reserve(needed_bytes)
+            with space.device():  # tells a loop device its new size
+                pass
+
+    def attach(self) -> None:
+        if self.device.status() is not None:
+            self.device.down()  # left by an attempt that was interrupted
+        try:
+            with self.disk.backing.device() as backing, self.disk.metadata.device() as metadata:
+                self.device.attach(backing, metadata)
+        except VolumeFailed:
+            with contextlib.suppress(VolumeFailed):
+                self.device.down()
+            raise
+
+    def mount(self, *, may_format: bool) -> None:
+        disk, path = self.disk, self.device.path
+        if may_format and not run_program("blkid", "--probe", path, also_ok=_NO_SIGNATURE):
+            disk.format(path)
+        disk.mount_device(path)
+        try:
+            if may_format:
+                disk.create_files()
+                snapshots.share_markers(disk)
+            snapshots.load_shared_markers(disk)
+        except (OSError, VolumeFailed):
+            users.unmount(path)
+            raise
+        with contextlib.suppress(VolumeFailed):  # leftovers only waste space
+            snapshots.remove_leftovers(disk)
+
+    def grow(self, layout: VolumeLayout) -> None:
+        """Grow the mounted file system, once both nodes have reserved the space."""
+        self.reserve(layout.reserved_bytes)
+        self.device.resize()
+        with Path(self.device.path).open("rb", buffering=0) as device:
+            if device.seek(0, os.SEEK_END) < layout.reserved_bytes:
+                raise VolumeFailed("the second copy has not grown yet: both copies must be connected")
+        self.disk.fill_device(self.device.path)
+
+    def demote(self) -> None:
+        users.unmount(self.device.path)
+        self.device.demote()
+        snapshots.forget_markers(self.disk)
+
+    def take_down(self) -> None:
+        """Remove the device without acknowledging another write.
+
+        Resuming reports a frozen write as successful if it has reached the local disk. Its process is therefore killed
+        first, and the disk is detached so that no later write can succeed.
+        """
+        status = self.device.status()
+        if status is None:
+            return
+        users.signal_containers(self.device.path, signal.SIGKILL)
+        self.device.disconnect()
+        if status.is_primary:
+            if status.disk != "Diskless":
+                self.device.detach()
+            self.device.resume()
+        self._release()
+        with contextlib.suppress(OSError):
+            snapshots.forget_markers(self.disk)
+
+    def retire(self) -> None:
+        """Flush the file system to this disk alone, remove the device, and delete the metadata."""
+        status = self.device.status()
+        if status is not None and status.is_primary and status.disk != "Diskless":
+            users.signal_containers(self.device.path, signal.SIGKILL)
+            self.device.disable_fencing()  # or the unmount could freeze, with nobody left to resume it
+            self.device.disconnect()
+            self.device.resume()
+            self._release()
+        else:
+            self.take_down()
+        self._record_path.unlink()
+        sync_directory(self.disk.generation)
+        self.disk.metadata.remove()
+
+    def _release(self) -> None:
+        deadline = time.monotonic() + _RELEASE_SECONDS
+        while True:
+            users.unmount(self.device.path)
+            try:
+                return self.device.down()
+            except VolumeFailed:
+                if time.monotonic() >= deadline:
+                    raise
+            time.sleep(_RELEASE_POLL_SECONDS)

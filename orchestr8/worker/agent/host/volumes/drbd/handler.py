@@ -1,0 +1,64 @@
+"""The program that DRBD's kernel module calls to ask whether a device may write without its peer. Blocking.
+
+The handler never talks to the masters. It answers no, which leaves the device frozen until the worker has a grant and
+resumes it, so a handler or worker that dies can only delay writes. It answers yes once, for a promotion that the worker
+is running with a grant. The module has one handler for all devices, so those of others are passed on to drbdadm.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.drbd.device import RESOURCE_PREFIX, DrbdDevice
+from orchestr8.worker.agent.host.volumes.durable import write_durably
+
+_PARAMETER = Path("/sys/module/drbd/parameters/usermode_helper")
+_PARAMETER_CHARS_MAX = 79
+_DEFAULT = "/sbin/drbdadm"
+# Exit code 4 means "the peer is outdated", and 1 has no meaning. A resynchronization starts only after exit code 0.
+_SCRIPT = """\
+#!/bin/sh
+# Written by the orchestr8 worker. The kernel runs this as: HANDLER EVENT RESOURCE-OR-MINOR
+case $2 in
+  {prefix}*) [ "$1" = fence-peer ] && rm {grants}/"$2" 2>/dev/null && exit 4; exit 1 ;;
+  minor-7[5-7][0-9][0-9]) exit 0 ;;
+esac
+exec {default} "$@"
+"""
+
+
+class FenceHandler:
+    def __init__(self, state: Path, run: Path) -> None:
+        self._script = state / "drbd-handler"
+        self._grants = run / "drbd-grants"
+
+    def install(self) -> None:
+        if len(str(self._script)) > _PARAMETER_CHARS_MAX:
+            raise VolumeFailed(f"the path {self._script} is too long for DRBD: choose a shorter worker.data_dir")
+        text = _SCRIPT.format(prefix=RESOURCE_PREFIX, grants=shlex.quote(str(self._grants)), default=_DEFAULT)
+        if not self._script.exists() or self._script.read_text() != text:
+            write_durably(self._script, text.encode())
+        self._script.chmod(0o700)
+        _PARAMETER.write_text(str(self._script))
+
+    def uninstall(self) -> None:
+        if _PARAMETER.exists() and _PARAMETER.read_text().strip() == str(self._script):
+            _PARAMETER.write_text(_DEFAULT)
+
+    @contextlib.contextmanager
+    def granting(self, device: DrbdDevice) -> Iterator[None]:
+        """Answer yes to the device's next question during the block."""
+        self._grants.mkdir(exist_ok=True, mode=0o700)
+        (self._grants / device.resource).touch()
+        try:
+            yield
+        finally:
+            self.revoke(device)
+
+    def revoke(self, device: DrbdDevice) -> None:
+        """Remove an unused grant. A worker that is killed can leave one, which must not survive into a connection."""
+        (self._grants / device.resource).unlink(missing_ok=True)

@@ -1,0 +1,208 @@
+"""The ``ReplicaHost`` for this machine: runs this package's blocking calls in threads."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import signal
+import socket
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+import trio
+
+from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT, Replication
+from orchestr8.api.storage.trash_entry import TrashOrigin
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
+from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
+from orchestr8.worker.agent.host.volumes.disks import snapshots
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk, is_replica, unmount_below
+from orchestr8.worker.agent.host.volumes.drbd import status, users
+from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy, locked, retire
+from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
+from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link, LocalCopy, ObservedCopy
+
+T = TypeVar("T")
+_POLL_SECONDS = 0.25
+
+
+class DrbdHost:
+    def __init__(self, directories: VolumeDirectories, handler: FenceHandler) -> None:
+        self._directories = directories
+        self._handler = handler
+        # Each volume has at most two calls in progress. A smaller pool could fill up with calls that are frozen.
+        self._limiter = trio.CapacityLimiter(2 * COPIES_PER_NODE)
+        self._slots_lock = threading.Lock()
+        self._attached: set[int] = set()  # minors
+        self._links: dict[int, Link | None] = {}  # by minor; a cache, because reading a link runs a program
+        self._polled: dict[int, DeviceStatus] = {}
+
+    async def names(self) -> frozenset[str]:
+        return await self._in_thread(lambda: frozenset(each.parent.name for each in self._copies()))
+
+    async def observe(self, name: str) -> ObservedCopy:
+        return await self._in_thread(functools.partial(self._observe, name))
+
+    async def wait_for_change(self) -> None:
+        before = self._polled
+        while self._polled == before:
+            await trio.sleep(_POLL_SECONDS)
+            devices = status.read_devices().items()
+            self._polled = {minor: msgspec.structs.replace(each, out_of_sync_bytes=0) for minor, each in devices}
+
+    async def create(self, name: str, record: Replication, layout: VolumeLayout, replaced: TrashOrigin) -> None:
+        await self._in_thread(functools.partial(self._create, name, record, layout, replaced))
+
+    async def adopt(self, name: str, record: Replication) -> None:
+        await self._in_thread(functools.partial(self._adopt, name, record))
+
+    async def retire(self, name: str) -> None:
+        await self._in_thread(lambda: retire(self._directories.generation(name)))
+
+    async def save(self, name: str, copy: LocalCopy) -> None:
+        await self._change(name, lambda each: each.save(copy))
+
+    async def reserve(self, name: str, size_bytes: int) -> None:
+        await self._change(name, lambda copy: copy.reserve(size_bytes))
+
+    async def attach(self, name: str) -> None:
+        def attach(copy: DiskCopy) -> None:
+            if not status.is_available():
+                raise VolumeFailed("DRBD 8.4 is not available: see `orchestr8 doctor`")
+            self._handler.install()
+            copy.attach()
+            self._attached.add(copy.device.minor)
+
+        await self._change(name, attach)
+
+    async def take_down(self, name: str) -> None:
+        def take_down(copy: DiskCopy) -> None:
+            self._attached.discard(copy.device.minor)
+            copy.take_down()
+
+        await self._change(name, take_down)
+
+    async def connect(self, name: str, link: Link, *, discard_own_data: bool) -> None:
+        def connect(copy: DiskCopy) -> None:
+            self._handler.revoke(copy.device)
+            self._links.pop(copy.device.minor, None)
+            copy.device.connect(link, discard_own_data=discard_own_data)
+            self._links[copy.device.minor] = link
+
+        await self._change(name, connect)
+
+    async def disconnect(self, name: str) -> None:
+        await self._change(name, lambda copy: copy.device.disconnect())
+
+    async def skip_first_sync(self, name: str) -> None:
+        await self._change(name, lambda copy: copy.device.skip_first_sync())
+
+    async def promote(self, name: str, *, alone: bool) -> None:
+        def promote(copy: DiskCopy) -> None:
+            if alone:
+                copy.device.disconnect()
+            with self._handler.granting(copy.device) if alone else contextlib.nullcontext():
+                copy.device.promote()
+
+        await self._change(name, promote)
+
+    async def resume(self, name: str) -> None:
+        await self._change(name, lambda copy: copy.device.resume())
+
+    async def mount(self, name: str, *, may_format: bool) -> None:
+        def mount() -> None:
+            with self._directories.lock(name):
+                self._copy(name).mount(may_format=may_format)
+
+        await self._in_thread(mount, may_abandon=True)
+
+    async def demote(self, name: str) -> None:
+        await self._in_thread(lambda: self._copy(name).demote(), may_abandon=True)
+
+    async def pause_users(self, name: str, *, paused: bool) -> None:
+        number = signal.SIGSTOP if paused else signal.SIGCONT
+        await self._in_thread(lambda: users.signal_containers(self._copy(name).device.path, number))
+
+    def _observe(self, name: str) -> ObservedCopy:
+        if not self._directories.exists(name):
+            return ObservedCopy()
+        if not is_replica(self._directories.generation(name)):
+            return ObservedCopy(has_data=True)
+        copy = self._copy(name)
+        minor, device = copy.device.minor, copy.device.status()
+        if device is status.UNCONFIGURED and minor not in self._attached:
+            device = None  # it has not lost its disk, but has never had one
+        is_linked = device is not None and device.connection != "StandAlone"
+        if is_linked and self._links.get(minor) is None:
+            self._links[minor] = copy.device.link()
+        return ObservedCopy(
+            has_data=True,
+            copy=copy.state,
+            device=device,
+            link=self._links[minor] if is_linked else None,
+            is_mounted=copy.disk.is_mounted,
+            size_bytes=copy.disk.backing.size_bytes(),
+        )
+
+    def _create(self, name: str, record: Replication, layout: VolumeLayout, replaced: TrashOrigin) -> None:
+        with self._directories.lock(name):
+            staging = self._directories.new_files(name, layout, is_blank=True)
+            try:
+                with self._slots_lock:
+                    state = LocalCopy(record=record, slot=self._free_slot())
+                    DiskCopy.create(VolumeDisk(staging), state, has_data=False)
+                    self._directories.publish(name, staging, replaced)
+            finally:
+                self._directories.discard(staging)  # a published directory has been renamed, so this does nothing
+
+    def _adopt(self, name: str, record: Replication) -> None:
+        generation = self._directories.generation(name)
+        if not is_disk(generation):
+            raise VolumeFailed(f"persistentvolume {name!r} is a plain directory, not a volume of the class disk")
+        retire(generation)
+        with self._directories.lock(name), locked(generation):
+            disk = VolumeDisk(generation)
+            disk.mount()
+            snapshots.share_markers(disk)
+            unmount_below(generation)
+            with self._slots_lock:
+                DiskCopy.create(disk, LocalCopy(record=record, slot=self._free_slot()), has_data=True)
+
+    def _free_slot(self) -> int:
+        taken = {DiskCopy(generation).device.minor for generation in self._copies()} | status.read_devices().keys()
+        for slot in range(COPIES_PER_NODE):
+            if FIRST_PORT + slot not in taken and _is_free_port(FIRST_PORT + slot):
+                self._attached.discard(FIRST_PORT + slot)
+                return slot
+        raise VolumeFailed(f"all {COPIES_PER_NODE} ports for replicated volumes, from {FIRST_PORT} on, are in use")
+
+    def _copies(self) -> list[Path]:
+        return [generation for generation in self._directories.generations() if is_replica(generation)]
+
+    def _copy(self, name: str) -> DiskCopy:
+        return DiskCopy(self._directories.generation(name))
+
+    async def _change(self, name: str, change: Callable[[DiskCopy], None]) -> None:
+        def run() -> None:
+            generation = self._directories.generation(name)
+            with locked(generation):
+                change(DiskCopy(generation))
+
+        await self._in_thread(run)
+
+    async def _in_thread(self, function: Callable[[], T], *, may_abandon: bool = False) -> T:
+        with volume_failures():
+            return await trio.to_thread.run_sync(function, limiter=self._limiter, abandon_on_cancel=may_abandon)
+
+
+def _is_free_port(port: int) -> bool:
+    with socket.socket() as probe:
+        try:
+            probe.bind(("", port))
+        except OSError:
+            return False
+    return True

@@ -1,0 +1,115 @@
+"""Runs a task for each replicated volume that has a copy on this node, or should have one."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+
+import trio
+
+from orchestr8.api.pods.volume_claims import uses_claim
+from orchestr8.api.storage.replication import read_replication
+from orchestr8.logs import get_logger
+from orchestr8.rpc.connection import RpcConnection
+from orchestr8.util.wakeup import Wakeup
+from orchestr8.worker.agent.context import AgentContext
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.volumes.replication.task import CopyTask
+
+_UNMOUNT_SECONDS = 10.0
+
+
+class ReplicationManager:
+    """``notify_pod`` receives the UID of a pod whose volume has become ready."""
+
+    def __init__(
+        self, context: AgentContext, connection: Callable[[], RpcConnection | None], notify_pod: Callable[[str], None]
+    ) -> None:
+        self._context = context
+        self._host = context.host.volumes.replicas
+        self._connection = connection
+        self._notify_pod = notify_pod
+        self._tasks: dict[str, CopyTask] = {}
+        self._is_confirmed = False
+        self._seen: object = None
+        self._changed = Wakeup()
+        self._scope, self._stopped = trio.CancelScope(), trio.Event()
+
+    def changed(self, *, confirmed: bool) -> None:
+        """Wake the tasks if the assignments have changed in a way that can affect them."""
+        self._is_confirmed = self._is_confirmed or confirmed
+        assignments = self._context.assignments()
+        kinds = ("PersistentVolume", "Secret", "Node") if self._tasks else ("PersistentVolume",)
+        seen = (self._is_confirmed, [obj for key, obj in assignments.objects.items() if key[0] in kinds])
+        if seen != self._seen:
+            self._seen = seen
+            self._changed.set()
+
+    async def run(self) -> None:
+        """Reconcile the copies until cancelled. The devices keep replicating while no worker runs."""
+        with self._scope:
+            async with trio.open_nursery() as nursery:
+                names = await self._host.names()
+                while True:
+                    for name in sorted((names | self._assigned_names()) - self._tasks.keys()):
+                        task = CopyTask(
+                            self._context, name, self._connection, lambda: self._is_confirmed, self._mounted
+                        )
+                        self._tasks[name] = task
+                        nursery.start_soon(self._run_task, name, task)
+                    names = frozenset()
+                    await self._wait_for_change()
+                    for task in self._tasks.values():
+                        task.woken.set()
+        self._stopped.set()
+
+    @property
+    def shutdown_seconds(self) -> float:
+        return 2 * _UNMOUNT_SECONDS if self._tasks else 0.0
+
+    async def shut_down(self) -> None:
+        """Take the devices down while the network is still up. A later unmount would freeze, and hang the shutdown."""
+        names = list(self._tasks)
+        with trio.move_on_after(self.shutdown_seconds):
+            self._scope.cancel()
+            await self._stopped.wait()
+            async with trio.open_nursery() as nursery:
+                for name in names:
+                    nursery.start_soon(self._release, name)
+
+    async def _release(self, name: str) -> None:
+        with trio.move_on_after(_UNMOUNT_SECONDS), contextlib.suppress(VolumeFailed):
+            await self._host.demote(name)
+        try:
+            await self._host.take_down(name)
+        except VolumeFailed as error:
+            get_logger().warning("failed to take a replicated volume down", volume=name, why=error.message)
+
+    def _assigned_names(self) -> set[str]:
+        node = self._context.settings.node_name
+        records = ((each.metadata.name, read_replication(each)) for each in self._context.assignments().volumes())
+        return {name for name, record in records if record is not None and node in record.nodes}
+
+    async def _wait_for_change(self) -> None:
+        async def watch_devices() -> None:
+            await self._host.wait_for_change()
+            self._changed.set()
+
+        async with trio.open_nursery() as nursery:
+            if self._tasks:
+                nursery.start_soon(watch_devices)
+            await self._changed.wait()
+            nursery.cancel_scope.cancel()
+
+    async def _run_task(self, name: str, task: CopyTask) -> None:
+        await task.run()
+        del self._tasks[name]
+        self._changed.set()  # the volume may have been assigned again while the task was finishing
+
+    def _mounted(self, name: str) -> None:
+        assignments = self._context.assignments()
+        volume = assignments.volume(name)
+        claim = volume.spec.claim_ref if volume is not None else None
+        for uid, pod in assignments.pods().items():
+            if claim is not None and pod.metadata.namespace == claim.namespace and uses_claim(pod, claim.name or ""):
+                self._notify_pod(uid)

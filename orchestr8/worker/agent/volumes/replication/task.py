@@ -1,0 +1,245 @@
+"""The task of one copy: observes it, runs the steps that steps.py chooses, and reports to the masters."""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from collections.abc import Callable
+from typing import NamedTuple
+
+import msgspec
+import trio
+
+from orchestr8.api.storage import replication
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.layout import layout_of
+from orchestr8.api.storage.replication import CopyReport, Replication, ReportParams
+from orchestr8.api.storage.trash_entry import MOVED, origin_of
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.errors import Orchestr8Error
+from orchestr8.logs import get_logger
+from orchestr8.rpc.connection import RpcConnection
+from orchestr8.util.wakeup import Wakeup
+from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.context import AgentContext
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.replicas import Link, ObservedCopy
+from orchestr8.worker.agent.volumes.replication import steps
+from orchestr8.worker.agent.volumes.replication.steps import Decision, Desired, Step
+from orchestr8.worker.network import families
+from orchestr8.worker.network.ipam import node_address
+
+_RESYNC_SECONDS = 5.0  # state changes wake the task at once; this only catches the progress of a rebuild
+_FIRST_RETRY_SECONDS, _MAX_RETRY_SECONDS = 0.25, 8.0
+# These steps can succeed and be needed again at once: the peer rejects the secret, or the disk fails again.
+_REPEAT_SECONDS = {Step.CONNECT: 1.0, Step.RESERVE: 10.0, Step.ATTACH: 10.0}
+_MIN_REPEAT_SECONDS = 0.02
+_REPORT_SECONDS, _REPORT_RETRY_SECONDS = 5.0, 1.0
+# A grant takes much less than this. A volume that stays frozen may have been taken over, so its pods must not go on
+# answering from their caches, or act beside their replacements.
+_PAUSE_AFTER_SECONDS = 2.0
+
+
+class _Failure(NamedTuple):
+    message: str
+    retry_seconds: float
+
+
+class CopyTask:
+    """Reconciles one volume's copy until the node has none and should have none.
+
+    ``is_confirmed()`` returns whether a master has sent the assignments since the worker started. ``on_mounted``
+    receives the volume's name when pods can start.
+    """
+
+    def __init__(
+        self,
+        context: AgentContext,
+        name: str,
+        connection: Callable[[], RpcConnection | None],
+        is_confirmed: Callable[[], bool],
+        on_mounted: Callable[[str], None],
+    ) -> None:
+        self._context = context
+        self._host = context.host.volumes.replicas
+        self._name = name
+        self._connection = connection
+        self._is_confirmed = is_confirmed
+        self._on_mounted = on_mounted
+        self.woken, self._report_due = Wakeup(), Wakeup()
+        self._report: CopyReport | None = None
+        self._waiting_since: int | None = None
+        self._failures: dict[Step, _Failure] = {}
+        self._not_before: dict[Step, float] = {}
+        self._is_blocked = False  # one of BLOCKING_STEPS is running
+        self._pause_at = math.inf
+        self._is_paused: bool | None = None  # an earlier run of the worker may have paused the pods
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._send_reports)
+            while (wake_at := await self._reconcile(nursery)) is not None:
+                with trio.move_on_at(wake_at):
+                    await self.woken.wait()
+            nursery.cancel_scope.cancel()
+
+    async def _reconcile(self, nursery: trio.Nursery) -> float | None:
+        """Run at most one step. Return when to decide again, or None if the task is finished."""
+        assignments, is_confirmed = self._context.assignments(), self._is_confirmed()
+        volume = assignments.volume(self._name)
+        try:
+            observed = await self._host.observe(self._name)
+        except VolumeFailed as error:
+            self._report_unreadable(volume, error.message)
+            return trio.current_time() + _RESYNC_SECONDS
+        desired = desired_state(assignments, self._context.settings.node_name, volume, observed, is_confirmed)
+        if observed.copy is None and (desired.record is None or desired.node not in desired.record.nodes):
+            return None
+        decision = steps.decide(desired, observed, self._waiting_since, frozenset(self._failures))
+        self._waiting_since = decision.waiting_since
+        if Step.SAVE not in decision.steps:  # a pending SAVE hides the other steps
+            self._failures = {step: failure for step, failure in self._failures.items() if step in decision.steps}
+        if decision.report is not None:
+            problem = next((failure.message for failure in self._failures.values()), "")
+            self._publish(msgspec.structs.replace(decision.report, problem=problem[: replication.PROBLEM_CHARS_MAX]))
+        await self._pause_if_frozen(observed)
+        now = trio.current_time()
+        possible = [step for step in decision.steps if not (self._is_blocked and step in steps.BLOCKING_STEPS)]
+        step = next((step for step in possible if self._not_before.get(step, now) <= now), None)
+        if step is None:
+            return min(now + _RESYNC_SECONDS, self._pause_at, *(self._not_before[step] for step in possible))
+        if step in steps.BLOCKING_STEPS:
+            self._is_blocked = True
+            nursery.start_soon(self._attempt, step, volume, desired, observed, decision)
+        else:
+            await self._attempt(step, volume, desired, observed, decision)
+        return now
+
+    async def _attempt(
+        self, step: Step, volume: PersistentVolume | None, desired: Desired, observed: ObservedCopy, decision: Decision
+    ) -> None:
+        try:
+            await self._execute(step, volume, desired, observed, decision)
+        except VolumeFailed as error:
+            before = self._failures.get(step)
+            seconds = min(2 * before.retry_seconds, _MAX_RETRY_SECONDS) if before else _FIRST_RETRY_SECONDS
+            self._failures[step] = _Failure(f"cannot {step.value}: {error.message}", seconds)
+            if before is None or before.message != self._failures[step].message:
+                get_logger().warning("a replication step failed", volume=self._name, step=step.name, why=error.message)
+        else:
+            seconds = _REPEAT_SECONDS.get(step, _MIN_REPEAT_SECONDS)
+            self._failures.pop(step, None)
+            get_logger().info("finished a replication step", volume=self._name, step=step.name)
+        self._not_before[step] = trio.current_time() + seconds
+        if step in steps.BLOCKING_STEPS:
+            self._is_blocked = False
+            self.woken.set()
+
+    async def _execute(
+        self, step: Step, volume: PersistentVolume | None, desired: Desired, observed: ObservedCopy, decision: Decision
+    ) -> None:
+        host, name = self._host, self._name
+        record = steps.followed_record(desired.record, desired.is_trusted, observed)
+        match step:
+            case Step.CREATE if volume is not None and record is not None:
+                await host.create(name, record, layout_of(volume), origin_of(volume, MOVED))
+            case Step.ADOPT if record is not None:
+                await host.adopt(name, record)
+            case Step.SAVE if decision.copy is not None:
+                await host.save(name, decision.copy)
+            case Step.RESERVE if record is not None:
+                await host.reserve(name, record.size_bytes)
+            case Step.CONNECT if record is not None and desired.link is not None:
+                await host.connect(name, desired.link, discard_own_data=desired.node not in record.current)
+            case Step.PROMOTE | Step.PROMOTE_ALONE:
+                await host.promote(name, alone=step is Step.PROMOTE_ALONE)
+            case Step.MOUNT if record is not None:
+                await host.mount(name, may_format=record.stage == "Creating")
+                self._on_mounted(name)
+            case _:
+                await {
+                    Step.RETIRE: host.retire,
+                    Step.ATTACH: host.attach,
+                    Step.TAKE_DOWN: host.take_down,
+                    Step.DISCONNECT: host.disconnect,
+                    Step.SKIP_FIRST_SYNC: host.skip_first_sync,
+                    Step.RESUME: host.resume,
+                    Step.DEMOTE: host.demote,
+                }[step](name)
+
+    async def _pause_if_frozen(self, observed: ObservedCopy) -> None:
+        now, is_frozen = trio.current_time(), observed.device is not None and observed.device.is_frozen
+        self._pause_at = min(self._pause_at, now + _PAUSE_AFTER_SECONDS) if is_frozen else math.inf
+        is_due = self._pause_at <= now
+        if is_due:
+            self._pause_at = now + _PAUSE_AFTER_SECONDS  # again later, because a container may be restarted
+        if is_due or (not is_frozen and observed.copy is not None and self._is_paused is not False):
+            try:
+                await self._host.pause_users(self._name, paused=is_due)
+                self._is_paused = is_due
+            except VolumeFailed as error:
+                self._is_paused = None
+                get_logger().warning(
+                    "failed to pause or continue a volume's pods", volume=self._name, why=error.message
+                )
+
+    def _report_unreadable(self, volume: PersistentVolume | None, why: str) -> None:
+        get_logger().warning("failed to inspect a replicated volume", volume=self._name, why=why)
+        if volume is not None and (record := replication.read_replication(volume)) is not None:
+            problem = f"cannot read its copy: {why}"[: replication.PROBLEM_CHARS_MAX]
+            self._publish(CopyReport(epoch=record.epoch, disk="Unavailable", problem=problem))
+
+    def _publish(self, report: CopyReport) -> None:
+        if report != self._report:
+            self._report = report
+            self._report_due.set()
+
+    async def _send_reports(self) -> None:
+        """Send the newest report until the assignments show it. An older call may overtake a newer one."""
+        while True:
+            volume, connection = self._context.assignments().volume(self._name), self._connection()
+            stored = replication.read_reports(volume).get(self._context.settings.node_name) if volume else None
+            is_due = self._report is not None and self._report != stored
+            if is_due and self._report is not None and volume is not None and connection is not None:
+                params = msgspec.to_builtins(ReportParams(self._name, volume.metadata.uid, self._report))
+                with trio.move_on_after(_REPORT_SECONDS):
+                    try:
+                        await connection.call(replication.REPORT_METHOD, params)
+                    except Orchestr8Error as error:
+                        get_logger().debug("failed to report a volume's copy", volume=self._name, why=error.message)
+            with trio.move_on_after(_REPORT_RETRY_SECONDS if is_due else _RESYNC_SECONDS):
+                await self._report_due.wait()
+
+
+def desired_state(
+    assignments: Assignments, node: str, volume: PersistentVolume | None, observed: ObservedCopy, is_confirmed: bool
+) -> Desired:
+    if volume is None:
+        return Desired(node=node, record=None, is_trusted=is_confirmed)
+    record = replication.read_replication(volume)
+    is_trusted = is_confirmed and record is not None and record.is_verified(assignments.revision)
+    followed = steps.followed_record(record, is_trusted, observed)
+    return Desired(
+        node=node,
+        record=record,
+        is_trusted=is_trusted,
+        is_locked=storage.BUSY in volume.metadata.annotations,
+        link=_link(assignments, node, volume, followed) if followed is not None else None,
+    )
+
+
+def _link(assignments: Assignments, node: str, volume: PersistentVolume, record: Replication) -> Link | None:
+    """Link the nodes' addresses in their pod CIDRs, so that the traffic takes the overlay and its encryption."""
+    peer = record.peer_of(node)
+    cidrs = [families.first(4, each.spec.pod_ranges) if each else "" for each in map(assignments.node, (node, peer))]
+    secret = assignments.secret(replication.SECRET_NAMESPACE, replication.secret_name(volume.metadata.name))
+    key = secret.data.get(replication.SECRET_KEY) if secret is not None else None
+    report = replication.read_reports(volume).get(peer)
+    if not all(cidrs) or not key or report is None or report.slot is None:
+        return None
+    return Link(
+        own_address=node_address(cidrs[0]),
+        peer_address=node_address(cidrs[1]),
+        peer_slot=report.slot,
+        secret=hashlib.blake2b(b"%d " % record.link + key, digest_size=24).hexdigest(),
+    )
