@@ -56,7 +56,9 @@ class DrbdDevice:
             self._edit_metadata(metadata, "set-gi", f"{1 << 63 | secrets.randbits(62) << 1:X}:0:0:0:1:1")
 
     def attach(self, backing: str, metadata: str) -> None:
-        run_program("drbdsetup", "new-resource", self.resource)
+        # Fencing applies only while the disk is attached. If the disk fails too, this option keeps pending writes
+        # frozen, which DRBD would otherwise report as successful.
+        run_program("drbdsetup", "new-resource", self.resource, "--on-no-data-accessible=suspend-io")
         run_program("drbdsetup", "new-minor", self.resource, str(self.minor), "0")
         self._edit_metadata(metadata, "apply-al")  # after a crash, this marks the blocks that were being written
         self._run("attach", backing, metadata, "flexible", *_DISK_OPTIONS)
