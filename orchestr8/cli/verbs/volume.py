@@ -1,10 +1,10 @@
-"""The `volume` command, which lists, backs up, restores and moves the data of persistent volume claims."""
+"""The `volume` command, which lists, backs up, restores, moves and replicates the data of persistent volume claims."""
 
 from __future__ import annotations
 
 import click
 
-from orchestr8.cli.volumes import backups, classes, listing, transfer, trash
+from orchestr8.cli.volumes import backups, classes, listing, replication, transfer, trash
 
 
 @click.group(
@@ -14,11 +14,12 @@ Examples:
   orchestr8 volume backup data-db-0                         # Back up a claim to the backup target now
   orchestr8 volume restore data-db-0 --from latest --to w2  # Restore it, even if its node is gone
   orchestr8 volume move data-db-0 --to w2 --stop-pods       # Move the data, and its pods, to another node
+  orchestr8 volume protect data-db-0                        # Keep a second copy on another node
   orchestr8 volume list --deleted                           # Show the trash
 """
 )
 def volume() -> None:
-    """List, back up, restore and move persistent volumes."""
+    """List, back up, restore, move and replicate persistent volumes."""
 
 
 for command in (
@@ -27,6 +28,9 @@ for command in (
     backups.backups,
     transfer.restore,
     transfer.move,
+    replication.protect,
+    replication.unprotect,
+    replication.recover,
     trash.purge,
     classes.class_,
 ):

@@ -6,14 +6,18 @@ import json
 from typing import Any
 from urllib.parse import quote
 
+import click
+
 from orchestr8.cli.cluster import Cluster, split_lines
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Unavailable
 
 VOLUMES_PATH = "/orchestr8/v1/volumes"
 IDLE_TIMEOUT_SECONDS = 120.0
+CLAIM_ARGUMENT = click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
 _PROGRESS_TIMEOUT_SECONDS = 30.0  # the master sends a line every second
 
 

@@ -10,11 +10,12 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from orchestr8.api.encoding import codec
+from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.layout import TRASH_FEATURE, supports_backups
 from orchestr8.api.storage.nas import volume_export
-from orchestr8.api.storage.redundancy import as_replicated
+from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.cli.cluster import Cluster, ResourceRef
@@ -38,6 +39,12 @@ def describe_deletion(volume: PersistentVolume, features: dict[str, Collection[s
         return f"goes to the trash on {export.address} (see `orchestr8 volume list --deleted`)"
     if not storage.is_locally_provisioned(volume):
         return "may be deleted permanently by its storage system"
+    if (record := read_replication(volume)) is not None and record.secondary:
+        return f"{_describe_deletion_on(node, features)}, and its second copy on {record.secondary} is removed too"
+    return _describe_deletion_on(node, features)
+
+
+def _describe_deletion_on(node: str, features: dict[str, Collection[str]]) -> str:
     if node not in features:
         return f"stays on the disk of {node}, which is no longer in the cluster"
     if TRASH_FEATURE not in features[node]:
@@ -87,19 +94,31 @@ def announce_scale_down(cluster: Cluster, item: ResourceRef, replicas: int) -> N
 
 
 def announce_node_data(cluster: Cluster, hostname: str, fate: str) -> None:
-    """Name each volume whose data is only on this node, with its last backup.
-
-    ``fate`` completes the sentence "the data of CLAIM ...".
-    """
+    """Name each volume on a node with its last backup. ``fate`` completes the sentence "the data of CLAIM ..."."""
     try:
-        volumes = _list_volumes(cluster, lambda each: storage.node_of(each) == hostname and each.spec.nfs is None)
+        volumes = _list_volumes(cluster, lambda each: each.spec.nfs is None)
+        nodes = list(cluster.list(cluster.find("nodes"), None)) if any(map(read_replication, volumes)) else []
     except Orchestr8Error as error:
         _say(f"any volume data on {hostname} {fate}; cannot check for backups: {error.message}")
         return
+    name = next((node["metadata"]["name"] for node in nodes if hostname_of(node) == hostname), hostname)
+    ready = {node["metadata"]["name"] for node in nodes if document_is_ready(node)}
     for volume in volumes:
-        replicated = as_replicated(volume)
-        if replicated is None or not replicated.survives_without(replicated.record.primary):
+        if text := describe_second_copy(volume, name, ready, fate):
+            _say(f"{text}; {_backup_of(volume)}")
+        elif storage.node_of(volume) == hostname:
             _say(f"the data of {_label(volume)} {fate}; {_backup_of(volume)}")
+
+
+def describe_second_copy(volume: PersistentVolume, node: str, ready: Collection[str], fate: str) -> str:
+    """Return what remains of a volume with two copies without the one on ``node``, or "" for any other volume."""
+    record = read_replication(volume)
+    if record is None or node not in record.nodes or not (peer := record.peer_of(node)):
+        return ""
+    if peer not in record.current:
+        return f"the only complete copy of {_label(volume)} {fate}; the copy on {peer} is outdated or incomplete"
+    remains = f"{peer} has a complete copy" if peer in ready else f"the other copy is on {peer}, which is NOT ready"
+    return f"one copy of {_label(volume)} {fate}; {remains}"
 
 
 def _claims_deleted_with(cluster: Cluster, item: ResourceRef) -> Iterator[tuple[str, str]]:

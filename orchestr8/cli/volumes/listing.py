@@ -23,6 +23,7 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     """List all volumes and the free disk space on each node.
 
     USED is measured when you run the command. It is "?" if the node is unreachable or the storage is not local.
+    STATE and COPIES appear if a volume is replicated, and "*" marks the copy that is mounted.
     """
     if deleted:
         show_deleted(cluster, output_format)
@@ -31,10 +32,8 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     if output_format:
         output.show_object(response, output_format)
         return
-    rows = [[*_row(entry)] for entry in response["volumes"]]
-    if rows:
-        titles = ["Namespace", "Claim", "Node", "Size", "Used", "Status", "Class", "Policy", "Backup", "Pods", "Volume"]
-        output.TextTable(titles).show(sorted(rows))
+    if response["volumes"]:
+        _show_volumes(response["volumes"])
     else:
         echo("No volumes found. A claim gets its volume when its first pod is scheduled.", err=True)
     nodes = [
@@ -49,6 +48,7 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     if nodes:
         echo()
         output.TextTable(["Node", "Disk", "Promised", "Free"]).show(nodes)
+    output.print_warnings(_replication_warnings(response["volumes"]))
     output.print_warnings(
         f"node {node['node']}: {node['problem']}" for node in response["nodes"] if node.get("problem")
     )
@@ -59,7 +59,14 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
     )
 
 
-def _row(entry: dict[str, Any]) -> Iterator[str]:
+def _show_volumes(entries: list[dict[str, Any]]) -> None:
+    has_replicated = any(entry.get("replication") for entry in entries)
+    replication = ["State", "Copies"] if has_replicated else []
+    titles = ["Namespace", "Claim", "Node", "Size", "Used", "Status", *replication, "Class", "Policy", "Backup"]
+    output.TextTable([*titles, "Pods", "Volume"]).show(sorted([*_row(entry, has_replicated)] for entry in entries))
+
+
+def _row(entry: dict[str, Any], has_replicated: bool) -> Iterator[str]:
     used = entry.get("usedBytes")
     yield entry["namespace"] or "-"
     yield entry["claim"] or "-"
@@ -67,11 +74,29 @@ def _row(entry: dict[str, Any]) -> Iterator[str]:
     yield format_size(entry["capacityBytes"])
     yield "?" if used is None else format_size(used) + ("!" if used > entry["capacityBytes"] else "")
     yield entry["phase"] + (f" ({entry['note']})" if entry.get("note") else "")
+    if has_replicated:
+        yield from _replication_cells(entry.get("replication"))
     yield entry["storageClass"] or "-"
     yield entry["policy"]
     yield _backup_cell(entry.get("backup"))
     yield ",".join(entry["pods"]) or "-"
     yield entry["volume"]
+
+
+def _replication_cells(replication: dict[str, Any] | None) -> tuple[str, str]:
+    if not replication:
+        return "-", "-"
+    copies = ", ".join(f"{node}*" if node == replication["primary"] else node for node in replication["copies"])
+    percent = f" ({replication['percent']}%)" if replication["state"] == "Rebuilding" else ""
+    return replication["state"], (copies or "-") + percent
+
+
+def _replication_warnings(entries: list[dict[str, Any]]) -> Iterator[str]:
+    for entry in entries:
+        replication = entry.get("replication")
+        if replication and replication["state"] != "Protected" and replication["message"]:
+            name = f"{entry['namespace']}/{entry['claim']}" if entry["claim"] else entry["volume"]
+            yield f"{name} is {replication['state']}: {replication['message']}"
 
 
 def _backup_cell(health: dict[str, Any] | None) -> str:

@@ -15,14 +15,19 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, format_size, run_with_progress
+from orchestr8.cli.volumes.common import (
+    CLAIM_ARGUMENT,
+    IDLE_TIMEOUT_SECONDS,
+    claim_path,
+    format_size,
+    run_with_progress,
+)
 from orchestr8.client.failures import from_status
 from orchestr8.errors import NotFound, Unavailable
 
 _CHUNK_BYTES = 256 * 1024
 _DATA_IS_LOST = "The current data will be lost."
-_CLAIM = click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
+_REBUILD_NOTE = "note: the volume is not protected until its second copy is rebuilt: see `orchestr8 volume list`"
 
 
 @click.command(
@@ -33,7 +38,7 @@ Examples:
   orchestr8 volume restore data-db-0 db.tar                 # From a file written by `volume backup -o`
 """
 )
-@_CLAIM
+@CLAIM_ARGUMENT
 @click.argument("file", metavar="[FILE]", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False))
 @click.option("--from", "source", metavar="ID", help="`latest`, or the ID of a backup or of a trash entry.")
 @click.option("--to", "node", default="", metavar="NODE", help="Node to restore on; default: its own, if it is ready.")
@@ -60,6 +65,7 @@ def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None,
         confirm(f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?")
     done = run_with_progress(cluster, path, {"source": plan["source"], "node": plan["node"]}, "restored")
     echo(f"restored {claim} on {done['node']} from {described}")
+    _announce_rebuild(done)
 
 
 def _consequences(plan: dict[str, Any]) -> str:
@@ -84,7 +90,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
         check.feed(chunk)
     if problem := check.problem():
         raise Failure(f"{file}: {problem}", "use a file that was written by `orchestr8 volume backup`", 4)
-    path, consequences = claim_path(cluster, claim, "restore"), _DATA_IS_LOST
+    path, consequences, plan = claim_path(cluster, claim, "restore"), _DATA_IS_LOST, {}
     try:
         plan = run_with_progress(cluster, path, {"node": node, "dryRun": True}, "restored")
         node, consequences = plan["node"], _consequences(plan)
@@ -118,6 +124,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
     if status.get("status") != "Success":
         raise from_status(status)
     echo(f"restored {claim} from {file}")
+    _announce_rebuild(plan)
 
 
 @click.command(
@@ -127,7 +134,7 @@ Examples:
   orchestr8 volume move data-db-0 --class disk --stop-pods  # Give the volume a size limit and snapshots
 """
 )
-@_CLAIM
+@CLAIM_ARGUMENT
 @click.option("--to", "node", metavar="NODE", help="Node to move the data to.")
 @click.option("--class", "storage_class", metavar="NAME", help="Storage class to convert the volume to.")
 @click.option("--stop-pods", is_flag=True, help="Stop the claim's pods for the move, and let them start again.")
@@ -148,6 +155,12 @@ def move(cluster: Cluster, claim: str, node: str | None, storage_class: str | No
     result = run_with_progress(cluster, path, body, "copied", silent_seconds=IDLE_TIMEOUT_SECONDS)
     in_class = f" in class {storage_class}" if storage_class else ""
     echo(f"moved {claim} to {node or result['node']}{in_class}, {format_size(result['bytes'])}")
+    _announce_rebuild(result)
+
+
+def _announce_rebuild(result: dict[str, Any]) -> None:
+    if result.get("isReplicated"):  # a released master does not send the field
+        echo(_REBUILD_NOTE, err=True)
 
 
 def _read_chunks(file: Path) -> Iterator[bytes]:

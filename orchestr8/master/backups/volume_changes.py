@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 
 from orchestr8.api.storage.backup_status import read_backup_status
+from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned, node_of
 from orchestr8.store.view import View
 
@@ -20,6 +21,16 @@ def describe_volume_changes(current: View, restored: View) -> list[str]:
                 f"{subject} is not in the backup: no pod will use its data, which stays in "
                 f"{volume.spec.local.path if volume.spec.local else name} on {node_of(volume)}"
             )
+        elif (recorded := read_replication(then[name])) is not None:
+            if change := _describe_replicated(volume, recorded.nodes):
+                lines.append(f"{subject} {change}")
+        elif (record := read_replication(volume)) is not None:
+            if node_of(then[name]) not in record.nodes:  # otherwise the masters take the record from that node
+                lines.append(
+                    f"{subject} is replicated on {' and '.join(record.nodes)}, but the backup has it unreplicated on "
+                    f"{node_of(then[name])}, which has no copy: no pod will use its current data, so back it up first "
+                    "with `orchestr8 volume backup`, and restore it afterwards"
+                )
         elif node_of(then[name]) != node_of(volume):
             lines.append(
                 f"{subject} is on {node_of(volume)}, but the backup places it on {node_of(then[name])}: its current "
@@ -31,6 +42,18 @@ def describe_volume_changes(current: View, restored: View) -> list[str]:
         for name, volume in then.items()
         if name not in now
     ]
+
+
+def _describe_replicated(volume: PersistentVolume, recorded_nodes: tuple[str, ...]) -> str:
+    """Describe a volume that is replicated in the backup. Return "" if its copies are still on the same nodes."""
+    record = read_replication(volume)
+    if record is not None and set(record.nodes) == set(recorded_nodes):
+        return ""
+    return (
+        f"is on {node_of(volume)}, but the backup has its copies on {' and '.join(recorded_nodes) or 'no node'}: the "
+        "masters will ask those nodes for the newest state; if the volume then stays Waiting, run "
+        f"`orchestr8 volume recover --accept-loss --from {node_of(volume)}`"
+    )
 
 
 def _provisioned(view: View) -> dict[str, PersistentVolume]:

@@ -10,15 +10,28 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.layout import layout_of, supports_backups
+from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.replication import read_replication, read_status
 from orchestr8.api.storage.volume import PersistentVolume, class_of
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.scheduler import volume_matching as rules
+from orchestr8.master.scheduler import volume_space
 from orchestr8.master.state.volume_backups import BackupHealth, backup_health
 from orchestr8.master.volumes.lock_steps import holder_of, pods_using
 from orchestr8.master.volumes.serving_nodes import node_serving
 from orchestr8.store.view import View
+
+
+class ReplicationRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The state of a replicated volume. ``copies`` starts with the primary, and ``current`` have every write."""
+
+    state: str
+    message: str
+    percent: int
+    primary: str
+    copies: tuple[str, ...]
+    current: tuple[str, ...]
 
 
 class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -39,6 +52,7 @@ class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     pods: tuple[str, ...] = ()
     note: str = ""
     backup: BackupHealth
+    replication: ReplicationRow | None = None
 
 
 class NodeDiskRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -88,23 +102,38 @@ def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str], now: dt
                 pods=tuple(pod.metadata.name for pod in pods_using(view, (volume,))),
                 note=holder_of(volume),
                 backup=backup_health(view, volume, now),
+                replication=_replication_row(volume),
             )
         )
     return rows
 
 
+def _replication_row(volume: PersistentVolume) -> ReplicationRow | None:
+    record, status = read_replication(volume), read_status(volume)
+    if record is None or status is None:
+        return None
+    return ReplicationRow(
+        state=status.state,
+        message=status.message,
+        percent=status.percent,
+        primary=record.primary,
+        copies=tuple(node for node in (record.primary, record.secondary) if node),
+        current=record.current,
+    )
+
+
 def node_disk_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> list[NodeDiskRow]:
-    ours = [volume for volume in view.list(PersistentVolume) if storage.is_locally_provisioned(volume)]
+    volumes = view.list(PersistentVolume)
     rows = []
     for node in view.list(Node):
         reported = used.get(node.metadata.name, {})
-        on_node = [volume for volume in ours if storage.node_of(volume) == rules.hostname_of(node)]
+        on_node = [volume for volume in volumes if volume_space.is_stored_on(volume, node)]
         names = {volume.metadata.name for volume in on_node}
         rows.append(
             NodeDiskRow(
                 node=node.metadata.name,
                 disk_bytes=rules.disk_bytes(node),
-                promised_bytes=sum(layout_of(volume).reserved_bytes for volume in on_node),
+                promised_bytes=volume_space.reserved_bytes(on_node, node),
                 problem=reported if isinstance(reported, str) else "",
                 strays={}
                 if isinstance(reported, str)

@@ -71,6 +71,12 @@ def current_volume(view: View, volume: PersistentVolume) -> PersistentVolume:
     return current
 
 
+def unlocked_volume(view: View, volume: PersistentVolume, mark: str) -> PersistentVolume:
+    """Return the latest version of the volume without its lock. Raises Conflict if the lock is lost."""
+    check_held(view, (volume,), mark)
+    return without_lock(current_volume(view, volume))
+
+
 def without_lock(volume: PersistentVolume) -> PersistentVolume:
     annotations = {key: value for key, value in volume.metadata.annotations.items() if key != BUSY}
     return with_metadata(volume, annotations=annotations)

@@ -113,6 +113,7 @@ class VolumeDataManager:
 
         async def fill(free_volume: FreeVolume) -> int:
             await free_volume()  # before reading, or the copy would miss the last writes
+            placement.check_has_newest_data(self._store.view(), bound)
             async with self.read(bound) as read_chunk:
                 return await self._write(bound.volume, to, read_chunk, progress, free_volume)
 
@@ -235,8 +236,11 @@ class VolumeDataManager:
                 raise
 
     async def _discard_copy(self, volume: PersistentVolume, to: Destination) -> None:
-        """Move a failed operation's copy on another node to the trash. An unreachable node keeps it."""
-        if placement.is_on(self._store.view(), volume, to.node):
+        """Move a failed operation's copy on another node to the trash. An unreachable node keeps it.
+
+        A node with a replicated volume's second copy is left alone: that copy is either intact or will be rebuilt.
+        """
+        if placement.has_copy_on(self._store.view(), volume, to.node):
             return
         with trio.move_on_after(_CLEANUP_SECONDS, shield=True):
             try:

@@ -1,6 +1,7 @@
 """The leader's task that restores the volumes which `master init --restore --with-volumes` has marked.
 
-A marked volume keeps its pods waiting. If its node still has the data, that data is newer than any backup and is kept.
+A marked volume keeps its pods waiting. If its node, or the node of its second copy, still has the data, that data is
+newer than any backup and is kept.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from orchestr8.backup.restic.address import volume_repository
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.scheduler.volume_matching import node_holding
+from orchestr8.master.scheduler.volume_space import is_stored_on
 from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.events import record_events
@@ -28,7 +29,7 @@ from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.master.volumes.progress import Progress
 from orchestr8.master.volumes.restore import LATEST, choose_backup
-from orchestr8.master.volumes.streams import receive_response
+from orchestr8.master.volumes.streams import has_volume_data
 from orchestr8.store.command import Key
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
@@ -40,7 +41,7 @@ _TOPIC = Key("PersistentVolume", "", "")
 
 async def run_pending_restores(deps: ApiDeps) -> None:
     """Restore marked volumes, one at a time, until cancelled."""
-    retry_at: dict[tuple[str, bool], float] = {}
+    retry_at: dict[tuple[str, ...], float] = {}
     ready_since: float | None = None
     while True:
         view = deps.store.view()
@@ -55,29 +56,40 @@ async def run_pending_restores(deps: ApiDeps) -> None:
             ready_since = trio.current_time()
         has_waited = ready_since is not None and trio.current_time() - ready_since >= OWN_NODE_SECONDS
         for volume in pending:
-            own = node_holding(volume, deps.store.view().list(Node))
-            if ready_since is None or (_may_return(own) and not has_waited):
+            holders = _holders(deps.store.view(), volume)
+            if ready_since is None or (any(map(_may_return, holders)) and not has_waited):
                 continue
-            own = own if own is not None and own.is_ready else None
+            ready = _ready_holders(deps.store.view(), volume)
             # A restored state shows a lost node as ready at first, and that failure must not delay the restore.
-            attempt = volume.metadata.name, own is not None
+            attempt = (volume.metadata.name, *ready)
             if trio.current_time() < retry_at.get(attempt, 0):
                 continue
             try:
-                await _record(deps, volume, "Normal", "VolumeRestored", await _restore(deps, volume, own))
+                await _record(deps, volume, "Normal", "VolumeRestored", await _restore(deps, volume, ready))
             except Orchestr8Error as error:
                 retry_at[attempt] = trio.current_time() + _RETRY_SECONDS
                 await _record(deps, volume, "Warning", "VolumeRestoreFailed", error.message)
         await trio.sleep(_POLL_SECONDS)
 
 
-def _may_return(node: Node | None) -> bool:
+def _holders(view: View, volume: PersistentVolume) -> list[Node]:
+    return [node for node in view.list(Node) if is_stored_on(volume, node)]
+
+
+def _ready_holders(view: View, volume: PersistentVolume) -> list[str]:
+    return [node.metadata.name for node in _holders(view, volume) if node.is_ready]
+
+
+def _may_return(node: Node) -> bool:
     """Return whether a node is down, but has been neither removed nor fenced."""
-    return node is not None and not node.is_ready and all(each.key != OUT_OF_SERVICE_TAINT for each in node.spec.taints)
+    return not node.is_ready and all(each.key != OUT_OF_SERVICE_TAINT for each in node.spec.taints)
 
 
-async def _restore(deps: ApiDeps, volume: PersistentVolume, own: Node | None) -> str:
-    """Restore one volume, or just remove its mark if there is nothing to restore. Return what was done."""
+async def _restore(deps: ApiDeps, volume: PersistentVolume, holders: list[str]) -> str:
+    """Restore one volume, or just remove its mark if there is nothing to restore. Return what was done.
+
+    ``holders`` names the ready nodes that should have a copy of the volume.
+    """
 
     def unmark(view: View) -> TransactionStep:
         current = lock_steps.current_volume(view, volume)
@@ -85,7 +97,7 @@ async def _restore(deps: ApiDeps, volume: PersistentVolume, own: Node | None) ->
         return lock_steps.put_step([with_metadata(current, annotations=kept)])
 
     locks, claim = VolumeLocks(deps.store, deps.clock, deps.names), volume.spec.claim_ref
-    if claim is None or (own is not None and await _has_data(deps, own, volume)):
+    if claim is None or any([await has_volume_data(deps.sessions, node, volume.metadata.name) for node in holders]):
         await locks.propose(unmark)
         return "nothing was restored, because the node still has the data or the volume has no claim"
     view, namespace, name = deps.store.view(), claim.namespace or "", claim.name or ""
@@ -98,16 +110,14 @@ async def _restore(deps: ApiDeps, volume: PersistentVolume, own: Node | None) ->
     backup = choose_backup(backups, LATEST, volume)
     current = lock_steps.current_volume(deps.store.view(), volume)
     is_own = placement.is_on(view, volume, to.node)
-    if storage.RESTORE_PENDING not in current.metadata.annotations or is_own != (own is not None):
+    if (
+        storage.RESTORE_PENDING not in current.metadata.annotations
+        or _ready_holders(deps.store.view(), current) != holders
+    ):
         raise Conflict("the volume or its node changed while the restore was being prepared")
     manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
     await manager.restore_backup(volume, to, (repository, backup), Progress(), data_is_missing=is_own)
     return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}"
-
-
-async def _has_data(deps: ApiDeps, node: Node, volume: PersistentVolume) -> bool:
-    async with deps.sessions.open_stream(node.metadata.name, "volume.usage", {}) as stream:
-        return volume.metadata.name in await receive_response(stream, node.metadata.name)
 
 
 async def _record(deps: ApiDeps, volume: PersistentVolume, kind: str, reason: str, message: str) -> None:

@@ -8,21 +8,23 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
-from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, RESTIC_FEATURE, VolumeLayout, layout_of
 from orchestr8.api.storage.nas import NFS_FEATURE, volume_export
-from orchestr8.api.storage.volume import (
-    LocalVolumeSource,
-    PersistentVolume,
-    PersistentVolumeSpec,
-    StorageClass,
-    VolumeNodeAffinity,
+from orchestr8.api.storage.replication import (
+    REPLICATION_FEATURE,
+    Replication,
+    is_replicated_class,
+    read_replication,
+    with_new_replication,
+    without_replication,
 )
-from orchestr8.api.well_known import HOSTNAME_LABEL
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, PersistentVolumeSpec, StorageClass
+from orchestr8.errors import BadRequest, Conflict, NotFound
+from orchestr8.master.controllers.storage.new_volumes import placed_on
 from orchestr8.master.scheduler import volume_matching as rules
+from orchestr8.master.scheduler import volume_space
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volume_health.availability import restore_node
 from orchestr8.master.volumes import lock_steps
@@ -48,6 +50,8 @@ def destination(
     check_not_csi(volume)
     layout, storage_class = _layout_in_class(view, volume, class_name)
     features = layout.features | ({RESTIC_FEATURE} if needs_restic else set())
+    if will_be_replicated(volume, storage_class):
+        features |= {REPLICATION_FEATURE}
     own = node_serving(view, volume)
     node = view.get(Node, "", node_name) if node_name else own if own is not None and own.is_ready else None
     if node is None and node_name:
@@ -57,6 +61,26 @@ def destination(
     if problem := _node_problem(view, volume, node, layout, features):
         raise BadRequest(problem)
     return Destination(node, layout, storage_class)
+
+
+def will_be_replicated(volume: PersistentVolume, new_class: StorageClass | None) -> bool:
+    """Return whether the volume's new data gets a second copy. Only a change of class starts or ends replication."""
+    if new_class is not None:
+        return is_replicated_class(new_class)
+    record = read_replication(volume)
+    return record is not None and record.stage != "Removing"
+
+
+def is_being_verified(view: View, record: Replication) -> bool:
+    """Return whether the record came from a backup of the cluster, so that its primary may have outdated data."""
+    return bool(record.verification) or record.predates_restore(view.revision)
+
+
+def describe_missing_drbd(node: str) -> str:
+    return (
+        f"node {node} cannot replicate volumes, which needs the kernel's DRBD 8.4 (not DRBD 9): on its host, run "
+        "`apt install drbd-utils`, `modprobe drbd` and `systemctl restart orchestr8-worker`"
+    )
 
 
 def check_not_csi(volume: PersistentVolume) -> None:
@@ -76,11 +100,31 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
             f'node {source}, which has the data of "{claim.name}", is not ready: wait for it, or use a backup with '
             f"`orchestr8 volume restore {claim.name} -n {claim.namespace} --from latest`"
         )
+    check_has_newest_data(view, bound)
     to = destination(view, bound.volume, node_name, class_name)
+    record = read_replication(bound.volume)
     if to.node.metadata.name == source and to.storage_class is None:
         in_class = f" in class {class_name}" if class_name else ""
-        raise BadRequest(f'the data of "{claim.name}" is already on node {source}{in_class}')
+        hint = ": to remove its second copy, use `orchestr8 volume unprotect`" if record and class_name else ""
+        raise BadRequest(f'the data of "{claim.name}" is already on node {source}{in_class}{hint}')
+    if record is not None and to.node.metadata.name in record.current and to.storage_class is None:
+        raise BadRequest(
+            f'node {to.node.metadata.name} already has a complete copy of "{claim.name}", so its pods may run there: '
+            f"to move them, run `orchestr8 drain {source}`"
+        )
     return to
+
+
+def check_has_newest_data(view: View, bound: BoundClaim) -> None:
+    """Raise Conflict if another node may have newer data than the one in ``bound``, as it does after a failover."""
+    volume, name = lock_steps.current_volume(view, bound.volume), bound.claim.metadata.name
+    if not is_on(view, volume, bound.node):
+        raise Conflict(f'"{name}" has just left node {bound.node.metadata.name}, so it was not moved: try again')
+    if (record := read_replication(volume)) is not None and is_being_verified(view, record):
+        raise Conflict(
+            f'"{name}" cannot be moved until the masters have verified which copy is the newest after the restore of '
+            "the cluster: see `orchestr8 volume list`"
+        )
 
 
 def _best_node(view: View, volume: PersistentVolume, features: frozenset[str]) -> Node:
@@ -107,6 +151,8 @@ def _node_problem(
         return f"node {name} cannot read backups: upgrade it, or install restic 0.18 or newer on it"
     if NFS_FEATURE in missing:
         return f"node {name} cannot manage NFS volumes: upgrade it"
+    if missing == {REPLICATION_FEATURE}:
+        return describe_missing_drbd(name)
     if missing:
         return f"node {name} cannot create {layout.fs_type} volumes: see `orchestr8 doctor`"
     is_unchanged = is_on(view, volume, node) and layout == layout_of(volume)
@@ -116,7 +162,7 @@ def _node_problem(
 
 
 def future_volume(claim: PersistentVolumeClaim, storage_class: StorageClass) -> PersistentVolume:
-    """Return a stand-in for the volume that an unbound claim will get, with the same layout."""
+    """Return a stand-in for the volume that an unbound claim will get, with the same layout and replication."""
     requests = claim.spec.resources.requests if claim.spec.resources is not None else {}
     spec = PersistentVolumeSpec(
         capacity={"storage": requests.get("storage", "0")},
@@ -124,7 +170,8 @@ def future_volume(claim: PersistentVolumeClaim, storage_class: StorageClass) -> 
         local=LocalVolumeSource(fs_type=storage_class.parameters.get("fsType")),
     )
     metadata = ObjectMeta(annotations={storage.PROVISIONED_BY: storage_class.provisioner})
-    return PersistentVolume(metadata=metadata, spec=spec)
+    volume = PersistentVolume(metadata=metadata, spec=spec)
+    return with_new_replication(volume, "", 0) if is_replicated_class(storage_class) else volume
 
 
 def is_on(view: View, volume: PersistentVolume, node: Node) -> bool:
@@ -135,46 +182,54 @@ def is_on(view: View, volume: PersistentVolume, node: Node) -> bool:
     return current is not None and storage.node_of(current) == rules.hostname_of(node)
 
 
+def has_copy_on(view: View, volume: PersistentVolume, node: Node) -> bool:
+    """Return whether the volume's data, or its second copy, belongs on this node."""
+    current = view.get(PersistentVolume, "", volume.metadata.name)
+    return is_on(view, volume, node) or (current is not None and volume_space.is_stored_on(current, node))
+
+
 def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination) -> TransactionStep:
     """Return the step that records the volume's new data and releases its lock. Raises Conflict if the lock is lost."""
-    lock_steps.check_held(view, (volume,), mark)
-    unlocked = lock_steps.without_lock(lock_steps.current_volume(view, volume))
+    unlocked, node = lock_steps.unlocked_volume(view, volume, mark), to.node.metadata.name
     if to.layout.export is not None:
         return lock_steps.put_step([unlocked])
-    changed = _placed(view, unlocked, to)
-    objects: list[Object] = [changed]
-    reference = changed.spec.claim_ref
+    changed = placed(view, unlocked, to)
+    if will_be_replicated(unlocked, to.storage_class):
+        changed = with_new_replication(changed, node, view.revision)
+    else:
+        changed = without_replication(changed, node)
+    class_name = to.storage_class.metadata.name if to.storage_class is not None else ""
+    return lock_steps.put_step(with_its_claim(view, changed, node, class_name))
+
+
+def with_its_claim(view: View, volume: PersistentVolume, node: str, class_name: str = "") -> list[Object]:
+    """Return the volume and its claim, with the node recorded on the claim. Both get ``class_name`` if it is set."""
+    objects: list[Object] = [_in_class(volume, class_name)]
+    reference = volume.spec.claim_ref
     claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "") if reference else None
     if claim is not None:
-        annotations = {**claim.metadata.annotations, storage.SELECTED_NODE: to.node.metadata.name}
-        objects.append(_in_class(with_metadata(claim, annotations=annotations), to.storage_class))
-    return lock_steps.put_step(objects)
+        annotations = {**claim.metadata.annotations, storage.SELECTED_NODE: node}
+        objects.append(_in_class(with_metadata(claim, annotations=annotations), class_name))
+    return objects
 
 
-def _placed(view: View, volume: PersistentVolume, to: Destination) -> PersistentVolume:
+def placed(view: View, volume: PersistentVolume, to: Destination) -> PersistentVolume:
+    """Return the volume with the destination's node and layout."""
     source = rules.node_holding(volume, view.list(Node))
     # A node that was removed from the cluster may join again under the same name, with its old copy.
     stale = storage.stale_nodes(volume) | {source.metadata.name if source is not None else storage.node_of(volume)}
-    on_node = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(to.node),))
-    path = f"{to.node.metadata.annotations[storage.VOLUMES_PATH]}/{volume.metadata.name}/data"
-    spec = msgspec.structs.replace(
-        volume.spec,
-        local=LocalVolumeSource(path=path, fs_type=to.layout.fs_type or None),
-        node_affinity=VolumeNodeAffinity(
-            required=NodeSelector(node_selector_terms=(NodeSelectorTerm(match_expressions=(on_node,)),))
-        ),
-    )
+    spec = msgspec.structs.replace(volume.spec, local=LocalVolumeSource(fs_type=to.layout.fs_type or None))
     annotations = {key: value for key, value in volume.metadata.annotations.items() if key != storage.RESTORE_PENDING}
     annotations[storage.DIRECTORY_CREATED] = "yes"
     annotations[storage.PROVISIONED_BY] = storage.DISK_PROVISIONER if to.layout.fs_type else storage.PROVISIONER
-    placed = with_metadata(msgspec.structs.replace(volume, spec=spec), annotations=annotations)
-    return _in_class(storage.with_stale_nodes(placed, stale - {to.node.metadata.name, ""}), to.storage_class)
+    changed = with_metadata(msgspec.structs.replace(volume, spec=spec), annotations=annotations)
+    return storage.with_stale_nodes(placed_on(changed, to.node), stale - {to.node.metadata.name, ""})
 
 
-def _in_class(obj: _Stored, storage_class: StorageClass | None) -> _Stored:
-    if storage_class is None:
+def _in_class(obj: _Stored, class_name: str) -> _Stored:
+    if not class_name:
         return obj
-    spec = msgspec.structs.replace(obj.spec, storage_class_name=storage_class.metadata.name)
+    spec = msgspec.structs.replace(obj.spec, storage_class_name=class_name)
     annotations = {key: value for key, value in obj.metadata.annotations.items() if key != storage.OLD_CLASS}
     return with_metadata(msgspec.structs.replace(obj, spec=spec), annotations=annotations)
 
@@ -187,7 +242,7 @@ def _layout_in_class(view: View, volume: PersistentVolume, class_name: str) -> t
     if storage_class is None:
         raise NotFound(f'storageclass "{class_name}" not found: see `orchestr8 get storageclasses`')
     if storage_class.provisioner not in (storage.PROVISIONER, storage.DISK_PROVISIONER):
-        raise BadRequest(f'storageclass "{class_name}" is not on a node\'s disk: use `local` or `disk`')
+        raise BadRequest(f'storageclass "{class_name}" is not on a node\'s disk: use `local`, `disk` or `replicated`')
     is_disk = storage_class.provisioner == storage.DISK_PROVISIONER
     fs_type = storage_class.parameters.get("fsType", BTRFS) if is_disk else ""
     return VolumeLayout(fs_type=fs_type, size_bytes=layout.size_bytes), storage_class
@@ -195,11 +250,5 @@ def _layout_in_class(view: View, volume: PersistentVolume, class_name: str) -> t
 
 def _free_bytes(view: View, volume: PersistentVolume, node: Node) -> int:
     """Return the node's unreserved space, not counting the volume itself."""
-    hostname = rules.hostname_of(node)
-    return rules.disk_bytes(node) - sum(
-        layout_of(each).reserved_bytes
-        for each in view.list(PersistentVolume)
-        if storage.is_locally_provisioned(each)
-        and storage.node_of(each) == hostname
-        and each.metadata.name != volume.metadata.name
-    )
+    others = (each for each in view.list(PersistentVolume) if each.metadata.name != volume.metadata.name)
+    return volume_space.free_bytes(others, node)

@@ -60,6 +60,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     at: dt.datetime | None = None
     is_of_earlier_volume: bool = False
     keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
+    is_replicated: bool = False
 
 
 def choose_backup(backups: Sequence[BackupRecord], source: str, volume: PersistentVolume) -> BackupRecord:
@@ -230,4 +231,5 @@ class ClaimRestore:
             keeps_files_in="the trash" if to.layout.export is not None else "",
             pods=[pod.metadata.name for pod in lock_steps.pods_using(view, (volume,))],
             keeps_data=not is_on_old_worker,
+            is_replicated=placement.will_be_replicated(volume, None),
         )

@@ -7,6 +7,9 @@
                                             (query: node=NAME, stopPods=true)
     POST volumes/NS/CLAIM/restore           restore from the target or the trash (restore.py), with progress.py's lines
     POST volumes/NS/CLAIM/move              {node, storageClass, stopPods}; the response is like that of a restore
+    POST volumes/NS/CLAIM/protect           {dryRun, wait}: add a second copy (replication/operations.py)
+    POST volumes/NS/CLAIM/unprotect         {dryRun}: remove the second copy
+    POST volumes/NS/CLAIM/recover           {node, acceptLoss}: continue from an outdated copy
     POST volumes/check-export               {server, path, options}: test an NFS export from the nodes (nas.py)
 
 Everything except the list is limited to administrators, because a client that can read or replace the data of every
@@ -44,6 +47,12 @@ from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.master.volumes.nas import check_export
 from orchestr8.master.volumes.progress import Progress, progress_response
+from orchestr8.master.volumes.replication.operations import (
+    ClaimReplication,
+    ProtectParams,
+    RecoverParams,
+    UnprotectParams,
+)
 from orchestr8.master.volumes.restore import ClaimRestore, RestoreParams
 
 SUBPROTOCOL = "v5.channel.k8s.io"
@@ -80,8 +89,18 @@ class VolumeHandler:
                 await self._store.read_barrier()
                 if verb in ("backups", "repository"):
                     return answer_backups(self._deps, request.method, namespace, claim, verb)
-                restore = ClaimRestore(self._deps, namespace, claim)
+                deps = self._deps
+                restore = ClaimRestore(deps, namespace, claim)
+                replication = ClaimReplication(deps.store, deps.sessions, deps.clock, deps.names, namespace, claim)
                 match request.method, verb:
+                    case "POST", "protect":
+                        return progress_response(functools.partial(replication.protect, request.json(ProtectParams)))
+                    case "POST", "unprotect":
+                        return progress_response(
+                            functools.partial(replication.unprotect, request.json(UnprotectParams))
+                        )
+                    case "POST", "recover":
+                        return progress_response(functools.partial(replication.recover, request.json(RecoverParams)))
                     case "GET", "restore":
                         return self._restore_archive(request, restore)
                     case "POST", "restore":
@@ -144,6 +163,7 @@ class VolumeHandler:
         async def move(progress: Progress) -> dict[str, Any]:
             to = placement.move_destination(self._store.view(), bound, params.node, params.storage_class)
             length_bytes = await self._manager.move(bound, to, progress, stop_pods=params.stop_pods)
-            return {"bytes": length_bytes, "node": to.node.metadata.name}
+            is_replicated = placement.will_be_replicated(bound.volume, to.storage_class)
+            return {"bytes": length_bytes, "node": to.node.metadata.name, "isReplicated": is_replicated}
 
         return progress_response(move)

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 import trio
 
+from orchestr8.api.storage.transfer_messages import UsageRequest
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.deps import Sessions, WorkerStream
 
@@ -25,6 +26,11 @@ async def call_node(
     """Open a stream and return its first message that is not progress. Raises the node's error, or Unavailable."""
     async with sessions.open_stream(node, method, msgspec.to_builtins(request)) as stream:
         return await receive_response(stream, node, report)
+
+
+async def has_volume_data(sessions: Sessions, node: str, volume_name: str) -> bool:
+    """Ask a node whether its disk has the volume. Raises the node's error, or Unavailable."""
+    return volume_name in await call_node(sessions, node, "volume.usage", UsageRequest())
 
 
 async def receive_response(

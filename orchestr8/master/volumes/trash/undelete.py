@@ -19,6 +19,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.replication import is_replicated_class, with_new_replication, without_replication
 from orchestr8.api.storage.transfer_messages import UndeleteRequest
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashSurvey
@@ -74,7 +75,10 @@ def recreated_volume(view: View, claim: PersistentVolumeClaim, item: TrashItem, 
         fs_type=origin.layout.fs_type or None,
     )
     volume = msgspec.structs.replace(volume, spec=msgspec.structs.replace(volume.spec, local=local))
-    return with_metadata(volume, name=origin.volume, annotations=annotations)
+    volume = with_metadata(volume, name=origin.volume, annotations=annotations)
+    if origin.layout.fs_type and is_replicated_class(storage_class):
+        return with_new_replication(volume, node.metadata.name, view.revision)
+    return without_replication(volume, node.metadata.name)
 
 
 class Undeleter:

@@ -1,0 +1,156 @@
+"""The `volume protect`, `volume unprotect` and `volume recover` commands."""
+
+from __future__ import annotations
+
+import datetime as dt
+from typing import Any
+
+import click
+
+from orchestr8.cli.cluster import Cluster, with_cluster
+from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import confirm, echo
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.volumes.common import CLAIM_ARGUMENT, claim_path, run_with_progress
+from orchestr8.errors import NotFound
+
+_YES = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 volume protect data-db-0               # Add a second copy, and wait until it is complete
+  orchestr8 volume protect photos --yes --no-wait  # Let the copy be built in the background
+"""
+)
+@CLAIM_ARGUMENT
+@click.option("--no-wait", is_flag=True, help="Do not wait until the second copy is complete.")
+@_YES
+@with_cluster
+def protect(cluster: Cluster, claim: str, no_wait: bool, yes: bool) -> None:
+    """Replicate a claim's data to a second node.
+
+    The claim's pods restart once, and run while the second copy is built. Once the volume is Protected, it survives the
+    loss of either node. Both nodes need DRBD 8.4, and failover needs three masters.
+    """
+    plan = _request(cluster, claim, "protect", {"dryRun": True})
+    if plan["state"] == "Protected":
+        echo(f"{claim} is already protected, with copies on {plan['node']} and {plan['secondary']}")
+        return
+    if not plan["state"]:
+        sentences = [f"This keeps a second copy of {claim} on {plan['secondary']}.", *_describe_restarts(plan)]
+        if plan["converts"]:
+            sentences.append(
+                "The volume is first converted to the class replicated, which enforces its size, and no pod can use it "
+                "while its data is copied."
+            )
+        _confirm(sentences, yes)
+        _request(cluster, claim, "protect", {"wait": False})
+    if no_wait:
+        echo(f"{claim} is replicated, but not protected until its second copy is complete: see `orchestr8 volume list`")
+        return
+    echo("waiting for the second copy; it is still built if you press Ctrl-C", err=True)
+    done = _request(cluster, claim, "protect", {})
+    echo(f"protected {claim}, with copies on {done['node']} and {done['secondary']}")
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 volume unprotect data-db-0
+"""
+)
+@CLAIM_ARGUMENT
+@_YES
+@with_cluster
+def unprotect(cluster: Cluster, claim: str, yes: bool) -> None:
+    """Stop replicating a claim's data.
+
+    The claim's pods restart once. The data stays on the node that mounts it, and the second copy goes to the trash.
+    """
+    plan = _request(cluster, claim, "unprotect", {"dryRun": True})
+    if not plan["wasReplicated"]:
+        echo(f"{claim} is not replicated; its only copy is on {plan['node']}")
+        return
+    sentences = [f"This leaves {plan['node']} with the only copy of {claim}."]
+    if plan["secondary"]:
+        sentences.append(f"The copy on {plan['secondary']} goes to the trash.")
+    if plan["storageClass"]:
+        sentences.append(f"The claim's class changes to {plan['storageClass']}.")
+    _confirm([*sentences, *_describe_restarts(plan)], yes)
+    done = _request(cluster, claim, "unprotect", {})
+    echo(f"unprotected {claim}; its only copy is on {done['node']}")
+
+
+@click.command(
+    epilog="""\b
+Examples:
+  orchestr8 volume recover data-db-0                # Explain the options, and change nothing
+  orchestr8 volume recover data-db-0 --accept-loss  # Continue from the surviving copy
+"""
+)
+@CLAIM_ARGUMENT
+@click.option("--accept-loss", is_flag=True, help="Give up the writes that the surviving copy lacks.")
+@click.option("--from", "node", default="", metavar="NODE", help="Node whose copy to keep; default: the surviving one.")
+@_YES
+@with_cluster
+def recover(cluster: Cluster, claim: str, accept_loss: bool, node: str, yes: bool) -> None:
+    """Continue a replicated volume from an outdated copy.
+
+    Use this for a volume in the state Waiting, when the node with the newest data will not return. If it does return,
+    it moves its copy to the trash.
+    """
+    plan = _request(cluster, claim, "recover", {"node": node})
+    loss, others = describe_loss(plan), " and ".join(plan["otherNodes"])
+    if not accept_loss:
+        target = f"{claim} -n {cluster.namespace}"
+        echo(f"{loss} You can:")
+        if others:
+            echo(f"- Bring {others} back. The volume then continues by itself, and nothing is lost.")
+        echo(f"- Use this copy: `orchestr8 volume recover {target} --accept-loss --from {plan['node']}`")
+        echo(f"- Restore a backup: `orchestr8 volume restore {target} --from latest`")
+        raise Failure(f"{claim} was not recovered", "to give up the missing writes, add --accept-loss")
+    sentences = [loss]
+    if others:
+        sentences.append(
+            f"Make sure that no pod still uses the volume on {others}: a lost host must really be off, or it may keep "
+            "acknowledging writes that are then lost. Its copy goes to the trash when it returns."
+        )
+    _confirm([*sentences, *_describe_restarts(plan)], yes)
+    _request(cluster, claim, "recover", {"node": plan["node"], "acceptLoss": True})
+    echo(f"recovered {claim} from the copy on {plan['node']}; `orchestr8 volume list` shows when it is protected again")
+
+
+def describe_loss(plan: dict[str, Any]) -> str:
+    """Return a sentence about the writes that the copy in a recovery plan lacks."""
+    subject = f"The copy on {plan['node']}"
+    if plan["staleSince"]:
+        since = dt.datetime.fromisoformat(plan["staleSince"]).astimezone(dt.UTC)
+        return f"{subject} lacks the writes since {since:%F %T} UTC ({output.age_of(plan['staleSince'])} ago)."
+    if plan["isVerification"]:
+        return f"{subject} may not be the newest, because the cluster was restored and not every copy has reported."
+    return f"{subject} may lack recent writes."
+
+
+def _request(cluster: Cluster, claim: str, verb: str, body: dict[str, Any]) -> Any:
+    try:
+        return run_with_progress(cluster, claim_path(cluster, claim, verb), body, "copied")
+    except NotFound as error:
+        if "persistentvolumeclaim" in error.message:
+            raise
+        raise Failure(
+            "this master is too old to replicate volumes", "upgrade the cluster: orchestr8 upgrade"
+        ) from error
+
+
+def _describe_restarts(plan: dict[str, Any]) -> list[str]:
+    return [f"These pods are restarted: {', '.join(plan['pods'])}."] if plan["pods"] else []
+
+
+def _confirm(sentences: list[str], yes: bool) -> None:
+    """Ask whether to continue. With ``yes``, only show the consequences."""
+    if yes:
+        echo(" ".join(sentences), err=True)
+    else:
+        confirm(" ".join([*sentences, "Continue?"]))

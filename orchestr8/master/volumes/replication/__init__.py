@@ -1,0 +1,1 @@
+"""The commands that start, end and recover the replication of a volume."""
