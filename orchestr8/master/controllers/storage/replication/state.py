@@ -13,7 +13,7 @@ def describe(record: Replication, reports: Reports, situation: Situation, no_can
     if record.verification:
         return ReplicationStatus(state="Waiting", message=_verification_message(record, reports))
     primary = reports.get(record.primary, _NO_REPORT)
-    obstacle = _obstacle(record.primary, primary, situation)
+    obstacle = _obstacle(record, primary, situation)
     if record.stage == "Removing":
         return ReplicationStatus(state="Removing", message=obstacle or f"node {record.primary} is ending replication")
     if record.stage != "Active":
@@ -39,17 +39,18 @@ def is_rebuilding(record: Replication, reports: Reports, situation: Situation) -
     return is_receiving and record.secondary in situation.ready and record.secondary not in record.current
 
 
-def _obstacle(node: str, report: CopyReport, situation: Situation) -> str:
+def _obstacle(record: Replication, report: CopyReport, situation: Situation) -> str:
     """Return why the primary cannot serve the volume, or ""."""
+    node = record.primary
     if node not in situation.ready:
         return f"node {node} is not ready"
     if report.has_failed:
         return f"the disk of node {node} has failed"
     if report.problem and not report.is_mounted:
         return f"node {node} {report.problem}"
-    if report.disk == "Missing" and not situation.is_locked:
+    if report.disk == "Missing" and not situation.is_locked and record.stage != "Removing":
         return f"node {node} no longer has its copy"
-    is_synchronizing = report.disk == "Inconsistent" and (report.is_connected or report.slot is None)
+    is_synchronizing = report.disk == "Inconsistent" and (report.is_connected or record.stage == "Creating")
     if report.disk not in (*INTACT, "Unknown", "Missing") and not is_synchronizing:
         return f"the copy on node {node} is {report.disk.lower()}"
     return ""

@@ -156,16 +156,20 @@ class CopyTask:
             case Step.MOUNT if record is not None:
                 await host.mount(name, may_format=record.stage == "Creating")
                 self._on_mounted(name)
-            case _:
-                await {
-                    Step.RETIRE: host.retire,
-                    Step.ATTACH: host.attach,
-                    Step.TAKE_DOWN: host.take_down,
-                    Step.DISCONNECT: host.disconnect,
-                    Step.SKIP_FIRST_SYNC: host.skip_first_sync,
-                    Step.RESUME: host.resume,
-                    Step.DEMOTE: host.demote,
-                }[step](name)
+            case Step.RETIRE:
+                await host.retire(name)
+            case Step.ATTACH:
+                await host.attach(name)
+            case Step.TAKE_DOWN:
+                await host.take_down(name)
+            case Step.DISCONNECT:
+                await host.disconnect(name)
+            case Step.SKIP_FIRST_SYNC:
+                await host.skip_first_sync(name)
+            case Step.RESUME:
+                await host.resume(name)
+            case Step.DEMOTE:
+                await host.demote(name)
 
     async def _pause_if_frozen(self, observed: ObservedCopy) -> None:
         now, is_frozen = trio.current_time(), observed.device is not None and observed.device.is_frozen

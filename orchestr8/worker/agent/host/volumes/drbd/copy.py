@@ -77,6 +77,7 @@ class DiskCopy:
     def attach(self) -> None:
         if self.device.status() is not None:
             self.device.down()  # left by an attempt that was interrupted
+        snapshots.forget_markers(self.disk)  # left if the host crashed as the primary
         try:
             with self.disk.backing.device() as backing, self.disk.metadata.device() as metadata:
                 self.device.attach(backing, metadata)

@@ -62,6 +62,8 @@ class DrbdHost:
 
     async def retire(self, name: str) -> None:
         await self._in_thread(lambda: retire(self._directories.generation(name)))
+        # Mounting brings the snapshots' markers out, which keep a deleted volume in the trash.
+        await self._in_thread(lambda: self._directories.files(name))
 
     async def save(self, name: str, copy: LocalCopy) -> None:
         await self._change(name, lambda each: each.save(copy))

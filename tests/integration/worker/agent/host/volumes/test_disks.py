@@ -18,7 +18,8 @@ from orchestr8.config import WorkerSection, WorkerSettings
 from orchestr8.worker import removal
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
+from orchestr8.worker.agent.host.volumes.disks import snapshots
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, unmount_below
 from orchestr8.worker.agent.host.volumes.disks.snapshots import AUTOMATIC_SNAPSHOTS_MAX
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 
@@ -223,3 +224,21 @@ async def test_empty_volume_is_filled_from_an_image(volumes: LinuxVolumes, tmp_p
     assert await volumes.may_fill(path)
     await volumes.fill(path, str(tmp_path / "image"), "/data")
     assert await row(volumes) == "from the image"
+
+
+async def test_snapshots_travel_inside_a_file_system_that_has_been_replicated(volumes: LinuxVolumes) -> None:
+    generation = (await create(volumes)).parents[2]
+    for name in ("before", "deleted"):
+        await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id=name))
+    snapshots.share_markers(VolumeDisk(generation))
+    (stale := generation / "stale").write_bytes((generation / "snapshots/deleted").read_bytes())
+    await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id="after"))
+    await volumes.disks.delete_snapshot(SnapshotReference(volume="pv", id="deleted"))
+    unmount_below(generation)
+    # Another node's markers: it has missed the new snapshots, and the deletion.
+    snapshots.forget_markers(VolumeDisk(generation))
+    stale.rename(generation / "snapshots/deleted")
+
+    assert await row(volumes) == "first"
+    assert await snapshot_ids(volumes) == ["before", "after"]
+    await volumes.disks.roll_back(SnapshotReference(volume="pv", id="before"))
