@@ -98,10 +98,15 @@ def _drop_damaged_copy(record: Replication, reports: Reports, situation: Situati
     if len(record.current) < 2:
         return None
     if _is_damaged(record, record.secondary, reports, situation):
-        return replace(record, current=(record.primary,))
+        return _without_secondary(record)
     if _is_damaged(record, record.primary, reports, situation):
-        return replace(_taken_over(record), current=(record.secondary,))
+        return _without_secondary(_taken_over(record))
     return None
+
+
+def _without_secondary(record: Replication) -> Replication:
+    """Change the link too. A primary that has not heard of this yet could be overwritten by the dropped copy."""
+    return replace(record, current=(record.primary,), link=record.epoch + 1) if len(record.current) > 1 else record
 
 
 def _is_damaged(record: Replication, node: str, reports: Reports, situation: Situation) -> bool:
@@ -145,7 +150,7 @@ def _grant_writing_alone(record: Replication, reports: Reports, situation: Situa
     """
     asking = {node for node, report in reports.items() if report.asks_to_write_alone}
     is_asked = record.primary in asking or not asking.issubset(record.current)
-    return replace(record, current=(record.primary,)) if is_asked else None
+    return _without_secondary(record) if is_asked else None
 
 
 def _add_synchronized_copy(record: Replication, reports: Reports, situation: Situation) -> Replication | None:

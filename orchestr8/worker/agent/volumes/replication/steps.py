@@ -6,6 +6,8 @@ The node's side of the rules in master/controllers/storage/replication/arbiter.p
 - It writes alone only on a grant: a record that names it the only current copy, and that is newer than the record
   which it had when it began to wait. An older record may be followed by a report of its own that is still under way.
 - If it is the only current copy, it connects only as the primary, so DRBD never overwrites it from the other copy.
+- A copy that was just attached, or that DRBD has marked as outdated, is reconnected only on a grant to the primary.
+  DRBD can acknowledge writes that the copy lacks during the handshake, or if the link breaks at the end of a resync.
 - If it is primary but no longer current, its pending writes must fail, so it takes the device down and never resumes.
 
 The caller must read the record before it observes the device.
@@ -22,6 +24,7 @@ from orchestr8.api.storage.replication import INTACT, CopyReport, DiskState, Rep
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link, LocalCopy, ObservedCopy
 
 _PERCENT_STEP = 5  # every report is a write to the store
+_NEEDS_GRANT = ("Consistent", "Outdated")  # disks that connect only after the masters have dropped them
 
 
 class Step(enum.Enum):
@@ -110,25 +113,28 @@ def _decide(desired: Desired, observed: ObservedCopy, waiting_since: int | None,
     is_deposed = device is not None and device.is_primary and node not in record.current
     if copy != observed.copy:
         unrecorded = CopyReport(epoch=record.epoch, disk="Unavailable", has_data=True, has_failed=copy.has_failed)
-        steps = (Step.SAVE, Step.TAKE_DOWN) if is_deposed else (Step.SAVE,)
+        steps: tuple[Step, ...] = (Step.SAVE, Step.TAKE_DOWN) if is_deposed else (Step.SAVE,)
         report = unrecorded if Step.SAVE in failing else None
         return Decision(steps=steps, copy=copy, waiting_since=waiting_since, report=report)
     report = _report(copy, observed, failing)
     if device is None:
         # A failed disk that is attached again looks intact, so it stays down until the masters know.
         return Decision(steps=() if copy.has_failed and node in record.current else (Step.ATTACH,), report=report)
-    if is_deposed or (device.disk == "Diskless" and not _writes_through_peer(device)):
+    if is_deposed or (device.disk == "Diskless" and not _writes_through_peer(record, device)):
         return Decision(steps=(Step.TAKE_DOWN,), report=report)
+    if device.peer_disk == "UpToDate":
+        waiting_since = None  # this report may make the peer current, which voids any grant
     if device.connection != "StandAlone" and _is_outdated_link(desired, observed):
         return Decision(steps=(Step.DISCONNECT,), waiting_since=waiting_since, report=report)
     role_step, waiting_since = _role_step(node, copy, observed, device, waiting_since)
-    may_connect = device.is_primary or record.current != (node,)
+    is_granted = waiting_since is not None and _is_granted(record, waiting_since)
+    may_connect = _may_connect(node, record, device, is_granted)
     steps = (
         *([role_step] if role_step is not None else []),
         *([Step.RESERVE] if observed.size_bytes < record.size_bytes else []),
         *([Step.CONNECT] if device.connection == "StandAlone" and desired.link is not None and may_connect else []),
     )
-    is_asking = waiting_since is not None and not _is_granted(node, record, waiting_since)
+    is_asking = waiting_since is not None and not is_granted
     return Decision(steps=steps, waiting_since=waiting_since, report=replace(report, asks_to_write_alone=is_asking))
 
 
@@ -155,8 +161,18 @@ def _has_failed(copy: LocalCopy, device: DeviceStatus | None) -> bool:
     return device.disk == "Diskless" or (copy.has_failed and not is_synchronized)
 
 
-def _writes_through_peer(device: DeviceStatus) -> bool:
-    return device.is_primary and device.connection == "Connected" and device.peer_disk == "UpToDate"
+def _writes_through_peer(record: Replication, device: DeviceStatus) -> bool:
+    """The peer must be current, because DRBD calls a stale peer UpToDate if a disk fails just before a resync."""
+    is_reachable = device.connection == "Connected" and device.peer_disk == "UpToDate"
+    return device.is_primary and is_reachable and record.current != (record.primary,)
+
+
+def _may_connect(node: str, record: Replication, device: DeviceStatus, is_granted: bool) -> bool:
+    if device.is_primary:
+        return is_granted or device.peer_disk == "Unknown"
+    if record.stage == "Creating" and device.disk == "Inconsistent":
+        return True
+    return record.current != (node,) and (is_granted or device.disk not in _NEEDS_GRANT)
 
 
 def _is_outdated_link(desired: Desired, observed: ObservedCopy) -> bool:
@@ -169,25 +185,27 @@ def _role_step(
 ) -> tuple[Step | None, int | None]:
     """Return the step towards the role in the record, and the epoch since which the node waits for a grant."""
     record, is_connected = copy.record, device.connection == "Connected"
+    since = record.epoch if waiting_since is None else waiting_since
     if record.primary != node:
+        if device.disk in _NEEDS_GRANT and node not in record.current:
+            return None, since
         # A frozen device keeps its pending writes, because the masters may yet return the volume to this node.
         return Step.DEMOTE if device.is_primary and not device.is_frozen else None, None
     if device.is_primary and not device.is_frozen:
-        return None if observed.is_mounted else Step.MOUNT, None
+        return None if observed.is_mounted else Step.MOUNT, None if device.peer_disk == "UpToDate" else since
     if is_connected and record.stage == "Creating" and device.disk == device.peer_disk == "Inconsistent":
         return Step.SKIP_FIRST_SYNC, None
     if copy.has_failed or device.disk not in INTACT or (is_connected and device.is_peer_primary):
         return None, None
     if is_connected and device.peer_disk == "UpToDate":
-        # The kernel is about to unfreeze a primary. Its report will make the peer current, which voids any grant.
-        return None if device.is_primary else Step.PROMOTE, None
-    if waiting_since is None or not _is_granted(node, record, waiting_since):
-        return None, record.epoch if waiting_since is None else waiting_since
-    return Step.RESUME if device.is_primary else Step.PROMOTE_ALONE, waiting_since
+        return None if device.is_primary else Step.PROMOTE, None  # the kernel is about to unfreeze a primary
+    if not _is_granted(record, since):
+        return None, since
+    return Step.RESUME if device.is_primary else Step.PROMOTE_ALONE, since
 
 
-def _is_granted(node: str, record: Replication, waiting_since: int) -> bool:
-    return record.epoch > waiting_since and record.current == (node,)
+def _is_granted(record: Replication, waiting_since: int) -> bool:
+    return record.epoch > waiting_since and record.current == (record.primary,)
 
 
 def _report(copy: LocalCopy, observed: ObservedCopy, failing: frozenset[Step]) -> CopyReport:
