@@ -40,7 +40,8 @@ def describe_deletion(volume: PersistentVolume, features: dict[str, Collection[s
     if not storage.is_locally_provisioned(volume):
         return "may be deleted permanently by its storage system"
     if (record := read_replication(volume)) is not None and record.secondary:
-        return f"{_describe_deletion_on(node, features)}, and its second copy on {record.secondary} is removed too"
+        second = f"its second copy goes to the trash of node {record.secondary}, or stays on its disk if it is down"
+        return f"{_describe_deletion_on(node, features)}; {second}"
     return _describe_deletion_on(node, features)
 
 

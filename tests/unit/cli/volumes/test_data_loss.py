@@ -4,10 +4,12 @@ from types import SimpleNamespace
 import pytest
 
 from orchestr8.cli.cluster import ResourceRef
-from orchestr8.cli.volumes.data_loss import announce_deletion, announce_scale_down
+from orchestr8.cli.volumes.data_loss import announce_deletion, announce_node_data, announce_scale_down
 from orchestr8.errors import Forbidden
+from tests.support.volumes.replicated_states import annotations as replication_annotations
 
 KINDS = {"persistentvolumeclaims": "PersistentVolumeClaim", "persistentvolumes": "PersistentVolume", "nodes": "Node"}
+READY = [{"type": "Ready", "status": "True"}]
 
 
 def volume(claim, node, policy="Delete", backup=None):
@@ -23,12 +25,18 @@ def volume(claim, node, policy="Delete", backup=None):
     return {"metadata": {"name": f"pv-{claim}", "annotations": annotations}, "spec": spec, "status": {"phase": "Bound"}}
 
 
+def replicated(state, nodes):
+    document = volume("a", nodes.split()[0])
+    document["metadata"]["annotations"] |= replication_annotations(state, nodes)
+    return document
+
+
 def cluster_with(*volumes, may_list_volumes=True, stateful_set=None):
     objects = {
         "PersistentVolume": volumes,
         "PersistentVolumeClaim": [{"metadata": {"name": each["spec"]["claimRef"]["name"]}} for each in volumes],
         "Node": [
-            {"metadata": {"name": "new"}, "status": {"declaredFeatures": ["VolumeTrash"]}},
+            {"metadata": {"name": "new"}, "status": {"declaredFeatures": ["VolumeTrash"], "conditions": READY}},
             {"metadata": {"name": "old"}},
         ],
     }
@@ -56,6 +64,28 @@ def test_deleting_a_namespace_names_the_fate_and_backup_of_each_volume(capsys):
     assert "shop/b is deleted PERMANENTLY" in erased and erased.endswith("NO backup")
     assert "shop/c is kept" in retained
     assert printed.out == ""
+
+
+def test_deleting_a_replicated_claim_also_names_its_second_copy(capsys):
+    announce_deletion(cluster_with(replicated("Protected", "new old")), [ref("PersistentVolumeClaim", "a", "shop")])
+    printed = capsys.readouterr().err
+    assert "goes to the trash of node new" in printed and "its second copy goes to the trash of node old" in printed
+
+
+@pytest.mark.parametrize(
+    ("state", "nodes", "host", "expected"),
+    [
+        ("Protected", "old new", "old", "one copy of shop/a is erased; new has a complete copy"),
+        ("Protected", "new old", "old", "one copy of shop/a is erased; new has a complete copy"),
+        ("Protected", "new old", "new", "one copy of shop/a is erased; the other copy is on old, which is NOT ready"),
+        ("Rebuilding", "old new", "old", "the only complete copy of shop/a is erased; the copy on new is outdated"),
+        ("Degraded", "old", "old", "the data of shop/a is erased; it has NO backup"),
+    ],
+)
+def test_removing_a_node_says_what_remains_of_a_replicated_volume(capsys, state, nodes, host, expected):
+    announce_node_data(cluster_with(replicated(state, nodes)), host, "is erased")
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith(f"note: {expected}")
 
 
 def test_a_user_who_may_not_list_volumes_is_told_that_backups_are_unknown(capsys):

@@ -8,6 +8,7 @@ from orchestr8.master.backups.recovery import request_volume_restores
 from orchestr8.master.backups.volume_changes import describe_volume_changes
 from tests.support.store.build import filled
 from tests.support.volumes.objects import volume
+from tests.support.volumes.replicated_states import in_state
 
 
 def provisioned(name: str, node: str) -> storage.PersistentVolume:
@@ -22,6 +23,21 @@ def test_only_volumes_that_differ_are_described():
     assert moved.startswith("volume moved (never backed up) is on w2, but the backup places it on w1")
     assert new.startswith("volume new (never backed up) is not in the backup")
     assert old.startswith("volume old was deleted after the backup")
+
+
+def test_a_replicated_volume_is_described_only_if_the_masters_may_not_find_its_copies():
+    def replicated(name: str, nodes: str) -> storage.PersistentVolume:
+        return in_state(provisioned(name, nodes.split()[0]), "Protected", nodes)
+
+    now = {"failed-over": "w2 w1", "protected": "w2 w1", "rebuilt": "w3 w2", "unknown": "w3 w2"}
+    current = filled(*(replicated(name, nodes) for name, nodes in now.items()))
+    restored = filled(
+        *(replicated(name, "w1 w2") for name in ("failed-over", "rebuilt")),
+        *(provisioned(name, "w1") for name in ("protected", "unknown")),
+    )
+    rebuilt, unknown = describe_volume_changes(current.view(), restored.view())
+    assert rebuilt.startswith("volume rebuilt") and rebuilt.endswith("recover --accept-loss --from w3`")
+    assert unknown.startswith("volume unknown") and "unreplicated on w1, which has no copy" in unknown
 
 
 def test_restores_are_requested_only_for_provisioned_volumes():

@@ -17,6 +17,7 @@ from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
 from orchestr8.master.volumes.pending_restores import OWN_NODE_SECONDS, run_pending_restores
 from tests.support.apiserver.local_api import Api
 from tests.support.problems.volumes import TARGET, claimed, node
+from tests.support.volumes.replicated_states import in_state
 
 PENDING = {storage.RESTORE_PENDING: "latest", storage.DIRECTORY_CREATED: "yes"}
 
@@ -76,6 +77,13 @@ class _Stream:
 async def test_data_that_the_node_still_has_is_not_replaced_by_an_older_backup(autojump_clock):
     world = World(has_data=True)
     await world.lead(5)
+    assert (world.restores, world.is_pending) == ([], False)
+
+
+async def test_data_on_the_second_copy_is_not_replaced_when_the_primary_is_lost(autojump_clock):
+    world = World(w1_ready="Unknown", has_data=True)
+    world.store.put(in_state(world.volume, "Protected"))
+    await world.lead(OWN_NODE_SECONDS + 5)
     assert (world.restores, world.is_pending) == ([], False)
 
 

@@ -23,6 +23,8 @@ async def test_viewers_list_volumes_and_only_administrators_touch_data(api: Api)
     for method, verb in (("GET", "backup"), ("GET", "restore"), ("POST", "move")):
         for who in (VIEWER, NODE):
             assert (await api.call(method, f"{CLAIM}/{verb}", {"node": "w2"}, who=who)).status == 403
+    for verb in ("protect", "unprotect", "recover"):
+        assert (await api.call("POST", f"{CLAIM}/{verb}", {}, who=VIEWER)).status == 403
     for method, verb in (("GET", "backups"), ("POST", "backups"), ("GET", "repository")):
         assert (await api.call(method, f"{CLAIM}/{verb}", who=VIEWER)).status == 403
     assert (await api.call("GET", PATH, who=NODE)).status == 403
