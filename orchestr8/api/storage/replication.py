@@ -104,7 +104,7 @@ class CopyReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     """What a node saw of its copy after it had durably recorded ``epoch``.
 
     - ``has_failed``: the disk returned an error, and the copy has not been resynchronized since.
-    - ``asks_to_write_alone``: the primary cannot write until the masters make it the only current copy.
+    - ``asks_to_write_alone``: the node waits for a new epoch in which the primary is the only current copy.
     - ``slot`` determines the copy's port. ``percent`` is the progress of a resynchronization.
     - ``recorded`` is the node's own record, which it sends in answer to a ``verification``.
     """
@@ -126,7 +126,7 @@ class CopyReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     recorded: Replication | None = None
 
 
-class ReportParams(msgspec.Struct, frozen=True):
+class CopyReportParams(msgspec.Struct, frozen=True):
     """Parameters of REPORT_METHOD: the name and UID of the volume, and the calling node's report."""
 
     name: str

@@ -225,7 +225,7 @@ def volume_report_step(view: View, node: str, report: VolumeDirectoryReport) -> 
     return TransactionStep((unchanged(volume),), (write,))
 
 
-def copy_report_step(view: View, node: str, params: replication.ReportParams) -> TransactionStep | None:
+def copy_report_step(view: View, node: str, params: replication.CopyReportParams) -> TransactionStep | None:
     """Return the write for a node's report on its copy of a replicated volume, or None if the report is obsolete.
 
     The volume's own node may also report a copy that the masters have no record of, so that they can recover it.

@@ -235,7 +235,7 @@ class NodeService:
         return {}
 
     async def _record_copy_report(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        name, request = node_name(peer), msgspec.convert(params, replication.ReportParams)
+        name, request = node_name(peer), msgspec.convert(params, replication.CopyReportParams)
         await self._write(lambda view: reports.copy_report_step(view, name, request))
         return {}
 

@@ -10,7 +10,7 @@ from orchestr8.api.meta import ObjectMeta, OwnerReference, with_metadata
 from orchestr8.api.storage import replication
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS_FEATURE, DISK_FEATURE
-from orchestr8.api.storage.replication import CopyReport, ReportParams
+from orchestr8.api.storage.replication import CopyReport, CopyReportParams
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.master.controllers.storage import volume_lifecycle
 from orchestr8.master.controllers.storage.replication import controller
@@ -69,7 +69,7 @@ class ReplicatedWorld(World):
         """Store a report as the node's call would. Its epoch defaults to the record's."""
         volume = self.get(PersistentVolume, volume.metadata.name, "")
         epoch = fields.pop("epoch", None) or replication.read_replication(volume).epoch
-        params = ReportParams(volume.metadata.name, volume.metadata.uid, CopyReport(epoch=epoch, **fields))
+        params = CopyReportParams(volume.metadata.name, volume.metadata.uid, CopyReport(epoch=epoch, **fields))
         if (step := copy_report_step(self.view, node, params)) is not None:
             self.apply(transaction("", [step]))
 

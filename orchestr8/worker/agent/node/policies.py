@@ -13,6 +13,7 @@ import trio
 
 from orchestr8.api.meta import Object
 from orchestr8.api.network.allowed_traffic import PodPolicies, resolve_policies, with_masters, with_terminating_pods
+from orchestr8.api.storage.replication import REPLICATION
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
@@ -24,7 +25,7 @@ from orchestr8.worker.network.ipam import node_address
 LOAD_SECONDS = 0.05  # minimum interval between loads
 RESYNC_SECONDS = 10.0  # rules that another program flushed are restored within this time
 _RETRY_SECONDS = 1.0
-_KINDS = ("Node", "Pod", "NetworkPolicy", "PeerSet")
+_KINDS = ("Node", "PersistentVolume", "Pod", "NetworkPolicy", "PeerSet")
 
 
 class NodeNetworkPolicies:
@@ -97,5 +98,8 @@ class NodeNetworkPolicies:
 
 
 def _node_addresses(assignments: Assignments) -> tuple[str, ...]:
+    """Return no addresses on a node without replicated volumes, which leaves their ports to other programs."""
+    if not any(REPLICATION in volume.metadata.annotations for volume in assignments.volumes()):
+        return ()
     ranges = (filter(None, map(families.valid_network, node.spec.pod_ranges)) for node in assignments.nodes())
     return tuple(sorted({node_address(cidr) for each in ranges if (cidr := families.first(4, tuple(each)))}))

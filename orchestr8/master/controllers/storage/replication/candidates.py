@@ -25,14 +25,14 @@ from orchestr8.store.view import View
 _LISTED_MAX = 3
 
 
-class Candidate(NamedTuple):
+class SecondaryChoice(NamedTuple):
     """The chosen node, or "" and the reason why no node is suitable."""
 
     node: str
     problem: str = ""
 
 
-def choose_secondary(view: View, volume: PersistentVolume, primary: str) -> Candidate:
+def choose_secondary(view: View, volume: PersistentVolume, primary: str) -> SecondaryChoice:
     """Return the best node other than those that have a copy now.
 
     A pod can fail over only to a node that has all of its volumes, so a node with its other volumes comes first. Then
@@ -45,7 +45,7 @@ def choose_secondary(view: View, volume: PersistentVolume, primary: str) -> Cand
     suitable = [node for node in others if not problems[node.metadata.name]]
     if not suitable:
         reasons = [f"{name} {problem}" for name, problem in problems.items()][:_LISTED_MAX]
-        return Candidate("", "; ".join(reasons) or "the cluster has no other node")
+        return SecondaryChoice("", "; ".join(reasons) or "the cluster has no other node")
     own, siblings = view.get(Node, "", primary), list(_volumes_of(view, pods))
     own_zone = own.metadata.labels.get(ZONE_LABEL) if own is not None else None
 
@@ -54,7 +54,7 @@ def choose_secondary(view: View, volume: PersistentVolume, primary: str) -> Cand
         is_elsewhere = node.metadata.labels.get(ZONE_LABEL) != own_zone
         return shared, is_elsewhere, volume_space.free_bytes(volumes, node), node.metadata.name
 
-    return Candidate(max(suitable, key=rank).metadata.name)
+    return SecondaryChoice(max(suitable, key=rank).metadata.name)
 
 
 def _problem(view: View, volume: PersistentVolume, primary: str, node: Node, pods: Sequence[Pod]) -> str:

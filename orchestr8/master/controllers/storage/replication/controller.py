@@ -27,7 +27,7 @@ from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.storage.new_volumes import placed_on
 from orchestr8.master.controllers.storage.replication import arbiter, state
 from orchestr8.master.controllers.storage.replication.arbiter import Situation
-from orchestr8.master.controllers.storage.replication.candidates import Candidate, choose_secondary
+from orchestr8.master.controllers.storage.replication.candidates import SecondaryChoice, choose_secondary
 from orchestr8.master.controllers.storage.replication.pods import evictions, nodes_in_use, pods_of
 from orchestr8.master.controllers.storage.snapshots.objects import contents_moved
 from orchestr8.master.controllers.storage.snapshots.sources import is_settled
@@ -175,7 +175,7 @@ def _reconcile(view: View, volume: PersistentVolume, record: Replication, now: d
     absent_since = (before.secondary_absent_since or now) if _lacks_secondary(record, reports, situation) else None
     rebuild_at = None if absent_since is None else _rebuild_time(view, record, absent_since)
     is_due = rebuild_at is not None and rebuild_at <= now
-    candidate = choose_secondary(view, volume, record.primary) if is_due else Candidate("")
+    candidate = choose_secondary(view, volume, record.primary) if is_due else SecondaryChoice("")
     decided = arbiter.decide(record, reports, replace(situation, new_secondary=candidate.node))
     status = state.describe(decided, reports, situation, candidate.problem)
     is_complete = len(decided.current) > 1 and decided.stage == "Active"

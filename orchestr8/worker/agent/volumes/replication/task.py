@@ -13,7 +13,7 @@ import trio
 from orchestr8.api.storage import replication
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.layout import layout_of
-from orchestr8.api.storage.replication import CopyReport, Replication, ReportParams
+from orchestr8.api.storage.replication import CopyReport, CopyReportParams, Replication
 from orchestr8.api.storage.trash_entry import MOVED, origin_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Orchestr8Error
@@ -205,7 +205,7 @@ class CopyTask:
             stored = replication.read_reports(volume).get(self._context.settings.node_name) if volume else None
             is_due = self._report is not None and self._report != stored
             if is_due and self._report is not None and volume is not None and connection is not None:
-                params = msgspec.to_builtins(ReportParams(self._name, volume.metadata.uid, self._report))
+                params = msgspec.to_builtins(CopyReportParams(self._name, volume.metadata.uid, self._report))
                 with trio.move_on_after(_REPORT_SECONDS):
                     try:
                         await connection.call(replication.REPORT_METHOD, params)

@@ -9,7 +9,7 @@
 Pods get a directory inside the subvolume, so that files can be prepared next to it and then renamed into it. That
 directory does not exist while the file system is unmounted, so no pod can write to the bare mount point. A generation
 may be renamed while it is mounted. Only new space is ever formatted. A generation that is a copy of a replicated volume
-(../drbd/copy.py) is mounted only through its DRBD device.
+(drbd/copy.py) is mounted only through its DRBD device.
 """
 
 from __future__ import annotations

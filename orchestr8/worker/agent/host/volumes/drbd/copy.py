@@ -65,6 +65,11 @@ class DiskCopy:
             DrbdDevice(state.slot).create_metadata(metadata, has_data=has_data)
         record_file.create(disk.generation / REPLICA_RECORD, state)
 
+    def check_is_complete(self) -> None:
+        with self.disk.metadata.device() as metadata:
+            if self.device.is_inconsistent(metadata):
+                raise VolumeFailed("its rebuild did not finish, so it is unusable: use `orchestr8 volume restore`")
+
     def save(self, state: LocalCopy) -> None:
         record_file.update(self._record_path, state)
 

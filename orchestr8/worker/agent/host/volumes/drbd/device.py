@@ -50,17 +50,24 @@ class DrbdDevice:
 
     def create_metadata(self, metadata: str, *, has_data: bool) -> None:
         """With ``has_data``, the disk starts as consistent, so it never has to be promoted by force."""
-        self._edit_metadata(metadata, "create-md")
+        self._run_drbdmeta(metadata, "create-md")
         if has_data:
             # A new generation ID without history, and the flags "consistent" and "was up to date".
-            self._edit_metadata(metadata, "set-gi", f"{1 << 63 | secrets.randbits(62) << 1:X}:0:0:0:1:1")
+            self._run_drbdmeta(metadata, "set-gi", f"{1 << 63 | secrets.randbits(62) << 1:X}:0:0:0:1:1")
+
+    def is_inconsistent(self, metadata: str) -> bool:
+        """Return whether the disk holds a mix of old and new blocks, as it does until a resynchronization ends."""
+        if (status := self.status()) is not None and status.disk != "Diskless":
+            return status.disk == "Inconsistent"
+        self.down()  # drbdmeta refuses a device that exists
+        return self._run_drbdmeta(metadata, "dstate").startswith("Inconsistent")
 
     def attach(self, backing: str, metadata: str) -> None:
         # Fencing applies only while the disk is attached. If the disk fails too, this option keeps pending writes
         # frozen, which DRBD would otherwise report as successful.
         run_program("drbdsetup", "new-resource", self.resource, "--on-no-data-accessible=suspend-io")
         run_program("drbdsetup", "new-minor", self.resource, str(self.minor), "0")
-        self._edit_metadata(metadata, "apply-al")  # after a crash, this marks the blocks that were being written
+        self._run_drbdmeta(metadata, "apply-al")  # after a crash, this marks the blocks that were being written
         self._run("attach", backing, metadata, "flexible", *_DISK_OPTIONS)
 
     def down(self) -> None:
@@ -121,5 +128,5 @@ class DrbdDevice:
     def _run(self, command: str, *arguments: str) -> None:
         run_program("drbdsetup", command, str(self.minor), *arguments)
 
-    def _edit_metadata(self, metadata: str, *command: str) -> None:
-        run_program("drbdmeta", "--force", str(self.minor), "v08", metadata, "flex-external", *command)
+    def _run_drbdmeta(self, metadata: str, *command: str) -> str:
+        return run_program("drbdmeta", "--force", str(self.minor), "v08", metadata, "flex-external", *command)

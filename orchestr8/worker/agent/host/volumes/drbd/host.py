@@ -165,7 +165,9 @@ class DrbdHost:
         generation = self._directories.generation(name)
         if not is_disk(generation):
             raise VolumeFailed(f"persistentvolume {name!r} is a plain directory, not a volume of the class disk")
-        retire(generation)
+        if is_replica(generation):
+            DiskCopy(generation).check_is_complete()
+            retire(generation)
         with self._directories.lock(name), locked(generation):
             disk = VolumeDisk(generation)
             disk.mount()

@@ -16,7 +16,7 @@ from orchestr8.api.pods.pod import PersistentVolumeClaimVolumeSource, Volume, Vo
 from orchestr8.api.storage import replication
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus
-from orchestr8.api.storage.replication import Replication, ReplicationStatus, ReportParams, VolumeCopy
+from orchestr8.api.storage.replication import CopyReportParams, Replication, ReplicationStatus, VolumeCopy
 from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, PersistentVolumeSpec
 from orchestr8.rpc.service import NODES, RpcService
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -99,7 +99,7 @@ class RecordingHost:
         self.record("pause" if paused else "continue")
 
     async def receive_report(self, peer, params):
-        self.reports.append(msgspec.convert(params, ReportParams).report)
+        self.reports.append(msgspec.convert(params, CopyReportParams).report)
         self._cluster.wake()
         return {}
 
@@ -179,3 +179,13 @@ async def test_the_secondary_pulls_the_pods_images(autojump_clock):
         w.cluster.put(replication.with_status(volume(record), status))
         await trio.sleep(200)
         assert w.runtime.images.pulled == [("example.org/db:1", None)]
+
+
+async def test_a_node_closes_the_ports_only_while_it_has_a_replicated_volume(autojump_clock):
+    async with node_with_copy(ALONE) as (w, host):
+        await trio.sleep(1)
+        assert w.network.policies.node_addresses == ("10.70.1.0",)
+        host.observed = ObservedCopy()
+        w.cluster.remove(volume(PROTECTED))
+        await trio.sleep(1)
+        assert w.network.policies.node_addresses == ()
