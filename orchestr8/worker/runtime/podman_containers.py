@@ -8,6 +8,7 @@ listing needs no calls for unchanged containers.
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -24,6 +25,8 @@ _INSPECT_TRIES = 10
 _SIGKILL_WAIT_SECONDS = 10
 _EXIT_INSPECTION_SECONDS = 5  # how long an inspection may delay the cancellation of ``wait_exited``
 _NOT_FOUND_MESSAGES = ("no such container", "container not known", "layer not known")
+# Podman does not sync a new layer's `link` file. If a power cut leaves it empty, the container is lost for good.
+_EMPTY_LINK = re.compile(r"getting graph driver info .*: readlink \S+/overlay(/l)?: invalid argument")
 
 
 class PodmanContainers:
@@ -53,7 +56,7 @@ class PodmanContainers:
             try:
                 return await self._report_once(container_id)
             except RuntimeFailed as error:
-                if any(words in error.message for words in _NOT_FOUND_MESSAGES):
+                if any(words in error.message for words in _NOT_FOUND_MESSAGES) or _EMPTY_LINK.search(error.message):
                     raise ContainerNotFound(error.message) from error
                 if "no such process" not in error.message:
                     raise

@@ -8,6 +8,7 @@ only in memory.
 from __future__ import annotations
 
 import base64
+import contextlib
 import io
 import os
 import re
@@ -152,6 +153,7 @@ class PodmanImages:
         pulled = await self.find(reference)
         if pulled is None:
             raise ImagePullFailed(f"cannot pull {reference}: the pull succeeded, but the image is not present")
+        await self._sync_storage()
         return pulled
 
     async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
@@ -187,6 +189,7 @@ class PodmanImages:
                 body = (body + chunk)[:_RESPONSE_BYTES_MAX]
         if status >= 400:
             raise ImagePullFailed(f"podman cannot load the image: {error_message(body)}")
+        await self._sync_storage()
 
     async def trust(self, registries: RegistryTrust) -> None:
         """Write the registry settings.
@@ -220,6 +223,12 @@ class PodmanImages:
             tar.add(catatonit, arcname="pause")
         query = {"reference": INFRA_IMAGE, "changes": 'ENTRYPOINT ["/pause","-P"]'}
         await self._client.call("POST", "/images/import", query, archive.getvalue(), content_type="application/x-tar")
+        await self._sync_storage()
+
+    async def _sync_storage(self) -> None:
+        """Write new layers to the disk. Podman does not, so a power cut would leave an image with empty files."""
+        with contextlib.suppress(RuntimeFailed, OSError):  # the image is usable without this
+            await trio.run_process(["sync", "--file-system", await self.directory()], check=False)
 
     async def _list_raw(self) -> Any:
         """Return Podman's image list, which fails while any image is partly written.

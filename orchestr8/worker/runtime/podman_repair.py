@@ -6,6 +6,7 @@ updates them one at a time and never repairs them, so each of these states would
     a pod without an infra container     invisible in listings, but its name blocks a new sandbox
     a container only in the storage      its name blocks the container's next creation
     a container only in the database     it cannot be inspected, which would fail every listing
+    a container with an unsynced layer   the same
 
 None of them runs anything useful. The first two also match a creation in progress, so they are searched for only at
 startup and after a failed call, and never for a pod that has a creation in progress.

@@ -126,7 +126,6 @@ def time_failover(cluster: VmCluster, workload: Workload) -> dict[str, float]:
     times["the copy is promoted"] = read_promotion_time(new)
     times["the container runs"] = workload.checker.connected_at[instance]
     times["the first write is acknowledged"] = workload.checker.first_write_at[instance]
-    new.run("sync")
     old.power_on()
     return {step: moment - cut_at for step, moment in times.items()}
 

@@ -63,7 +63,10 @@ class Workload:
         self.checker.wait_for_writes(vm.name)
 
     def wait_until_protected(self) -> tuple[Vm, Vm]:
-        """Wait until the masters and the kernel agree that the volume is protected. Return primary and secondary."""
+        """Wait until the masters and the kernel agree that the volume is protected. Return primary and secondary.
+
+        Both nodes then also have the writer's image.
+        """
 
         def find_copies() -> tuple[Vm, Vm] | None:
             volume = self.wait_for_state("Protected")
@@ -76,9 +79,7 @@ class Workload:
 
         copies = until("the kernel confirms that the volume is protected", find_copies)
         for vm in copies:
-            # Podman does not sync new layers, and its store does not survive a power cut in the next 30 seconds.
             self.cluster.wait_for_image(vm, self._image)
-            vm.run("sync --file-system /var/lib/containers")
         return copies
 
     def verify_both_copies(self) -> tuple[Vm, Vm]:

@@ -78,6 +78,20 @@ async def test_container_missing_from_storage_is_removed(storage: Path, name: st
         await run_and_check_cleanup(runtime, sandbox if listed else await runtime.create_sandbox(SANDBOX))
 
 
+@pytest.mark.parametrize("name", ["infra", "main-0"])
+async def test_container_with_an_unsynced_layer_is_removed(name: str) -> None:
+    async with open_podman(SOCKET) as runtime:
+        sandbox = await runtime.create_sandbox(SANDBOX)
+        await runtime.create_container(sandbox, MAIN)
+    layer = Path(*podman("inspect", "--format={{.GraphDriver.Data.UpperDir}}", f"o8-{UID}-{name}")).parent
+    for file in ("link", "lower"):
+        (layer / file).write_text("")
+    async with open_podman(SOCKET) as runtime:
+        listed = [(each.id, each.containers) for each in await runtime.list_sandboxes()]
+        assert listed == ([] if name == "infra" else [(sandbox.id, ())])
+        await run_and_check_cleanup(runtime, sandbox if listed else await runtime.create_sandbox(SANDBOX))
+
+
 async def test_image_volumes_of_a_lost_container_are_removed(storage: Path, tmp_path: Path) -> None:
     build = ["podman", "build", "-q", "--tag=localhost/declares:1", "-f", "-", str(tmp_path)]
     subprocess.run(build, input=f"FROM {IMAGE}\nVOLUME /data\n", text=True, check=True)
