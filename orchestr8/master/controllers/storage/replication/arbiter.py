@@ -98,15 +98,10 @@ def _drop_damaged_copy(record: Replication, reports: Reports, situation: Situati
     if len(record.current) < 2:
         return None
     if _is_damaged(record, record.secondary, reports, situation):
-        return _without_secondary(record)
+        return replace(record, current=(record.primary,))
     if _is_damaged(record, record.primary, reports, situation):
-        return _without_secondary(_taken_over(record))
+        return replace(_taken_over(record), current=(record.secondary,))
     return None
-
-
-def _without_secondary(record: Replication) -> Replication:
-    """Change the link too. A primary that has not heard of this yet could be overwritten by the dropped copy."""
-    return replace(record, current=(record.primary,), link=record.epoch + 1) if len(record.current) > 1 else record
 
 
 def _is_damaged(record: Replication, node: str, reports: Reports, situation: Situation) -> bool:
@@ -144,13 +139,20 @@ def _can_serve(record: Replication, node: str, situation: Situation) -> bool:
 
 
 def _grant_writing_alone(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
-    """Grant a request. This raises the epoch even if the primary is already the only current copy.
+    """Grant the primary's request. This raises the epoch even if the primary is already the only current copy."""
+    report = reports.get(record.primary)
+    return replace(record, current=(record.primary,)) if report is not None and report.asks_to_write_alone else None
 
-    A secondary that is not current asks too, before it connects a disk that may be stale.
+
+def _renew_link(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
+    """Give a returning copy a new link, which the primary uses only once it knows that the copy is not current.
+
+    On the old link, the copy could overwrite a primary that is not promoted yet, or the primary could vouch for a
+    connection that ended when the copy restarted.
     """
-    asking = {node for node, report in reports.items() if report.asks_to_write_alone}
-    is_asked = record.primary in asking or not asking.issubset(record.current)
-    return _without_secondary(record) if is_asked else None
+    report = reports.get(record.secondary)
+    is_asked = report is not None and report.asks_to_write_alone and record.secondary not in record.current
+    return replace(record, link=record.epoch + 1) if is_asked else None
 
 
 def _add_synchronized_copy(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
@@ -207,6 +209,7 @@ _RULES = (
     _drop_damaged_copy,
     _take_over,
     _grant_writing_alone,
+    _renew_link,
     _add_synchronized_copy,
     _activate,
     _follow_pods,

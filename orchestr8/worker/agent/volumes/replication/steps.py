@@ -6,7 +6,7 @@ The node's side of the rules in master/controllers/storage/replication/arbiter.p
 - It writes alone only on a grant: a record that names it the only current copy, and that is newer than the record
   which it had when it began to wait. An older record may be followed by a report of its own that is still under way.
 - If it is the only current copy, it connects only as the primary, so DRBD never overwrites it from the other copy.
-- A copy that was just attached, or that DRBD has marked as outdated, is reconnected only on a grant to the primary.
+- A copy that was just attached, or that DRBD has marked as outdated, is reconnected only while it is not current.
   DRBD can acknowledge writes that the copy lacks during the handshake, or if the link breaks at the end of a resync.
 - If it is primary but no longer current, its pending writes must fail, so it takes the device down and never resumes.
 
@@ -27,7 +27,7 @@ _PERCENT_STEP = 5  # every report is a write to the store
 _NEEDS_GRANT = ("Consistent", "Outdated")  # disks that connect only after the masters have dropped them
 
 
-class Step(enum.Enum):
+class CopyStep(enum.Enum):
     """A method of ``ReplicaHost``."""
 
     CREATE = "create the copy"
@@ -47,7 +47,7 @@ class Step(enum.Enum):
     DEMOTE = "release the volume"
 
 
-BLOCKING_STEPS = (Step.MOUNT, Step.DEMOTE)  # the caller runs one at a time, and continues to decide meanwhile
+BLOCKING_STEPS = (CopyStep.MOUNT, CopyStep.DEMOTE)  # the caller runs one at a time, and continues to decide meanwhile
 
 
 class Desired(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,14 +67,14 @@ class Desired(msgspec.Struct, frozen=True, kw_only=True):
     link: Link | None = None
 
 
-class Decision(msgspec.Struct, frozen=True, kw_only=True):
+class CopyDecision(msgspec.Struct, frozen=True, kw_only=True):
     """The next steps, of which the caller runs the first that is not backing off, and then decides again.
 
     ``copy`` is what SAVE records. ``waiting_since`` is the epoch in which the node began to wait for a grant, and is
     passed to the next decision. ``report`` is None if the node has nothing to say yet.
     """
 
-    steps: tuple[Step, ...] = ()
+    steps: tuple[CopyStep, ...] = ()
     copy: LocalCopy | None = None
     waiting_since: int | None = None
     report: CopyReport | None = None
@@ -87,7 +87,9 @@ def followed_record(record: Replication | None, is_trusted: bool, observed: Obse
     return observed.copy.record if observed.copy is not None else None
 
 
-def decide(desired: Desired, observed: ObservedCopy, waiting_since: int | None, failing: frozenset[Step]) -> Decision:
+def decide(
+    desired: Desired, observed: ObservedCopy, waiting_since: int | None, failing: frozenset[CopyStep]
+) -> CopyDecision:
     """Return the next steps and the report. ``failing`` holds the steps whose last attempt failed."""
     decision = _decide(desired, observed, waiting_since, failing)
     if desired.is_trusted or (desired.record is not None and not desired.record.verification):
@@ -100,58 +102,63 @@ def decide(desired: Desired, observed: ObservedCopy, waiting_since: int | None, 
     return replace(decision, report=answer)
 
 
-def _decide(desired: Desired, observed: ObservedCopy, waiting_since: int | None, failing: frozenset[Step]) -> Decision:
+def _decide(
+    desired: Desired, observed: ObservedCopy, waiting_since: int | None, failing: frozenset[CopyStep]
+) -> CopyDecision:
     node, device = desired.node, observed.device
     record = followed_record(desired.record, desired.is_trusted, observed)
     if record is None or node not in record.nodes:
-        return Decision(steps=(Step.TAKE_DOWN,) if device is not None else ())
+        return CopyDecision(steps=(CopyStep.TAKE_DOWN,) if device is not None else ())
     if record.stage == "Removing" and observed.copy is not None:
-        return Decision(steps=(Step.RETIRE,), report=CopyReport(epoch=record.epoch, has_data=True))
+        return CopyDecision(steps=(CopyStep.RETIRE,), report=CopyReport(epoch=record.epoch, has_data=True))
     if observed.copy is None or observed.copy.record.copy_on(node) != record.copy_on(node):
         return _without_copy(desired, record, observed, failing)
     copy = replace(observed.copy, record=record, has_failed=_has_failed(observed.copy, device))
     is_deposed = device is not None and device.is_primary and node not in record.current
     if copy != observed.copy:
         unrecorded = CopyReport(epoch=record.epoch, disk="Unavailable", has_data=True, has_failed=copy.has_failed)
-        steps: tuple[Step, ...] = (Step.SAVE, Step.TAKE_DOWN) if is_deposed else (Step.SAVE,)
-        report = unrecorded if Step.SAVE in failing else None
-        return Decision(steps=steps, copy=copy, waiting_since=waiting_since, report=report)
+        steps: tuple[CopyStep, ...] = (CopyStep.SAVE, CopyStep.TAKE_DOWN) if is_deposed else (CopyStep.SAVE,)
+        report = unrecorded if CopyStep.SAVE in failing else None
+        return CopyDecision(steps=steps, copy=copy, waiting_since=waiting_since, report=report)
     report = _report(copy, observed, failing)
     if device is None:
         # A failed disk that is attached again looks intact, so it stays down until the masters know.
-        return Decision(steps=() if copy.has_failed and node in record.current else (Step.ATTACH,), report=report)
+        must_wait = copy.has_failed and node in record.current
+        return CopyDecision(steps=() if must_wait else (CopyStep.ATTACH,), report=report)
     if is_deposed or (device.disk == "Diskless" and not _writes_through_peer(record, device)):
-        return Decision(steps=(Step.TAKE_DOWN,), report=report)
-    if device.peer_disk == "UpToDate":
-        waiting_since = None  # this report may make the peer current, which voids any grant
+        return CopyDecision(steps=(CopyStep.TAKE_DOWN,), report=report)
     if device.connection != "StandAlone" and _is_outdated_link(desired, observed):
-        return Decision(steps=(Step.DISCONNECT,), waiting_since=waiting_since, report=report)
+        report = replace(report, is_connected=False)  # the peer may have restarted since it used this link
+        return CopyDecision(steps=(CopyStep.DISCONNECT,), waiting_since=waiting_since, report=report)
     role_step, waiting_since = _role_step(node, copy, observed, device, waiting_since)
-    is_granted = waiting_since is not None and _is_granted(record, waiting_since)
+    is_granted = waiting_since is not None and _is_granted(node, record, waiting_since)
     may_connect = _may_connect(node, record, device, is_granted)
     steps = (
         *([role_step] if role_step is not None else []),
-        *([Step.RESERVE] if observed.size_bytes < record.size_bytes else []),
-        *([Step.CONNECT] if device.connection == "StandAlone" and desired.link is not None and may_connect else []),
+        *([CopyStep.RESERVE] if observed.size_bytes < record.size_bytes else []),
+        *([CopyStep.CONNECT] if device.connection == "StandAlone" and desired.link is not None and may_connect else []),
     )
     is_asking = waiting_since is not None and not is_granted
-    return Decision(steps=steps, waiting_since=waiting_since, report=replace(report, asks_to_write_alone=is_asking))
+    return CopyDecision(steps=steps, waiting_since=waiting_since, report=replace(report, asks_to_write_alone=is_asking))
 
 
-def _without_copy(desired: Desired, record: Replication, observed: ObservedCopy, failing: frozenset[Step]) -> Decision:
+def _without_copy(
+    desired: Desired, record: Replication, observed: ObservedCopy, failing: frozenset[CopyStep]
+) -> CopyDecision:
     """Create the copy that the record assigns to this node, unless that would stand in for lost data."""
     is_primary = record.primary == desired.node
     if record.stage == "Adopting":
-        step = Step.ADOPT if observed.has_data else None
+        step = CopyStep.ADOPT if observed.has_data else None
     elif record.stage == "Creating":
-        step = None if is_primary and observed.has_data else Step.CREATE
+        step = None if is_primary and observed.has_data else CopyStep.CREATE
     else:
-        step = None if desired.node in record.current else Step.CREATE
+        step = None if desired.node in record.current else CopyStep.CREATE
     disk: DiskState = "Missing" if step is None else "Unavailable" if step in failing else "Unknown"
     report = CopyReport(epoch=record.epoch, disk=disk, has_data=observed.has_data)
-    if step is not Step.ADOPT and observed.device is not None:
-        return Decision(steps=(Step.TAKE_DOWN,), report=report)
-    return Decision(steps=() if step is None or desired.is_locked or not record.size_bytes else (step,), report=report)
+    if step is not CopyStep.ADOPT and observed.device is not None:
+        return CopyDecision(steps=(CopyStep.TAKE_DOWN,), report=report)
+    must_wait = desired.is_locked or not record.size_bytes
+    return CopyDecision(steps=() if step is None or must_wait else (step,), report=report)
 
 
 def _has_failed(copy: LocalCopy, device: DeviceStatus | None) -> bool:
@@ -182,33 +189,37 @@ def _is_outdated_link(desired: Desired, observed: ObservedCopy) -> bool:
 
 def _role_step(
     node: str, copy: LocalCopy, observed: ObservedCopy, device: DeviceStatus, waiting_since: int | None
-) -> tuple[Step | None, int | None]:
+) -> tuple[CopyStep | None, int | None]:
     """Return the step towards the role in the record, and the epoch since which the node waits for a grant."""
     record, is_connected = copy.record, device.connection == "Connected"
     since = record.epoch if waiting_since is None else waiting_since
     if record.primary != node:
-        if device.disk in _NEEDS_GRANT and node not in record.current:
+        if device.disk in _NEEDS_GRANT and not is_connected:
             return None, since
         # A frozen device keeps its pending writes, because the masters may yet return the volume to this node.
-        return Step.DEMOTE if device.is_primary and not device.is_frozen else None, None
+        return CopyStep.DEMOTE if device.is_primary and not device.is_frozen else None, None
     if device.is_primary and not device.is_frozen:
-        return None if observed.is_mounted else Step.MOUNT, None if device.peer_disk == "UpToDate" else since
+        step = None if observed.is_mounted else CopyStep.MOUNT
+        # A report that the peer is in sync may make it current, which voids any grant.
+        return step, None if device.peer_disk == "UpToDate" else since
     if is_connected and record.stage == "Creating" and device.disk == device.peer_disk == "Inconsistent":
-        return Step.SKIP_FIRST_SYNC, None
+        return CopyStep.SKIP_FIRST_SYNC, None
     if copy.has_failed or device.disk not in INTACT or (is_connected and device.is_peer_primary):
         return None, None
     if is_connected and device.peer_disk == "UpToDate":
-        return None if device.is_primary else Step.PROMOTE, None  # the kernel is about to unfreeze a primary
-    if not _is_granted(record, since):
+        return None if device.is_primary else CopyStep.PROMOTE, None  # the kernel is about to unfreeze a primary
+    if not _is_granted(node, record, since):
         return None, since
-    return Step.RESUME if device.is_primary else Step.PROMOTE_ALONE, since
+    return CopyStep.RESUME if device.is_primary else CopyStep.PROMOTE_ALONE, since
 
 
-def _is_granted(record: Replication, waiting_since: int) -> bool:
-    return record.epoch > waiting_since and record.current == (record.primary,)
+def _is_granted(node: str, record: Replication, waiting_since: int) -> bool:
+    """A primary needs a new epoch, and a secondary needs a new link."""
+    granted_in = record.epoch if node == record.primary else record.link
+    return granted_in > waiting_since and record.current == (record.primary,)
 
 
-def _report(copy: LocalCopy, observed: ObservedCopy, failing: frozenset[Step]) -> CopyReport:
+def _report(copy: LocalCopy, observed: ObservedCopy, failing: frozenset[CopyStep]) -> CopyReport:
     report = CopyReport(
         epoch=copy.record.epoch,
         has_data=True,
@@ -218,7 +229,7 @@ def _report(copy: LocalCopy, observed: ObservedCopy, failing: frozenset[Step]) -
     )
     device = observed.device
     if device is None:
-        return replace(report, disk="Unavailable" if Step.ATTACH in failing else "Unknown")
+        return replace(report, disk="Unavailable" if CopyStep.ATTACH in failing else "Unknown")
     is_source = device.connection == "Connected" and device.peer_disk == "Inconsistent"
     percent = 100 - 100 * device.out_of_sync_bytes // max(observed.size_bytes, 1) if is_source else 0
     return replace(

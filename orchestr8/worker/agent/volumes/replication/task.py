@@ -25,14 +25,14 @@ from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.replicas import Link, ObservedCopy
 from orchestr8.worker.agent.volumes.replication import steps
-from orchestr8.worker.agent.volumes.replication.steps import Decision, Desired, Step
+from orchestr8.worker.agent.volumes.replication.steps import CopyDecision, CopyStep, Desired
 from orchestr8.worker.network import families
 from orchestr8.worker.network.ipam import node_address
 
 _RESYNC_SECONDS = 5.0  # state changes wake the task at once; this only catches the progress of a rebuild
 _FIRST_RETRY_SECONDS, _MAX_RETRY_SECONDS = 0.25, 8.0
 # These steps can succeed and be needed again at once: the peer rejects the secret, or the disk fails again.
-_REPEAT_SECONDS = {Step.CONNECT: 1.0, Step.RESERVE: 10.0, Step.ATTACH: 10.0}
+_REPEAT_SECONDS = {CopyStep.CONNECT: 1.0, CopyStep.RESERVE: 10.0, CopyStep.ATTACH: 10.0}
 _MIN_REPEAT_SECONDS = 0.02
 _REPORT_SECONDS, _REPORT_RETRY_SECONDS = 5.0, 1.0
 # A grant takes much less than this. A volume that stays frozen may have been taken over, so its pods must not go on
@@ -69,8 +69,8 @@ class CopyTask:
         self.woken, self._report_due = Wakeup(), Wakeup()
         self._report: CopyReport | None = None
         self._waiting_since: int | None = None
-        self._failures: dict[Step, _Failure] = {}
-        self._not_before: dict[Step, float] = {}
+        self._failures: dict[CopyStep, _Failure] = {}
+        self._not_before: dict[CopyStep, float] = {}
         self._is_blocked = False  # one of BLOCKING_STEPS is running
         self._pause_at = math.inf
         self._is_paused: bool | None = None  # an earlier run of the worker may have paused the pods
@@ -97,7 +97,7 @@ class CopyTask:
             return None
         decision = steps.decide(desired, observed, self._waiting_since, frozenset(self._failures))
         self._waiting_since = decision.waiting_since
-        if Step.SAVE not in decision.steps:  # a pending SAVE hides the other steps
+        if CopyStep.SAVE not in decision.steps:  # a pending SAVE hides the other steps
             self._failures = {step: failure for step, failure in self._failures.items() if step in decision.steps}
         if decision.report is not None:
             problem = next((failure.message for failure in self._failures.values()), "")
@@ -116,7 +116,12 @@ class CopyTask:
         return now
 
     async def _attempt(
-        self, step: Step, volume: PersistentVolume | None, desired: Desired, observed: ObservedCopy, decision: Decision
+        self,
+        step: CopyStep,
+        volume: PersistentVolume | None,
+        desired: Desired,
+        observed: ObservedCopy,
+        decision: CopyDecision,
     ) -> None:
         try:
             await self._execute(step, volume, desired, observed, decision)
@@ -136,39 +141,44 @@ class CopyTask:
             self.woken.set()
 
     async def _execute(
-        self, step: Step, volume: PersistentVolume | None, desired: Desired, observed: ObservedCopy, decision: Decision
+        self,
+        step: CopyStep,
+        volume: PersistentVolume | None,
+        desired: Desired,
+        observed: ObservedCopy,
+        decision: CopyDecision,
     ) -> None:
         host, name = self._host, self._name
         record = steps.followed_record(desired.record, desired.is_trusted, observed)
         match step:
-            case Step.CREATE if volume is not None and record is not None:
+            case CopyStep.CREATE if volume is not None and record is not None:
                 await host.create(name, record, layout_of(volume), origin_of(volume, MOVED))
-            case Step.ADOPT if record is not None:
+            case CopyStep.ADOPT if record is not None:
                 await host.adopt(name, record)
-            case Step.SAVE if decision.copy is not None:
+            case CopyStep.SAVE if decision.copy is not None:
                 await host.save(name, decision.copy)
-            case Step.RESERVE if record is not None:
+            case CopyStep.RESERVE if record is not None:
                 await host.reserve(name, record.size_bytes)
-            case Step.CONNECT if record is not None and desired.link is not None:
+            case CopyStep.CONNECT if record is not None and desired.link is not None:
                 await host.connect(name, desired.link, discard_own_data=desired.node not in record.current)
-            case Step.PROMOTE | Step.PROMOTE_ALONE:
-                await host.promote(name, alone=step is Step.PROMOTE_ALONE)
-            case Step.MOUNT if record is not None:
+            case CopyStep.PROMOTE | CopyStep.PROMOTE_ALONE:
+                await host.promote(name, alone=step is CopyStep.PROMOTE_ALONE)
+            case CopyStep.MOUNT if record is not None:
                 await host.mount(name, may_format=record.stage == "Creating")
                 self._on_mounted(name)
-            case Step.RETIRE:
+            case CopyStep.RETIRE:
                 await host.retire(name)
-            case Step.ATTACH:
+            case CopyStep.ATTACH:
                 await host.attach(name)
-            case Step.TAKE_DOWN:
+            case CopyStep.TAKE_DOWN:
                 await host.take_down(name)
-            case Step.DISCONNECT:
+            case CopyStep.DISCONNECT:
                 await host.disconnect(name)
-            case Step.SKIP_FIRST_SYNC:
+            case CopyStep.SKIP_FIRST_SYNC:
                 await host.skip_first_sync(name)
-            case Step.RESUME:
+            case CopyStep.RESUME:
                 await host.resume(name)
-            case Step.DEMOTE:
+            case CopyStep.DEMOTE:
                 await host.demote(name)
 
     async def _pause_if_frozen(self, observed: ObservedCopy) -> None:
