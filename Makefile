@@ -98,7 +98,7 @@ bench-replicated: venv vm-packages replicated-packages
 bench-store: venv store-bench-packages
 	$(BIN)/python -m tests.bench.store $(BENCH_OPTIONS)
 
-# LEVEL is replica, store, cluster or all (which runs a tenth as many stores and a twentieth as many clusters).
+# LEVEL is replica, store, cluster, replication or all (a tenth as many stores and a twentieth as many clusters).
 SEEDS ?= 500
 FROM ?= 0
 LEVEL ?= all

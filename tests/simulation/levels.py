@@ -1,8 +1,9 @@
-"""The three simulation levels. Each level runs more production code than the previous one, and is slower.
+"""The simulation levels. Each of the first three runs more production code than the previous one, and is slower.
 
 - replica: the Raft core, guard, journal, snapshots and state, with a simulated driver and network.
 - store: complete stores, including the driver, RPC and files.
 - cluster: masters with controllers and the scheduler, and workers with pods.
+- replication: the decisions about a replicated volume, against a model of DRBD.
 
 Each level turns a seed into one deterministic run.
 """
@@ -16,6 +17,7 @@ from typing import Protocol
 from tests.simulation.cluster import run as clusters
 from tests.simulation.raft import stores
 from tests.simulation.replica import world as replicas
+from tests.simulation.replication import run as volumes
 from tests.simulation.story import Story
 
 
@@ -36,5 +38,6 @@ LEVELS: dict[str, Callable[[int], Life]] = {
     "replica": replicas.run,
     "store": stores.run,
     "cluster": clusters.simulate,
+    "replication": volumes.run,
 }
-SHARES = {"replica": 1, "store": 10, "cluster": 20}  # slower levels run only one in this many seeds
+SHARES = {"replica": 1, "store": 10, "cluster": 20, "replication": 1}  # slower levels run only one in this many seeds
