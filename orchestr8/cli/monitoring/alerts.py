@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 _CRITICAL, _WARNING = "critical", "warning"
-_WITH_OWN_RULE = "NoQuorum|StateDiffers|NodeNotReady|VolumeNodeDown|VolumeDataMissing"
+_WITH_OWN_RULE = "NoQuorum|StateDiffers|NodeNotReady|VolumeNodeDown|VolumeDataMissing|VolumeWaiting"
 _POD = "{{ $labels.pod }} -n {{ $labels.namespace }}"
 _CLAIM = "namespace, persistentvolumeclaim"
 _BACKUP_AGE = f"max by ({_CLAIM}) (orchestr8_volume_backup_age_seconds)"
@@ -204,6 +204,22 @@ _VOLUME_RULES = [
         _WARNING,
         "Volumes that are still waiting to be restored from the backup target: {{ $value }}.",
         "orchestr8 status",
+    ),
+    _rule(
+        "Orchestr8VolumeUnprotected",
+        f'count(max by ({_CLAIM}) (orchestr8_volume_replication_state{{state=~"Creating|Degraded|Rebuilding"}}))',
+        "15m",
+        _WARNING,
+        "Replicated volumes that would not survive the loss of a node: {{ $value }}.",
+        "orchestr8 status",
+    ),
+    _rule(
+        "Orchestr8VolumeWaiting",
+        f'topk(10, max by ({_CLAIM}) (orchestr8_volume_replication_state{{state="Waiting"}}))',
+        "1m",
+        _CRITICAL,
+        "Claim {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has no current copy that can be used.",
+        "orchestr8 why pvc/{{ $labels.persistentvolumeclaim }} -n {{ $labels.namespace }}",
     ),
 ]
 RULES = {

@@ -23,6 +23,7 @@ from orchestr8.master.apiserver.messages import TEXT, Request, Response
 from orchestr8.master.apiserver.request_metrics import RequestMetrics
 from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.master.metrics.volume_backups import write_volume
+from orchestr8.master.metrics.volume_replication import write_replication
 from orchestr8.master.volume_health.backups import claimed_volumes
 from orchestr8.problems import FAILURE, WARNING, Problem, shown
 from orchestr8.util.exposition import Exposition
@@ -106,6 +107,7 @@ class MetricsEndpoint:
             return b""
         for number, claimed in enumerate(claimed_volumes(view).values(), 1):
             write_volume(series, self._deps.store.view(), claimed, now)
+            write_replication(series, claimed)
             if number % _OBJECTS_PER_CHECKPOINT == 0:
                 await trio.lowlevel.checkpoint()
         return series.text()

@@ -7,12 +7,14 @@ from typing import Any
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.redundancy import as_replicated
 from orchestr8.api.storage.volume import PersistentVolume, node_of
 from orchestr8.errors import NotFound
 from orchestr8.master.state.volume_backups import NO_TARGET, backup_health
 from orchestr8.master.status.problems.workloads import pending_claims
 from orchestr8.master.volume_health.availability import unavailable_data
 from orchestr8.master.volume_health.backups import backup_problem, claimed_volumes, describe_backup
+from orchestr8.master.volume_health.replication import replication_warning
 from orchestr8.problems import ProblemSubject, problem_json
 from orchestr8.store.view import View
 
@@ -31,7 +33,8 @@ def explain_claim(view: View, namespace: str, name: str, now: dt.datetime) -> di
             text = f"Claim {name} is bound to volume {claim.spec.volume_name}, which orchestr8 does not back up."
     else:
         health, unavailable = backup_health(view, claimed.volume, now), unavailable_data(view, claimed, now)
-        problem = unavailable.problem if unavailable is not None else backup_problem(claimed, health, now)
+        problem = unavailable.problem if unavailable is not None else replication_warning(view, claimed, now)
+        problem = problem or backup_problem(claimed, health, now)
         text = f"Claim {name} keeps its data {_location(claimed.volume)} and has {describe_backup(health, now)}."
         if health.state == NO_TARGET:
             text += "\nnext:  orchestr8 backup target set --help"
@@ -43,4 +46,9 @@ def explain_claim(view: View, namespace: str, name: str, now: dt.datetime) -> di
 def _location(volume: PersistentVolume) -> str:
     if (export := volume_export(volume)) is not None:
         return f"on {export.address}"
+    if (replicated := as_replicated(volume)) is not None:
+        copies = [
+            f"{node} (primary)" if node == replicated.record.primary else node for node in replicated.record.nodes
+        ]
+        return f"on {' and '.join(copies) or node_of(volume)}, is {replicated.describe()},"
     return f"with CSI driver {volume.spec.csi['driver']}" if volume.spec.csi else f"on node {node_of(volume)}"

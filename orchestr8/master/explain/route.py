@@ -29,6 +29,7 @@ from orchestr8.master.scheduler import explain
 from orchestr8.master.status import problems_route
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.volume_health.availability import pod_data_problem
+from orchestr8.master.volume_health.replication import pod_replication_warnings
 from orchestr8.problems import problem_json
 
 _CLAIMS = "persistentvolumeclaims"
@@ -58,6 +59,8 @@ async def why(deps: ApiDeps, call: Call) -> Response:
         explanation = msgspec.structs.replace(explanation, hints=())  # the scheduler would suggest moving the volume
     problem = pod_problem(view, pod, now)
     text = explain_pod(pod, problem, explain.format_table(explanation, now), now)
+    for warning in pod_replication_warnings(view, [pod], now):
+        text = f"{text.rstrip()}\nwarning: {warning.text(now)}"
     problem_data = problem_json(problem.id, problem) if problem is not None else None
     return json_response({"text": text, "explanation": explanation, "problem": problem_data})
 

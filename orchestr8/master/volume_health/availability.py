@@ -18,13 +18,17 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.layout import RESTIC_FEATURE, layout_of
+from orchestr8.api.storage.redundancy import as_replicated
+from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.master.scheduler import volume_matching as rules
+from orchestr8.master.scheduler.volume_space import second_copy_node
 from orchestr8.master.state.data_rollback import unfinished_rollback
 from orchestr8.master.state.node_absence import is_rebooting
 from orchestr8.master.state.volume_backups import backup_health
 from orchestr8.master.volume_health.backups import ClaimedVolume, claimed_volumes, describe_backup
+from orchestr8.master.volume_health.replication import WAITING, waiting_problem
 from orchestr8.master.volume_health.restore_nodes import NodeSpace, choose_restore_node
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
@@ -59,7 +63,7 @@ def pod_data_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
         return None
     for claimed in _volumes_of(view, pod):
         found = unavailable_data(view, claimed, now)
-        if found is not None and (found.problem.reason == NODE_DOWN or not pod.is_ready):
+        if found is not None and (found.problem.reason in (NODE_DOWN, WAITING) or not pod.is_ready):
             cause = f"claim {claimed.claim}: {found.problem.cause}"
             hurts = f"pod {pod.metadata.namespace}/{pod.metadata.name}"
             return msgspec.structs.replace(found.problem, cause=cause, hurts=hurts, pods=1)
@@ -87,6 +91,12 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
         return UnavailableData(Problem(reason=LOCKED, cause=cause, hurts=claimed.subject, remedy=remedy))
     if not storage.is_locally_provisioned(volume):
         return None
+    if storage.RESTORE_PENDING not in annotations and (replicated := as_replicated(volume)) is not None:
+        if replicated.status.state == "Waiting":
+            node = restore_node(view, volume, layout_of(volume).features | {RESTIC_FEATURE, REPLICATION_FEATURE})
+            return UnavailableData(waiting_problem(view, claimed, replicated, node, now))
+        if replicated.survives_without(replicated.record.primary):
+            return None  # it fails over
     space = _node_spaces(view).get(hostname)
     outage, since = _node_outage(space.node if space is not None else None)
     if storage.RESTORE_PENDING in annotations:
@@ -132,6 +142,13 @@ def restore_node(view: View, volume: PersistentVolume, features: frozenset[str])
     key = (claim.namespace or "", claim.name or "") if claim is not None else ("", "")
     pods = _pods_by_claim(view).get(key, ())
     spaces = {name: each for name, each in _node_spaces(view).items() if not _node_outage(each.node)[0]}
+    second = second_copy_node(volume)  # a restore replaces that copy, which frees its space
+    spaces = {
+        name: NodeSpace(each.node, each.free_bytes + layout_of(volume).reserved_bytes)
+        if each.node.metadata.name == second
+        else each
+        for name, each in spaces.items()
+    }
     siblings = {each.claim: each.volume for pod in pods for each in _volumes_of(view, pod) if each.claim != key[1]}
     return choose_restore_node(spaces, volume, list(siblings.values()), pods, features)
 
@@ -167,11 +184,15 @@ def _node_spaces(view: View) -> Mapping[str, NodeSpace]:
 
 
 def _index_nodes(view: View) -> Mapping[str, NodeSpace]:
-    allocated = Counter[str]()
+    allocated, second_copies = Counter[str](), Counter[str]()  # by hostname, and by node name
     for volume in filter(storage.is_locally_provisioned, view.list(PersistentVolume)):
         allocated[storage.node_of(volume)] += layout_of(volume).reserved_bytes
+        second_copies[second_copy_node(volume)] += layout_of(volume).reserved_bytes
     nodes = {rules.hostname_of(node): node for node in view.list(Node)}
-    return {name: NodeSpace(node, rules.disk_bytes(node) - allocated[name]) for name, node in nodes.items()}
+    return {
+        name: NodeSpace(node, rules.disk_bytes(node) - allocated[name] - second_copies[node.metadata.name])
+        for name, node in nodes.items()
+    }
 
 
 def _pods_by_claim(view: View) -> Mapping[tuple[str, str], Sequence[Pod]]:

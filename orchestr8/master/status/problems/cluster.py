@@ -25,10 +25,11 @@ from orchestr8.master.volume_health.availability import (
     ROLLBACK_UNFINISHED,
     pod_data_problem,
 )
+from orchestr8.master.volume_health.replication import WAITING
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
-_REPORTED_ELSEWHERE = (NODE_NOT_READY, NODE_DOWN, DATA_MISSING, RESTORE_PENDING, ROLLBACK_UNFINISHED)
+_REPORTED_ELSEWHERE = (NODE_NOT_READY, NODE_DOWN, DATA_MISSING, RESTORE_PENDING, ROLLBACK_UNFINISHED, WAITING)
 _GRACE_SECONDS = 10  # shorter problems are part of a normal startup
 _PROBE_GRACE_SECONDS = 30
 

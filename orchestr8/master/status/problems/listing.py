@@ -19,7 +19,7 @@ from orchestr8.master.status.problems import (
     upgrade,
     workloads,
 )
-from orchestr8.master.volume_health import availability, backups
+from orchestr8.master.volume_health import availability, backups, replication
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -36,6 +36,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     cluster.cluster_problems,
     workloads.stuck_rollouts,
     workloads.failed_jobs,
+    replication.replication_problems,
     backups.backup_problems,
     sources.failing_sources,
     proxies.nodes_without_haproxy,
@@ -51,5 +52,6 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
 def state_problems(view: View, now: dt.datetime) -> list[Problem]:
     found = [problem for find in _FINDERS for problem in find(view, now)]
     # Unavailable data cannot be backed up, and its own problem already gives the age of the backup.
-    unavailable = {each.hurts for each in found if each.reason in (availability.NODE_DOWN, availability.DATA_MISSING)}
+    reasons = (availability.NODE_DOWN, availability.DATA_MISSING, replication.WAITING)
+    unavailable = {each.hurts for each in found if each.reason in reasons}
     return [each for each in found if not (each.reason in backups.REASONS and each.hurts in unavailable)]

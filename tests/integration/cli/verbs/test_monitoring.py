@@ -15,6 +15,7 @@ CLAIM = '{namespace="shop",persistentvolumeclaim="data"}'
 FSYNC = "orchestr8_fsync_seconds_bucket"
 STATE, BACKUP_AGE = "orchestr8_volume_backup_state", f"orchestr8_volume_backup_age_seconds{CLAIM}"
 UNAVAILABLE = f'orchestr8_volume_unavailable{CLAIM[:-1]},node="w1",reason="VolumeNodeDown",restore_to="w2"}}'
+REPLICATION = f"orchestr8_volume_replication_state{CLAIM[:-1]}"
 # alert -> series -> (values when healthy, values during the fault)
 CASES = {
     "Orchestr8MasterDown": {'up{job="apiserver",instance="m1"}': ("1x30", "0x30")},
@@ -72,6 +73,16 @@ CASES = {
     "Orchestr8VolumeRestorePending": {
         'orchestr8_volume_unavailable{reason="VolumeRestorePending"}': ("1x5 stale", "1x30")
     },
+    # The state changes shortly before the end, which must not restart the alert's timer.
+    "Orchestr8VolumeUnprotected": {
+        f'{REPLICATION},state="Protected"}}': ("_x6 1x24", ""),
+        f'{REPLICATION},state="Degraded"}}': ("1x5 stale", "1x24 stale"),
+        f'{REPLICATION},state="Rebuilding"}}': ("", "_x25 1x5"),
+    },
+    "Orchestr8VolumeWaiting": {
+        f'{REPLICATION},state="Degraded"}}': ("1x30", ""),
+        f'{REPLICATION},state="Waiting"}}': ("", "1x30"),
+    },
 }
 RESTORE_ALERT = {
     "exp_labels": {
@@ -105,7 +116,7 @@ def case(alert, series, *, fires):
 def test_each_rule_fires_once_for_its_fault_and_not_without_it(cli, tmp_path):
     rules = cli.ok("monitoring rules")
     assert [rule["alert"] for group in yaml.safe_load(rules)["groups"] for rule in group["rules"]] == list(CASES)
-    assert len(CASES) == 20
+    assert len(CASES) == 22
     (tmp_path / "rules.yaml").write_text(rules)
     tests = [case(alert, series, fires=fires) for alert, series in CASES.items() for fires in (False, True)]
     name = "Orchestr8VolumeNeedsRestore"

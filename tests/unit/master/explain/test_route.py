@@ -12,6 +12,8 @@ from orchestr8.master.explain import route
 from tests.support.apiserver import samples
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.read_access import ANN, allow_ann
+from tests.support.problems.volumes import claimed, user
+from tests.support.volumes.replicated_states import in_state
 
 
 @pytest.fixture
@@ -38,6 +40,14 @@ async def test_why_hides_node_details_from_a_namespace_user(api):
         404,
         404,
     ]
+
+
+async def test_why_of_a_pod_warns_about_its_degraded_volume(api):
+    claim, volume = claimed()
+    for each in (claim, in_state(volume, "Degraded", message="node w2 is not ready"), user("data")):
+        api.store.put(each)
+    last_line = (await api.request("GET", "/orchestr8/v1/why/shop/db"))["text"].splitlines()[-1]
+    assert last_line.startswith("warning: persistentvolumeclaim shop/data: ") and "node w2 is not ready" in last_line
 
 
 async def test_reach_lists_only_namespaces_that_the_caller_may_read(api):

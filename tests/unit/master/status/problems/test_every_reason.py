@@ -23,6 +23,7 @@ FROM_ELSEWHERE = """
 # Phases, conditions and other capitalised words that the same modules compare with.
 NOT_REASONS = """
     Accepted Bound Complete False ListenersNot Lost PartiallyInvalid PathMTUVerified Pending PodScheduled PodmanSlow
+    Creating Degraded Outdated Rebuilding Waiting
     Pressure Programmed Progressing Ready ReplicaFailure ResolvedRefs Running RuntimeReady Services StartError Succeeded
     TrafficEncrypted True Unknown Upgrade WaitForFirstConsumer WaitForPodScheduled Warning WireGuardMissing
 """
@@ -32,8 +33,9 @@ NO_COMMAND = {
         FailedCreate NotServed SourceFailed AuthServiceFailing""",
     "the user must choose between adding capacity and asking for less": """
         Unschedulable ClaimWaits MemoryPressure PIDPressure RuntimeSlow SlowDisk TooMuch NoRelay""",
+    "the user must repair a host or add one": "VolumeDegraded VolumeCreationStuck",
     "only the user can decide what to delete": "LowOnSpace DiskNotWritable DiskPressure StoreFull NamespaceFillsStore",
-    "data is lost, and the user must choose what to restore": "ClaimLost WritesLost StateDiffers",
+    "data is lost, and the user must choose what to restore": "ClaimLost WritesLost StateDiffers VolumeWaiting",
     "the fault is in a server or process outside the cluster": """
         NotificationsFail BackupNotCopied ImageNotChecked ProxyRefusedConfiguration PublicNodeUnreachable
         DNSChallengeFailed ChallengeRecordNotRemoved""",
@@ -43,7 +45,8 @@ NO_COMMAND = {
     "a third-party driver is missing or failing, and the cause quotes its error": """
         DriverFailing FailedUnmount FailedUnprepare""",
     "it ends by itself": """
-        LearnerBehind OldCopyOfDisk CARotating ChangingOver VolumeLocked VolumeNotReady VolumeRestorePending""",
+        LearnerBehind OldCopyOfDisk CARotating ChangingOver VolumeLocked VolumeNotReady VolumeRestorePending
+        VolumeRebuilding""",
 }
 # A command fixes these, but no test runs it as printed.
 NOT_RUN = {

@@ -1,0 +1,19 @@
+"""Write the series that describe the copies of a replicated claim. Pure."""
+
+from __future__ import annotations
+
+from orchestr8.api.storage.redundancy import as_replicated
+from orchestr8.master.volume_health.backups import ClaimedVolume
+from orchestr8.util.exposition import Exposition
+
+
+def write_replication(series: Exposition, claimed: ClaimedVolume) -> None:
+    if (volume := as_replicated(claimed.volume)) is None:
+        return
+    labels = {"namespace": claimed.namespace, "persistentvolumeclaim": claimed.claim}
+    series.add({**labels, "state": volume.status.state}, orchestr8_volume_replication_state=1)
+    series.add(labels, orchestr8_volume_current_copies=len(volume.record.current))
+    series.describe(
+        orchestr8_volume_replication_state="1 for the current state of the claim's replicated volume.",
+        orchestr8_volume_current_copies="Number of copies that have every acknowledged write.",
+    )
