@@ -81,6 +81,8 @@ def _worker(settings: WorkerSection, running: bool) -> WorkerFacts:
         resolv_conf=resolv_conf(),
         apparmor=apparmor(),
         selinux_enforcing=_read_text(Path("/sys/fs/selinux/enforce")).strip() == "1",
+        drbd_version=_read_text(Path("/sys/module/drbd/version")).strip(),
+        has_drbd_tools=all(shutil.which(tool, path=_SBIN) for tool in ("drbdsetup", "drbdmeta")),
     )
 
 

@@ -12,6 +12,7 @@ import re
 import shlex
 from collections.abc import Iterator, Sequence
 
+from orchestr8.doctor.drbd import check_drbd
 from orchestr8.doctor.model import (
     APPARMOR_PROFILE,
     PACKAGES,
@@ -228,6 +229,8 @@ def _worker_checks(host: CheckedHost, worker: WorkerFacts) -> Iterator[CheckResu
     # Pods are routed, never bridged, so either state works. It is shown because Kubernetes requires it.
     yield _result("br_netfilter", "on" if worker.filters_bridges else "off, not needed")
     yield _resolv_conf(name, worker.resolv_conf)
+    if (drbd := check_drbd(name, worker)) is not None:
+        yield drbd
 
 
 def cgroup_problem(name: str, cgroups: CgroupFacts) -> Problem | None:

@@ -102,7 +102,8 @@ class WorkerFacts(msgspec.Struct, frozen=True, kw_only=True):
     """Facts for the worker role.
 
     ``podman_version`` is None if Podman is not installed, and () if it reports no version. ``podman_api`` is None if it
-    was not queried. ``rp_filters`` has the mode of each link and of ``all``.
+    was not queried. ``rp_filters`` has the mode of each link and of ``all``. ``drbd_version`` is that of the loaded
+    kernel module, or "".
     """
 
     cgroups: CgroupFacts
@@ -119,6 +120,8 @@ class WorkerFacts(msgspec.Struct, frozen=True, kw_only=True):
     resolv_conf: str
     apparmor: AppArmorState = "off"
     selinux_enforcing: bool = False
+    drbd_version: str = ""
+    has_drbd_tools: bool = False
 
 
 class CheckedHost(msgspec.Struct, frozen=True, kw_only=True):

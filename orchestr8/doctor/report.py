@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 import msgspec
 
 from orchestr8.doctor import pairs
+from orchestr8.doctor.drbd import with_drbd_required
 from orchestr8.doctor.model import API, DROPPED, OPEN, CheckResult, Examination, PortOfHost, PortState, problems_of
 from orchestr8.problems import Problem, merged
 
@@ -56,8 +57,17 @@ class DoctorReport(msgspec.Struct, frozen=True, kw_only=True):
     problems: tuple[Problem, ...] = ()
 
 
-def doctor_report(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost], known: Sequence[Problem]) -> DoctorReport:
-    """Build the report from the ``ports`` of all members and the problems already ``known`` to the status."""
+def doctor_report(
+    answers: Sequence[HostAnswer],
+    ports: Sequence[PortOfHost],
+    known: Sequence[Problem],
+    lacking_drbd: Collection[str] = (),
+) -> DoctorReport:
+    """Build the report from the ``ports`` of all members and the problems already ``known`` to the status.
+
+    ``lacking_drbd`` names the nodes that cannot hold the cluster's replicated volumes.
+    """
+    answers = [_requiring_drbd(each) if each.name in lacking_drbd else each for each in answers]
     ahead = {each.name: each.ahead_seconds for each in answers if each.ahead_seconds is not None}
     skew = pairs.clock_skew(ahead) if ahead else None
     hosts = [_host(name, answers, ahead, skew) for name in dict.fromkeys(each.name for each in answers)]
@@ -72,6 +82,13 @@ def doctor_report(answers: Sequence[HostAnswer], ports: Sequence[PortOfHost], kn
         pairs=tuple(each for each in found if isinstance(each, PairResult)),
         problems=tuple(merged(measured, [each for each in known if not _was_measured(each, answers, ports)])),
     )
+
+
+def _requiring_drbd(answer: HostAnswer) -> HostAnswer:
+    if answer.role != "node" or answer.found is None:
+        return answer
+    checks = with_drbd_required(answer.name, answer.found.checks)
+    return msgspec.structs.replace(answer, found=msgspec.structs.replace(answer.found, checks=checks))
 
 
 def _was_measured(problem: Problem, answers: Sequence[HostAnswer], ports: Sequence[PortOfHost]) -> bool:

@@ -30,6 +30,14 @@ _NO_MASTER = "NoMasterAnswers"
 _NO_CLUSTER = (Orchestr8Error, click.ClickException, OSError)  # a missing kubeconfig, or missing permissions
 
 
+class _ClusterFacts(msgspec.Struct, frozen=True):
+    """The parts of `orchestr8 status` that the check of one host uses. ``masters`` maps names to addresses."""
+
+    problems: Sequence[Problem] = ()
+    masters: Mapping[str, str] = {}
+    lacking_drbd: Sequence[str] = ()
+
+
 @click.command(
     epilog="""\b
 Examples:
@@ -60,7 +68,7 @@ def doctor(open_cluster: Callable[[], Cluster], all_hosts: bool, roles: tuple[st
         if all_hosts:
             report = _check_all_hosts(open_cluster)
         else:
-            report = _check_this_host(roles, [], {}) if roles else _check_this_host((), *_fetch_status(open_cluster))
+            report = _check_this_host(roles, _ClusterFacts() if roles else _fetch_status(open_cluster))
     if as_json:
         problems = [problem_json(id_, each) for id_, each in by_id(report.problems).items()]
         output.show_json(msgspec.to_builtins(report) | {"problems": problems})
@@ -73,8 +81,8 @@ def doctor(open_cluster: Callable[[], Cluster], all_hosts: bool, roles: tuple[st
         raise SystemExit(CHECK_FAILED if any(each.is_cluster_failure for each in report.problems) else FAILED)
 
 
-def _check_this_host(roles: Sequence[str], known: Sequence[Problem], masters: Mapping[str, str]) -> DoctorReport:
-    return doctor_report(*examine_this_host(roles, masters), known)
+def _check_this_host(roles: Sequence[str], facts: _ClusterFacts) -> DoctorReport:
+    return doctor_report(*examine_this_host(roles, facts.masters), facts.problems, facts.lacking_drbd)
 
 
 def _check_all_hosts(open_cluster: Callable[[], Cluster]) -> DoctorReport:
@@ -95,29 +103,28 @@ def _check_all_hosts(open_cluster: Callable[[], Cluster]) -> DoctorReport:
             except (Unavailable, OutcomeUnknown) as error:
                 problem = _unreachable_problem(error)
                 break
-    known, masters = ([], {}) if problem.severity == FAILURE else _fetch_status(open_cluster)
-    known = [problem, *known]
-    return _check_this_host((), known, masters) if roles_here() else DoctorReport(problems=tuple(known))
+    facts = _ClusterFacts() if problem.severity == FAILURE else _fetch_status(open_cluster)
+    facts = msgspec.structs.replace(facts, problems=[problem, *facts.problems])
+    return _check_this_host((), facts) if roles_here() else DoctorReport(problems=tuple(facts.problems))
 
 
-def _fetch_status(open_cluster: Callable[[], Cluster]) -> tuple[list[Problem], dict[str, str]]:
-    """Return the problems that `orchestr8 status` lists, and the masters' addresses by name.
-
-    Both are empty if the user has no kubeconfig or lacks permission.
-    """
+def _fetch_status(open_cluster: Callable[[], Cluster]) -> _ClusterFacts:
+    """Return the facts, which are empty if the user has no kubeconfig or lacks permission."""
     try:
         with contextlib.closing(open_cluster()) as cluster:
             status = cluster.api.get("/orchestr8/v1/status")
     except Unavailable as error:
-        return [_unreachable_problem(error)], {}
+        return _ClusterFacts([_unreachable_problem(error)])
     except _NO_CLUSTER as error:
         echo(sanitized(f"Skipping cluster-wide problems: {getattr(error, 'message', error)}"), err=True)
-        return [], {}
+        return _ClusterFacts()
     masters = {each["name"]: each["address"] for each in status.get("masters", ()) if each.get("id") != INVITED}
     if "problems" in status:
-        return msgspec.convert(status["problems"], list[Problem]), masters
+        problems = msgspec.convert(status["problems"], list[Problem])
+        return _ClusterFacts(problems, masters, status.get("nodesLackingDrbd", ()))
     texts = (*status.get("alarms", ()), *status.get("warnings", ()))  # older masters report only these
-    return [Problem(reason="Warning", cause=text, hurts=CLUSTER, remedy="orchestr8 status") for text in texts], masters
+    problems = [Problem(reason="Warning", cause=text, hurts=CLUSTER, remedy="orchestr8 status") for text in texts]
+    return _ClusterFacts(problems, masters)
 
 
 def _unreachable_problem(error: Orchestr8Error) -> Problem:

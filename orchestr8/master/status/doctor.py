@@ -21,6 +21,7 @@ from orchestr8.errors import TooManyRequests
 from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.status.issuer_checks import IssuerChecks
+from orchestr8.master.volume_health.replication import nodes_lacking_drbd
 from orchestr8.problems import Problem
 from orchestr8.raft.membership.members import INVITED
 from orchestr8.raft.store import ReplicatedStore
@@ -60,7 +61,7 @@ class ClusterDoctor:
         async with self._round:
             results = await self._check_hosts()
         known = msgspec.convert((await status())["problems"], list[Problem])
-        return doctor_report(results, self._ports(), known)
+        return doctor_report(results, self._ports(), known, nodes_lacking_drbd(self._store.view()))
 
     async def _check_hosts(self) -> list[HostAnswer]:
         results: list[HostAnswer] = []

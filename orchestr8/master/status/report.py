@@ -38,6 +38,7 @@ from orchestr8.master.status.problems.masters import (
 from orchestr8.master.status.problems.stale import version_skew
 from orchestr8.master.upgrade import record
 from orchestr8.master.volume_health.backups import backup_coverage
+from orchestr8.master.volume_health.replication import nodes_lacking_drbd
 from orchestr8.problems import Problem, by_id, problem_json, problem_lines, worst_first
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.core.quorum import is_majority
@@ -97,6 +98,7 @@ def cluster_status(
         "network": _network_json(cluster_settings, stored_nodes),
         "pods": view.derived(frozenset({"Pod"}), _phases),
         "volumeBackups": backup_coverage(view, now),
+        "nodesLackingDrbd": nodes_lacking_drbd(view),
         "store": store_health.status_json(raft),
         "alarms": problem_lines(alarms),
         "problems": [problem_json(id_, each) for id_, each in problems.items()],

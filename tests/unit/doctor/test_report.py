@@ -31,6 +31,16 @@ def reasons(answers, ports=(), known=()):
     return [each.reason for each in doctor_report(answers, ports, known).problems]
 
 
+def test_nodes_that_cannot_hold_the_replicated_volumes_are_told_what_they_lack():
+    checks = {"w1": (), "w2": (CheckResult("DRBD", "8.4.11"),), "w3": (CheckResult("DRBD", "8.4.11"),)}
+    answers = [HostAnswer(role="node", name=name, found=Examination(checks=each)) for name, each in checks.items()]
+    assert reasons(answers) == []
+    assert {each.hosts: each.remedy for each in doctor_report(answers, (), (), ["w1", "w2"]).problems} == {
+        ("w1",): "apt install drbd-utils && modprobe drbd && systemctl restart orchestr8-worker",
+        ("w2",): "systemctl restart orchestr8-worker",
+    }
+
+
 def test_dropped_port_is_one_problem_however_many_hosts_report_it():
     answers = [probing("w1", "dropped", "open"), probing("w2", "dropped", "open"), probing("w3", "open", "open")]
     report = doctor_report(answers, PORTS, [])
