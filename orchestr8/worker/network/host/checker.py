@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 import trio
 
+from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT
 from orchestr8.logs import get_logger
 from orchestr8.worker.network import families, host_address
 from orchestr8.worker.network.base import NodeRoute
@@ -44,6 +45,7 @@ _LEGACY = {4: Path("/proc/net/ip_tables_names"), 6: Path("/proc/net/ip6_tables_n
 _OWN_TABLES = ("o8", "o8policy", "o8policy_next")
 _EXTERNAL_IP = {4: host_address.TEST_NET_IP, 6: host_address.TEST_NET_IP_V6}
 _POD_LINK = "o8pod"
+_REPLICATION_PORTS = (FIRST_PORT, FIRST_PORT + COPIES_PER_NODE - 1)
 
 
 class NodeAddressing(msgspec.Struct, frozen=True, kw_only=True):
@@ -181,7 +183,7 @@ def _accept_rules(node: NodeAddressing, version: int) -> dict[str, list[str]]:
     """Return the rules that accept pod traffic, by chain, in the notation of ``iptables -S``.
 
     Traffic from a pod to the node arrives on the pod's link: DNS queries, and connections to Services backed by the
-    node itself, such as the API. Path probes go to the node's address in its pod CIDR.
+    node itself, such as the API. Path probes and replicated volumes use the node's address in its pod CIDR.
     """
     pods = collapse_ranges(families.of(version, _pod_ranges(node)))
     forward = [rule for pod in pods for rule in (f"-s {pod} -j ACCEPT", f"-d {pod} -j ACCEPT")]
@@ -191,7 +193,18 @@ def _accept_rules(node: NodeAddressing, version: int) -> dict[str, list[str]]:
         return {"FORWARD": forward, "INPUT": ["-i o8+ -p ipv6-icmp -j ACCEPT", services]}
     names = [f"-d {GATEWAY}/32 -i o8+ -p {p} -m {p} --dport 53 -j ACCEPT" for p in ("udp", "tcp")]
     probes = [f"-d {node_address(pod_cidr)}/32 -p icmp -m icmp --icmp-type 8 -j ACCEPT"] if pod_cidr else []
-    return {"FORWARD": forward, "INPUT": [*names, services, *probes]}
+    ports = ":".join(map(str, _REPLICATION_PORTS))
+    replication = [
+        f"-s {peer}/32 -d {own}/32 -p tcp -m tcp --dport {ports} -j ACCEPT" for peer, own in _overlay_pairs(node)
+    ]
+    return {"FORWARD": forward, "INPUT": [*names, services, *probes, *replication]}
+
+
+def _overlay_pairs(node: NodeAddressing) -> list[tuple[str, str]]:
+    """Return each other node's IPv4 address in its pod CIDR, together with this node's."""
+    own = families.first(4, node.pod_cidrs)
+    peers = families.of(4, (cidr for route in node.routes for cidr in route.pod_cidrs))
+    return [(node_address(peer), node_address(own)) for peer in sorted(peers)] if own else []
 
 
 def _packets_to_accept(node: NodeAddressing, version: int) -> Iterator[Packet]:
@@ -210,6 +223,9 @@ def _packets_to_accept(node: NodeAddressing, version: int) -> Iterator[Packet]:
     if version == 4:
         for protocol in ("udp", "tcp"):
             yield Packet(hook="INPUT", source=pod, destination=GATEWAY, link_in=_POD_LINK, protocol=protocol, port=53)
+        for peer, own in _overlay_pairs(node)[:1]:  # one peer stands for all, which keeps the check linear
+            for port in _REPLICATION_PORTS:
+                yield Packet(hook="INPUT", source=peer, destination=own, link_in="eth0", port=port)
 
 
 def _legacy_tables(version: int) -> str:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
+from orchestr8.worker.network.base import NodeRoute
 from orchestr8.worker.network.commands import CommandRunner
 from orchestr8.worker.network.host import checker
 from orchestr8.worker.network.host.checker import HostChecker, NodeAddressing, foreign_routes
+from orchestr8.worker.network.host.iptables import ACCEPT, DROP, Packet, accept_change, parse_rules, possible_verdicts
 
 
 class ChangingHost(CommandRunner):
@@ -37,6 +41,20 @@ async def test_rule_added_during_a_check_causes_one_more_check(monkeypatch, auto
         await host_checker.check(node)
         has_checked.append(host.commands_run > 0)
     assert has_checked == [True, True, False]
+
+
+@pytest.mark.parametrize(
+    ("source", "port", "verdict"),
+    [("10.70.2.0", 7500, ACCEPT), ("10.70.3.0", 7755, ACCEPT), ("10.70.2.0", 7756, DROP), ("10.70.2.5", 7500, DROP)],
+)
+def test_replication_ports_are_opened_to_nodes_but_not_to_pods(source, port, verdict) -> None:
+    routes = tuple(NodeRoute(node=f"w{n}", node_ips=(f"10.0.0.{n}",), pod_cidrs=(f"10.70.{n}.0/24",)) for n in (2, 3))
+    node = NodeAddressing(node_ips=("10.0.0.1",), pod_cidrs=("10.70.1.0/24",), service_cidrs=(), routes=routes)
+    firewall = "-P INPUT DROP\n-A INPUT -i o8+ -j ACCEPT\n"  # it lets pods through, but not a routed overlay
+    change = accept_change(firewall, checker._accept_rules(node, 4), checker._packets_to_accept(node, 4))
+    rules = parse_rules(firewall + change.replace("-I INPUT 1", "-A INPUT"))
+    packet = Packet(hook="INPUT", source=source, destination="10.70.1.0", link_in="eth0", port=port)
+    assert possible_verdicts(rules, packet) == {verdict}
 
 
 def test_route_of_a_just_removed_link_is_ignored() -> None:
