@@ -274,9 +274,10 @@ def drain_for_removal(
     )
     pods = pods_to_remove(cluster, node, None, rules)
     cluster.api.request("PATCH", f"/api/v1/nodes/{node}", {"spec": {"unschedulable": True}}, content_type=MERGE)
-    print_forecast(cluster, [node], pods)
     copies = None if force or by_node else CopyWaiter(cluster, "--force")  # a node may not list volumes
-    PodRemoval(cluster, timeout_seconds=timeout_seconds, rules=rules, copies=copies).run(node, pods)
+    removal = PodRemoval(cluster, timeout_seconds=timeout_seconds, rules=rules, copies=copies)
+    print_forecast(removal, [node], pods)
+    removal.run(node, pods)
 
 
 def print_dry_run(pods: Iterable[Pod]) -> None:
@@ -284,13 +285,16 @@ def print_dry_run(pods: Iterable[Pod]) -> None:
         echo(f"evicting pod {_name(pod)} (dry run)")
 
 
-def print_forecast(cluster: Cluster, nodes: Sequence[str], pods: Sequence[Pod], earlier: Sequence[Pod] = ()) -> None:
+def print_forecast(removal: PodRemoval, nodes: Sequence[str], pods: Sequence[Pod], earlier: Sequence[Pod] = ()) -> None:
     """Print to stderr where each pod would move after the ``earlier`` pods, and what would delay it."""
     if not pods:
         return
     keys = [(pod["metadata"]["namespace"], pod["metadata"]["name"]) for pod in (*earlier, *pods)]
+    question: dict[str, Any] = {"action": "drain", "nodes": nodes, "pods": keys}
+    if removal.copies is None:
+        question["ignoreReplication"] = True
     try:
-        outcome = cluster.api.request("POST", WHATIF, {"action": "drain", "nodes": nodes, "pods": keys}).json()
+        outcome = removal.cluster.api.request("POST", WHATIF, question).json()
     except Orchestr8Error:  # the master is older or busy; the forecast is optional
         return
     names = set(map(_name, pods))

@@ -135,7 +135,7 @@ def _drain(
     for item in items:
         try:
             pods = pods_to_remove(cluster, item.name, pod_selector, removal.rules)
-            print_forecast(cluster, [each.name for each in items], pods, simulated_moves)
+            print_forecast(removal, [each.name for each in items], pods, simulated_moves)
             if sender.is_dry and removal.copies is not None:
                 removal.copies.print_forecast(item.name)
             print_dry_run(pods) if sender.is_local else removal.run(item.name, pods, pod_selector)

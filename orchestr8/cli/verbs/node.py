@@ -14,7 +14,6 @@ from typing import Any
 import click
 
 from orchestr8.api.machinery.conditions import document_is_ready
-from orchestr8.api.storage.redundancy import ReplicatedVolume
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.cli import node_control
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
@@ -168,19 +167,8 @@ def _drain(cluster: Cluster, document: node_control.Document, force: bool, timeo
             raise Conflict(
                 f"node {item.name} is not Ready and may still be running pods: power it off, then add --force"
             )
-    else:
-        drain_for_removal(cluster, item.name, timeout_seconds, force=force)
-    for volume in copies:
-        if volume.label in surviving:
-            _announce_remaining_copy(volume, item.name)
-
-
-def _announce_remaining_copy(volume: ReplicatedVolume, node: str) -> None:
-    echo(
-        f"note: {volume.label} keeps its copy on {volume.record.peer_of(node)}, and is Degraded until a second copy "
-        "is built on another node with DRBD",
-        err=True,
-    )
+        return
+    drain_for_removal(cluster, item.name, timeout_seconds, force=force)
 
 
 def _claims_on(cluster: Cluster, document: node_control.Document) -> Iterator[str]:

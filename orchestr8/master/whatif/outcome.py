@@ -22,6 +22,7 @@ from orchestr8.master.scheduler.info import PodFamily
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.volume_health.availability import NODE_DOWN, pod_data_problem
+from orchestr8.master.volume_health.replication import WAITING
 from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.view import View
 
@@ -89,7 +90,7 @@ class TrialFindings:
 
     ``evicted`` holds the pods that a future drain command would evict. ``held`` lists the pods that should leave their
     nodes but may be stuck. ``outage_reason`` explains why no pod would be replaced. ``limit`` names the limit that
-    stopped the simulation.
+    stopped the simulation. ``awaited_volumes`` names the replicated volumes that a drain would wait for.
     """
 
     objects: list[ObjectOutcome] = field(default_factory=list)
@@ -98,6 +99,10 @@ class TrialFindings:
     evicted: set[str] = field(default_factory=set)
     held: dict[str, Pod] = field(default_factory=dict)
     outage_reason: str = ""
+    has_quorum: bool = True
+    awaited_volumes: set[str] = field(default_factory=set)
+    unavailable_volumes: int = 0
+    blocked_drains: int = 0
     notes: list[str] = field(default_factory=list)
     limit: str = ""
 
@@ -150,6 +155,8 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
         ("Service", "would have no endpoints"): sum(not each.after for each in services),
         ("Service", "would temporarily have no endpoints"): sum(each.after > 0 for each in services),
         ("budget", "would block"): sum(each.blocks for each in budgets),
+        ("replicated volume", "would be unavailable"): findings.unavailable_volumes,
+        ("node", "could not be drained"): findings.blocked_drains,
     }
     counts = {("pod", words): fates[fate] for fate, words in _FATES.items()} | harms
     parts = [f"{n} {noun}{'s' * (n > 1)} {words}" for (noun, words), n in counts.items() if n]
@@ -223,7 +230,9 @@ def _pod_outcome(
     if new is None:
         still_exists = _find_in(trial.view(), pod) is not None
         is_stuck = still_exists and (meta.uid in findings.held or pod.spec.node_name in trial.lost_nodes)
-        fate, reason = ("stays", _why_stuck(pod, findings)) if is_stuck else ("ends", _loss_warnings(pod, findings))
+        fate, reason = (
+            ("stays", _why_stuck(trial, pod, findings)) if is_stuck else ("ends", _loss_warnings(pod, findings))
+        )
     elif new.spec.node_name:
         fate, reason = (
             "moves" if old is not None else "starts",
@@ -252,13 +261,16 @@ def is_tied_to_node(pod: Pod) -> bool:
     return bool(is_proxy or mirrored_uid(pod) or (controller is not None and controller.kind == "DaemonSet"))
 
 
-def _why_stuck(pod: Pod, findings: TrialFindings) -> str:
+def _why_stuck(trial: Trial, pod: Pod, findings: TrialFindings) -> str:
     if pod.metadata.uid in findings.waits:
         return f"its eviction is blocked: {findings.waits[pod.metadata.uid]}"
     if is_tied_to_node(pod):
         return "it is tied to this node"
     if findings.outage_reason:
         return findings.outage_reason
+    data = pod_data_problem(trial.view(), pod, trial.now.wall)
+    if data is not None and data.reason == WAITING:
+        return "its replicated volume would have no current copy on a ready node"
     if pod.metadata.deletion_timestamp is not None:
         return f"it must not run twice, so it is replaced only after `orchestr8 node fence {pod.spec.node_name}`"
     return "it tolerates a lost node for more than five minutes"
@@ -296,7 +308,7 @@ class _Remedies:
         if info is None or not info.is_pending or info.gates:
             return ()
         data = pod_data_problem(self._trial.view(), pod, self._trial.now.wall)
-        if data is not None and data.reason == NODE_DOWN:
+        if data is not None and data.reason in (NODE_DOWN, WAITING):
             return (f"its data were available again ({data.remedy.partition('  #')[0]})",)
         if info.family not in self._found and len(self._found) < _EXPLAINED_FAMILIES:
             self._found[info.family] = remedies(info, self._cache, self._without) or ("a suitable node were added",)

@@ -27,6 +27,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
 from orchestr8.master.whatif import scenarios
 from orchestr8.master.whatif.outcome import TrialFindings, TrialOutcome, describe
+from orchestr8.master.whatif.replication import add_drain_findings, add_loss_findings
 from orchestr8.master.whatif.scenarios import Add, Apply, Drain, Lose, Question
 from orchestr8.master.whatif.simulation import Trial, TrialLimitExceeded
 from orchestr8.master.whatif.volumes import lost_volume_notes
@@ -103,7 +104,10 @@ async def _simulate(
     without = question.nodes if isinstance(question, Drain | Lose) else ()
     may_read = partial(_may_read, call)
     if isinstance(question, Lose):
+        add_loss_findings(trial.before, trial.view(), without, findings, may_read, deps.clock.now())
         findings.notes += lost_volume_notes(deps.store.view(), without, may_read, deps.clock.now())
+    elif isinstance(question, Drain):
+        add_drain_findings(trial.before, trial.view(), without, findings, may_read)
     return await describe(trial, findings, may_read, without)
 
 

@@ -12,6 +12,8 @@ from orchestr8.api.apply.last_applied import KUBECTL
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.redundancy import as_replicated
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.manifests import manifest_text
 from orchestr8.manifests.manifest_text import Manifest
@@ -22,9 +24,11 @@ from orchestr8.master.apiserver.object_client import ObjectClient, RequestReject
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.controllers.node.node_lifecycle import is_mass_failure
 from orchestr8.master.policy.disruption import budgets_for, current_status
+from orchestr8.master.state.batches import TransactionStep, put, transaction
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.whatif.outcome import BudgetOutcome, ObjectOutcome, TrialFindings, is_tied_to_node
 from orchestr8.master.whatif.simulation import Trial
+from orchestr8.master.whatif.volume_copies import with_rebuild_finished
 from orchestr8.pki.certificates import ADMINS
 
 Nodes = Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=limits.WHATIF_OBJECTS)]
@@ -36,10 +40,14 @@ class _Question(msgspec.Struct, frozen=True, tag_field="action", forbid_unknown_
 
 
 class Drain(_Question, frozen=True, tag="drain"):
-    """Scenario: the nodes are cordoned and their pods evicted. ``pods`` limits this to given (namespace, name)."""
+    """Scenario: the nodes are cordoned and their pods evicted. ``pods`` limits this to given (namespace, name).
+
+    Unless ``ignore_replication`` is set, the drain first waits for the nodes' replicated volumes.
+    """
 
     nodes: Nodes
     pods: frozenset[tuple[str, str]] | None = None
+    ignore_replication: bool = msgspec.field(default=False, name="ignoreReplication")
 
 
 class Lose(_Question, frozen=True, tag="lose"):
@@ -80,6 +88,8 @@ async def drain(trial: Trial, question: Drain, caller: Identity, findings: Trial
     for name in question.nodes:
         pods = [pod for pod in trial.view().pods_on(name) if _is_drained(pod, question)]
         findings.evicted.update(pod.metadata.uid for pod in pods if question.pods is None)
+        if not question.ignore_replication and not await _wait_for_volumes(trial, name, pods, findings):
+            continue
         has_waited = False
         while pods:
             blocked = await _evict(trial, client, pods, findings)
@@ -98,6 +108,24 @@ async def drain(trial: Trial, question: Drain, caller: Identity, findings: Trial
                     key = budget.metadata.namespace, budget.metadata.name
                     findings.budgets[key] = BudgetOutcome(*key, True, f"{reason}: {remedy}")
     await trial.settle()
+
+
+async def _wait_for_volumes(trial: Trial, node: str, pods: list[Pod], findings: TrialFindings) -> bool:
+    """Finish the rebuilds that the node's drain would wait for, and return whether the drain could then proceed."""
+    volumes = ((each, as_replicated(each)) for each in trial.view().list(PersistentVolume))
+    awaited = [(each, state) for each, state in volumes if state is not None and state.depends_on(node)]
+    if not awaited:
+        return True
+    findings.awaited_volumes.update(each.metadata.name for each, _ in awaited)
+    findings.waits.update((pod.metadata.uid, f"a replicated volume on {node} that is not Protected") for pod in pods)
+    if any(state.status.state != "Rebuilding" for _, state in awaited):
+        findings.held.update((pod.metadata.uid, pod) for pod in pods)
+        findings.blocked_drains += 1
+        return False
+    for volume, state in awaited:
+        await trial.propose(transaction("", [TransactionStep((), (put(with_rebuild_finished(volume, state.record)),))]))
+    await trial.settle(0)
+    return True
 
 
 def _is_drained(pod: Pod, question: Drain) -> bool:
@@ -143,7 +171,7 @@ async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], find
     trial.lose(names)
     findings.held = {pod.metadata.uid: pod for name in names for pod in trial.view().pods_on(name) if is_active(pod)}
     if lost and 2 * remaining <= len(voters):
-        findings.outage_reason = "the masters would have no quorum"
+        findings.has_quorum, findings.outage_reason = False, "the masters would have no quorum"
         findings.notes.append(
             f"{remaining} of {len(voters)} masters would remain, leaving no quorum: pods on other nodes keep "
             "running, but nothing can be replaced or changed until a master returns"

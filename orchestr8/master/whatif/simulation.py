@@ -49,6 +49,7 @@ from orchestr8.master.scheduler.loop import read_cache
 from orchestr8.master.scheduler.queue import SchedulingQueue
 from orchestr8.master.scheduler.rounds import RoundMeter, plan_round
 from orchestr8.master.state.batches import TransactionStep, transaction
+from orchestr8.master.whatif.volume_copies import copies_controller
 from orchestr8.master.whatif.workers import LONG_AGO_SECONDS, Workers
 from orchestr8.store.command import Key, Result, Txn, encode_batch
 from orchestr8.store.state import State
@@ -110,7 +111,7 @@ class Trial:
             for each in controllers(settings, real.names, self.detector)
             if each.name not in _TIME_DRIVEN_CONTROLLERS
         )
-        self._controllers = [(each, KeyQueue(0.0)) for each in selected]
+        self._controllers = [(each, KeyQueue(0.0)) for each in (*selected, copies_controller(self.lost_nodes))]
         self._nodes = self._workers.controller(), KeyQueue(0.0)
         self._waiting = SchedulingQueue()
         self._changed_services: set[Key] = set()

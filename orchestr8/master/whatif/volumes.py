@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterator
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.csi_volume import allows_many_nodes
-from orchestr8.api.storage.volume import is_locally_provisioned, node_of
+from orchestr8.api.storage.redundancy import as_replicated
+from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned, node_of
 from orchestr8.master.scheduler.volume_matching import hostname_of
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.csi_volumes import bound_csi_volumes
@@ -20,13 +21,14 @@ _VOLUMES_SHOWN = 20
 
 
 def lost_volume_notes(view: View, nodes: Collection[str], may_read: MayRead, now: dt.datetime) -> list[str]:
-    """Return a note for each readable claim on the nodes, starting with the claims that have no backup."""
+    """Return a note for each readable, unreplicated claim on the nodes, starting with those without a backup."""
     hostnames = {hostname_of(node) for node in view.list(Node) if node.metadata.name in nodes}
     lost = [
         (each, backup_health(view, each.volume, now))
         for key, each in claimed_volumes(view).items()
         if is_locally_provisioned(each.volume)
         and node_of(each.volume) in hostnames
+        and not _has_copies(each.volume)
         and may_read("PersistentVolumeClaim", *key)
     ]
     lost.sort(key=lambda pair: pair[1].last is not None)
@@ -39,6 +41,11 @@ def lost_volume_notes(view: View, nodes: Collection[str], may_read: MayRead, now
         unprotected = sum(health.last is None for _, health in rest)
         notes.append(f"Claims not listed: {len(rest)}, including {unprotected} without a backup")
     return [*notes, *_fencing_notes(view, nodes, may_read)]
+
+
+def _has_copies(volume: PersistentVolume) -> bool:
+    replicated = as_replicated(volume)
+    return replicated is not None and bool(replicated.record.copies)
 
 
 def _fencing_notes(view: View, nodes: Collection[str], may_read: MayRead) -> Iterator[str]:
