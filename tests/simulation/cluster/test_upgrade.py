@@ -13,19 +13,24 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Conflict, Forbidden
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.messages import Query, Request
+from orchestr8.master.state.batches import put
 from orchestr8.master.status import report
 from orchestr8.master.status.problems.stale import version_skew
 from orchestr8.master.upgrade import record
+from orchestr8.store.command import Txn
 from tests.fakes.upgrade_host import CONTENT, FakeInbox, FakeUpgradeHost
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, stateful_set
 from tests.simulation.cluster.world import World
 from tests.support.problems.advice import fixes
 from tests.support.problems.operator import Operator
+from tests.support.volumes.objects import volume
+from tests.support.volumes.replicated_states import frozen_in_state
 
 OLD, NEW = "1.0", "2.0"
 ADMIN = Identity("admin", ("system:masters",))
@@ -134,6 +139,19 @@ async def test_single_master_upgrade_resumes_pauses_and_rolls_back(autojump_cloc
         await cluster.ask("POST", "rollback")
         await cluster.until(lambda upgrade: upgrade.state == record.DONE)
         assert [host.history for host in cluster.hosts.values()] == [[OLD, NEW, OLD], [OLD, NEW, OLD], [OLD]]
+
+
+async def test_running_upgrade_can_be_told_to_ignore_a_degraded_volume(autojump_clock: MockClock) -> None:
+    async with upgrading(masters=1) as cluster:
+        # Simulated workers have no DRBD, so w2 is listed as current without being assigned the copy.
+        degraded = frozen_in_state(volume("db", on="gone"), "Degraded", "gone", current="w2")
+        await cluster.world.stores()[0].propose(Txn("volume", (), (put(with_metadata(degraded, uid="db")),)))
+        await cluster.start()
+        waiting = await cluster.until(lambda upgrade: "pv/db" in upgrade.message)
+        assert (waiting.state, cluster.old_hosts()) == (record.RUNNING, ["w2"])
+        await cluster.ask("POST", "resume", {"ignoreReplication": True})
+        await cluster.until(lambda upgrade: upgrade.state == record.DONE)
+        assert cluster.old_hosts() == []
 
 
 async def test_upgrade_rejects_old_hosts_unauthorised_users_and_bad_parameters(autojump_clock: MockClock) -> None:

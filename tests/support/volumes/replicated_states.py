@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec.structs import replace
+
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.replication import (
     Replication,
     ReplicationStatus,
     State,
     VolumeCopy,
+    read_replication,
     with_replication,
     with_status,
 )
@@ -30,6 +33,12 @@ def in_state(
         current=tuple(current.split()) if current is not None else names if state == "Protected" else names[:1],
     )
     return with_status(with_replication(volume, record), ReplicationStatus(state=state, **status))
+
+
+def frozen_in_state(volume: PersistentVolume, state: State, nodes: str, **status: Any) -> PersistentVolume:
+    """Like ``in_state``, but a running controller leaves the volume alone if its node is not in the cluster."""
+    volume = in_state(volume, state, nodes, **status)
+    return with_replication(volume, replace(read_replication(volume), stage="New"))
 
 
 def annotations(state: State, nodes: str = "w1 w2", current: str | None = None, **status: Any) -> dict[str, str]:
