@@ -2,6 +2,7 @@
 
 import { api, dialog, field, fill, h, href, meter, notice, objectLink, path, section, status } from "../lib/ui.js";
 import { whatIf } from "./outcome.js";
+import { replicationView, volumesDependingOn } from "./volume_copies.js";
 import { controllerOf } from "./workload_state.js";
 
 const RETRY_MS = 5_000;
@@ -52,21 +53,52 @@ export function podsOn(node, namespace = "") {
   return `${path("pod", namespace)}?${new URLSearchParams({ fieldSelector: `spec.nodeName=${node}` })}`;
 }
 
-/** Evicts pods and shows the progress in `element`, until `stop` is called or the user leaves the page. */
+/**
+ * Evicts pods and shows the progress in `element`, until `stop` is called or the user leaves the page. The evictions
+ * start, and the drain finishes, only when no replicated volume depends on the node.
+ */
 export class Drain {
   stopped = new AbortController();
   content = h("div", { class: "stack" });
   element = section("Drain", this.content);
   button = h("button", { type: "button", onclick: () => this.stop() }, "Stop draining");
+  skipButton = h(
+    "button",
+    { type: "button", class: "danger", onclick: () => this.skipVolumes() },
+    "Drain without waiting",
+  );
+  /** @type {ReturnType<typeof volumesDependingOn>} */
+  awaited = [];
+  ignoresVolumes = false;
+  isEvicting = false;
 
-  constructor(chosen, signal) {
+  constructor(node, chosen, volumes, signal) {
+    this.node = node;
     this.total = chosen.length;
     this.left = new Map(
-      chosen.map(({ pod, isAllowed }) => [pod.metadata.uid, { pod, isAllowed, tone: "busy", why: "evicting" }]),
+      chosen.map(({ pod, isAllowed }) => [
+        pod.metadata.uid,
+        { pod, isAllowed, tone: "idle", why: "is waiting for the volumes" },
+      ]),
     );
     this.signal = AbortSignal.any([signal, this.stopped.signal]);
-    for (const each of this.left.values()) this.evict(each);
+    this.updateVolumes(volumes);
+  }
+
+  /** Updates the wait from the cluster's PersistentVolumes, and starts the evictions when it is over. */
+  updateVolumes(volumes) {
+    if (this.signal.aborted) return;
+    this.awaited = this.ignoresVolumes ? [] : volumesDependingOn(this.node, volumes);
+    if (!this.awaited.length && !this.isEvicting) {
+      this.isEvicting = true;
+      for (const each of this.left.values()) this.evict(Object.assign(each, { tone: "busy", why: "evicting" }));
+    }
     this.draw();
+  }
+
+  skipVolumes() {
+    this.ignoresVolumes = true;
+    this.updateVolumes([]);
   }
 
   /** Updates the progress from the pods that are now on the node. */
@@ -116,7 +148,7 @@ export class Drain {
   draw() {
     const gone = this.total - this.left.size;
     const isStopped = this.signal.aborted;
-    if (!this.left.size)
+    if (!this.left.size && !this.awaited.length)
       return void fill(
         this.content,
         notice(
@@ -138,7 +170,7 @@ export class Drain {
         state,
       );
     });
-    const progress = meter(gone / this.total, `${gone} of ${this.total} pods evicted`, "busy");
+    const progress = meter(this.total ? gone / this.total : 0, `${gone} of ${this.total} pods evicted`, "busy");
     const note = h(
       "span",
       { class: "muted" },
@@ -147,10 +179,16 @@ export class Drain {
     fill(
       this.content,
       h("div", { class: "row" }, progress, note),
+      !isStopped && this.awaited.map(({ label, replication }) => awaitedVolume(label, replication, this.node)),
       h("ul", { class: "draining" }, rows),
-      !isStopped && this.button,
+      !isStopped && h("div", { class: "row" }, this.button, this.awaited.length > 0 && this.skipButton),
     );
   }
+}
+
+function awaitedVolume(label, replication, node) {
+  const reason = `Waiting until volume ${label} is Protected, because it needs its copy on ${node}.`;
+  return notice("warn", reason, replicationView(replication));
 }
 
 /** @param {ApiObject} pod */

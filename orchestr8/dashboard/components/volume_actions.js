@@ -14,7 +14,7 @@ const TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: 
  * @param {string} verb
  * @param {{body?: object, signal?: AbortSignal, report?: (text: string) => unknown}} options
  */
-async function runOperation({ namespace, claim }, verb, { body, signal, report }) {
+export async function runOperation({ namespace, claim }, verb, { body, signal, report }) {
   const address = `${VOLUMES}/${encodeURIComponent(namespace)}/${encodeURIComponent(claim)}/${verb}`;
   const post = body && { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
   for await (const line of api.lines(address, { ...post, signal })) {
@@ -26,7 +26,7 @@ async function runOperation({ namespace, claim }, verb, { body, signal, report }
   throw new Error("The master closed the connection before it finished. Check the volume before you try again.");
 }
 
-/** Returns the buttons for an entry of the volume list. `refresh` is called after a change. */
+/** Returns the backup buttons for an entry of the volume list. `refresh` is called after a change. */
 export function backupButtons(volume, refresh) {
   if (volume.backup.state === "NoTarget") return null;
   const backUp = action("Back up", {
@@ -45,7 +45,7 @@ export function backupButtons(volume, refresh) {
       at,
       note: `${bytes(sizeBytes)}${isEarlierVolume ? ", from an earlier volume" : ""}`,
     }));
-  return h("div", { class: "row buttons" }, backUp, restoreButton(volume, listBackups, refresh));
+  return [backUp, restoreButton(volume, listBackups, refresh)];
 }
 
 /** Returns a button that restores `target`, a {namespace, claim}. `listSources` resolves to [{id, at, note}]. */

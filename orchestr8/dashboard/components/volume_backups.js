@@ -3,6 +3,7 @@
 import { age, api, bytes, command, duration, fill, h, may, notice, quote, section, status, table } from "../lib/ui.js";
 import { muted, textColumn } from "./object_parts.js";
 import { ADMINISTRATOR, backupButtons, restoreButton, VOLUMES } from "./volume_actions.js";
+import { protectionButton } from "./volume_protection.js";
 
 const TRASH = "/orchestr8/v1/trash";
 const REFRESH_SECONDS = 30; // each request contacts every node
@@ -86,7 +87,10 @@ const backupTable = (refresh) =>
       { title: "State", cell: backupState },
       { title: "Last backup", cell: lastBackup, sort: ({ backup }) => backup.last?.at ?? "" },
       { title: "Trial restore", cell: trialRestore },
-      { title: "", cell: (row) => backupButtons(row, refresh) },
+      {
+        title: "",
+        cell: (row) => h("div", { class: "row buttons" }, backupButtons(row, refresh), protectionButton(row, refresh)),
+      },
     ],
   });
 

@@ -1,9 +1,11 @@
-// Shows a workload's volumes, with the size and backups of each claim.
+// Shows a workload's volumes, with the size, copies and backups of each claim.
 
 import { bytes, h, href, may, objectLink, path, status, table } from "../lib/ui.js";
 import { lines, muted } from "./object_parts.js";
 import { backupButtons, VOLUMES } from "./volume_actions.js";
 import { backupState, isManaged, lastBackup, pollVolumes } from "./volume_backups.js";
+import { replicationOf, replicationView } from "./volume_copies.js";
+import { protectionButton } from "./volume_protection.js";
 import { allContainers, templateOf } from "./workload_state.js";
 
 /**
@@ -15,6 +17,8 @@ export async function volumesView(page, namespace) {
   /** @type {ApiObject[] | null} Null if the user may not list them. */
   let claims = null;
   let volumes = [];
+  /** @type {ApiObject[]} Watched, because the list of volumes is too slow to follow a failover. */
+  let persistentVolumes = [];
   let refresh;
   const mayList = await may({ verb: "get", path: VOLUMES });
   let unknown = mayList ? "Loading…" : "requires cluster-wide access";
@@ -27,35 +31,55 @@ export async function volumesView(page, namespace) {
     return Number.isFinite(row.volume?.usedBytes) ? `${bytes(row.volume.usedBytes)} of ${size}` : size;
   }
   const backupCell = ({ claimName, volume }) => (volume ? backupState(volume) : claimName && muted(unknown || "none"));
+  const buttons = (volume) =>
+    h(
+      "div",
+      { class: "row buttons" },
+      backupButtons(volume, refresh) ?? setUpLink(),
+      protectionButton(volume, refresh),
+    );
   const list = table({
     label: "Volumes",
     filter: false,
     key: (row) => row.claimName ?? row.name,
     columns: [
       { title: "Mounted at", cell: (row) => lines(row.paths.map((each) => h("code", each))) },
-      { title: "Source", cell: (row) => sourceOf(namespace, row) },
+      {
+        title: "Source",
+        cell: (row) => [sourceOf(namespace, row), row.replication && replicationView(row.replication)],
+      },
       { title: "Size", cell: sizeCell },
       { title: "Backups", cell: backupCell },
       { title: "Last backup", cell: ({ volume }) => volume && lastBackup(volume) },
-      { title: "", cell: ({ volume }) => volume && (backupButtons(volume, refresh) ?? setUpLink()) },
+      { title: "", cell: ({ volume }) => volume && buttons(volume) },
     ],
   });
 
   function draw() {
     if (!workload) return;
-    const rows = volumesOf(workload, claims ?? []).map((row) => ({
-      ...row,
-      claim: claims?.find(({ metadata }) => metadata.name === row.claimName),
-      volume: volumes.find(({ claim }) => claim === row.claimName),
-    }));
+    const rows = volumesOf(workload, claims ?? []).map((row) => {
+      const claim = claims?.find(({ metadata }) => metadata.name === row.claimName);
+      const volume = volumes.find((each) => each.claim === row.claimName);
+      const watched = persistentVolumes.find(({ metadata }) => metadata.name === claim?.spec.volumeName);
+      const replication = watched ? replicationOf(watched) : volume?.replication;
+      return { ...row, claim, replication, volume: volume && { ...volume, replication } };
+    });
     // Listing the volumes contacts every node, so it is done only for workloads with claims.
-    if (mayList && rows.some((row) => row.claimName)) refresh ??= pollVolumes(page, onVolumes);
+    if (mayList && !refresh && rows.some((row) => row.claimName)) {
+      refresh = pollVolumes(page, onVolumes);
+      // If the watch fails, the polled list still provides the state.
+      page.live(path("PersistentVolume"), onPersistentVolumes, { optional: true }).catch(() => {});
+    }
     list.hidden = !rows.length;
     list.show(rows);
   }
   function onVolumes(answer) {
     volumes = answer.volumes.filter((each) => each.namespace === namespace && isManaged(each));
     unknown = answer.error ? `unknown: ${answer.error.message}` : "";
+    draw();
+  }
+  function onPersistentVolumes(items) {
+    persistentVolumes = items;
     draw();
   }
   function onClaims(items, error) {

@@ -180,11 +180,19 @@ async function oneNode(page, name) {
     run: () => setSchedulable(name, true),
     done: `${name} is uncordoned.`,
   });
+  let volumes = [];
+  let volumeWatch;
+  const onVolumes = (items) => {
+    volumes = items;
+    drain?.updateVolumes(volumes);
+  };
   const startDrain = async () => {
     const chosen = await confirmDrain(name);
     if (!chosen) return;
+    volumeWatch ??= page.live(path("PersistentVolume"), onVolumes, { optional: true });
+    await volumeWatch;
     drain?.stop();
-    drain = new Drain(chosen, page.signal);
+    drain = new Drain(name, chosen, volumes, page.signal);
     fill(draining, drain.element);
   };
   const need = [change, { verb: "list", kind: "pod" }, { verb: "create", kind: "pod", subresource: "eviction" }];

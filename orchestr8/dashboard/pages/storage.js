@@ -1,4 +1,4 @@
-// The Storage page: claims, volumes and storage classes, with data locations, users, backups and the trash.
+// The Storage page: claims, volumes and storage classes, with data locations, copies, users, backups and the trash.
 
 import {
   ageColumn,
@@ -15,6 +15,7 @@ import {
 } from "../components/object_parts.js";
 import { VOLUMES } from "../components/volume_actions.js";
 import { backupSections } from "../components/volume_backups.js";
+import { replicationOf, replicationView } from "../components/volume_copies.js";
 import { bytes, h, may, objectLink, path, section, status, table } from "../lib/ui.js";
 
 const PROVISIONED_BY = "pv.kubernetes.io/provisioned-by";
@@ -121,9 +122,15 @@ function volumeLocation({ spec }) {
   return { where, directory };
 }
 
+/** Returns the copies of a replicated volume with their state, or else the node or server of its data. */
+function dataPlace(volume) {
+  const replication = replicationOf(volume);
+  return replication ? replicationView(replication) : volumeLocation(volume).where;
+}
+
 /** Returns the location of a claim's data. Without access to volumes, it is inferred from a pod that uses it. */
 function claimLocation({ metadata, spec, volume, users }) {
-  if (volume) return volumeLocation(volume).where;
+  if (volume) return dataPlace(volume);
   if (!spec.volumeName) return muted("not provisioned yet");
   const [user, first] = [users?.find((pod) => pod.spec.nodeName), metadata.annotations?.[SELECTED_NODE]];
   return user ? `in use on node ${user.spec.nodeName}` : first ? `created on node ${first}` : muted("unknown");
@@ -173,10 +180,7 @@ const volumeTable = () =>
       textColumn("Size", (volume) => volume.spec.capacity?.storage ?? ""),
       {
         title: "Data",
-        cell: (volume) => [
-          volumeLocation(volume).where,
-          h("div", { class: "muted mono" }, volumeLocation(volume).directory),
-        ],
+        cell: (volume) => [dataPlace(volume), h("div", { class: "muted mono" }, volumeLocation(volume).directory)],
       },
       textColumn("Claim", ({ spec }) => (spec.claimRef ? keyOf({ metadata: spec.claimRef }) : "none")),
       textColumn("Reclaim policy", ({ metadata, spec }) =>
