@@ -27,6 +27,7 @@ _NET_OPTIONS = (
     "--cram-hmac-alg=sha256",
     # A dead peer is noticed within 5 s. The default timeout of 0.5 s would also drop a peer that is merely busy.
     *("--ping-int=2", "--ping-timeout=30", "--connect-int=2"),
+    "--socket-check-timeout=2",  # otherwise each attempt to connect sleeps for the ping timeout
 )
 _ADDRESS = re.compile(r"^\s*address\s+ipv4 ([\d.]+):(\d+);", re.MULTILINE)
 _SECRET = re.compile(r'^\s*shared-secret\s+"?(\w*)', re.MULTILINE)
