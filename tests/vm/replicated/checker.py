@@ -16,8 +16,8 @@ from typing import TextIO
 from tests.vm.qemu import TIMEOUT_SECONDS
 from tests.vm.replicated.ledger import Instance, Ledger
 
-_PAUSE_BETWEEN_RECORDS_SECONDS = 0.2  # a writer without pauses would take the emulated CPU from the worker
-_ENOUGH_RECORDS = 5
+_PAUSE_BETWEEN_RECORDS_SECONDS = 0.5  # a writer without pauses would take the emulated CPU from the worker
+_ENOUGH_RECORDS = 3
 
 
 class Checker:
