@@ -236,7 +236,7 @@ def bind_volumes(view: View, pod: Pod, node_name: str, reserved: ReservedVolumes
             volume = view.get(PersistentVolume, "", claim.spec.volume_name)
             if (
                 volume is None
-                or not rules.is_reachable_from(volume, node)
+                or not (rules.is_reachable_from(volume, node) or node_name in rules.current_copies(volume))
                 or storage.BUSY in volume.metadata.annotations
             ):
                 return None

@@ -18,7 +18,7 @@ from orchestr8.api.pods.pod import NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
-from orchestr8.api.storage.replication import REPLICATION_FEATURE, is_replicated_class
+from orchestr8.api.storage.replication import REPLICATION_FEATURE, is_replicated_class, read_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.master.scheduler.info import node_info
@@ -115,6 +115,17 @@ def node_terms(volume: PersistentVolume) -> tuple[NodeSelectorTerm, ...] | None:
 def is_reachable_from(volume: PersistentVolume, node: Node) -> bool:
     required = node_terms(volume)
     return required is None or any(term_matches(term, node_info(node)) for term in required)
+
+
+def current_copies(volume: PersistentVolume) -> tuple[str, ...]:
+    """Return the nodes to which a replicated volume can follow a pod, starting with its primary.
+
+    Return none if the volume's node affinity applies instead.
+    """
+    record = read_replication(volume)
+    if record is None or record.stage != "Active" or record.verification:
+        return ()
+    return tuple(sorted(record.current, key=lambda node: node != record.primary))
 
 
 def node_holding(volume: PersistentVolume, nodes: Iterable[Node]) -> Node | None:

@@ -19,7 +19,7 @@ from orchestr8.api.pods.pod import NodeSelectorRequirement, NodeSelectorTerm, Po
 from orchestr8.api.pods.volume_claims import ClaimUse, claims_of, is_created_for
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.replication import REPLICATION, REPLICATION_FEATURE, read_replication
+from orchestr8.api.storage.replication import REPLICATION, REPLICATION_FEATURE
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, TopologySelectorTerm, class_of
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler.csi import CSI_KINDS, CsiIndex
@@ -158,14 +158,13 @@ class VolumeIndex:
             return f'persistentvolumeclaim "{claim.metadata.name}" is not bound to persistentvolume "{name}" yet'
         if storage.BUSY in volume.metadata.annotations:
             return f'the data of persistentvolumeclaim "{claim.metadata.name}" is being moved or restored'
-        record = read_replication(volume)
-        if record is None or record.stage != "Active" or record.verification:
+        copies = rules.current_copies(volume)
+        if not copies:
             return rules.node_terms(volume)
         # The volume follows its pods to either current copy, but all of its pods must be on the same node.
         others = (self._pods[user] for user in self._users.get(_name(claim), ()) if user != _name(pod))
         used = {other.spec.node_name for other in others if _is_running(other) and not _is_terminating(other)}
-        in_order = sorted(record.current, key=lambda node: node != record.primary)
-        return _terms_for([node for node in in_order if node in used][:1] or record.current)
+        return _terms_for([node for node in copies if node in used][:1] or copies)
 
     def _unbound_claim(self, claim: PersistentVolumeClaim, storage_class: StorageClass | None) -> UnboundClaim:
         free = [volume for volume in self._volumes.values() if rules.satisfies(volume, claim)]

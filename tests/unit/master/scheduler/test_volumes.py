@@ -8,6 +8,7 @@ import msgspec
 import pytest
 import trio
 
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
 from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
@@ -20,6 +21,7 @@ from orchestr8.util.clock import Clock
 from orchestr8.util.names import system_name_generator
 from tests.support.nodes.fakes import EPOCH_SECONDS, FakeStore
 from tests.support.volumes.objects import claim, local_class, node, pod, volume
+from tests.support.volumes.replication import protected
 
 
 async def placed(*objects: Any) -> FakeStore:
@@ -186,3 +188,12 @@ async def test_why_reports_a_volume_on_another_node(autojump_clock: trio.abc.Clo
         "elsewhere",
     ]
     assert any("orchestr8 volume move" in hint for hint in answer.hints)
+
+
+async def test_pod_is_bound_to_the_second_copy_while_the_primary_is_cordoned(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    world = protected()
+    world.change(world.get(Node, "w1", ""), spec={"unschedulable": True})
+    store = await placed(*world.list(Node), *world.list(PersistentVolumeClaim), world.volume(), pod("web", "data"))
+    assert on(store) == "w2"
