@@ -40,7 +40,7 @@ BUGS = {
     ),
     "reports of old epochs count": Bug(arbiter.decide, " if report.epoch == record.epoch", ""),
     "a grant keeps the peer current": Bug(
-        arbiter._grant_writing_alone, "replace(record, current=(record.primary,))", "record"
+        arbiter._grant_writing_alone, "_without_secondary(record, reports)", "record"
     ),
     "a takeover keeps the link": Bug(arbiter._taken_over, ", link=record.epoch + 1", ""),
     "current before the resync ends": Bug(

@@ -126,6 +126,7 @@ def disconnect_politely(device: Device) -> None:
     primary, secondary = (device, peer) if device.is_primary else (peer, device)
     if primary.is_primary and primary.state == secondary.state == "UpToDate":
         secondary.change("Outdated", "UpToDate")
+        secondary.disk.was_outdated_by_hand = True
         primary.change("UpToDate", "Outdated")
     device.disconnect()
     peer.lose_connection()

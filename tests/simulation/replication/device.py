@@ -195,7 +195,7 @@ class Device:
         if has_lost_peer and state == "UpToDate" and (self.is_primary or self.is_peer_primary):
             self._start_generation()
         if state == peer_state == "UpToDate":
-            self.disk.is_crashed_primary = self.disk.has_failed = False
+            self.disk.is_crashed_primary = self.disk.has_failed = self.disk.was_outdated_by_hand = False
         peer = self.peer
         if peer is not None and (peer.peer_state, peer.is_peer_primary) != (state, self.is_primary):
             peer.is_peer_primary = self.is_primary

@@ -36,8 +36,8 @@ class Uuids(NamedTuple):
 class Disk:
     """The state that survives a power cut.
 
-    ``active`` is the activity log, which covers the writes in flight. ``has_failed`` is known only to the checker: the
-    disk was detached after an error, and has not been in sync with its peer since.
+    ``active`` is the activity log, which covers the writes in flight. Two fields are known only to the checker, and
+    last until the disk is in sync with its peer again: ``has_failed`` and ``was_outdated_by_hand``.
     """
 
     writes: int = 0
@@ -49,6 +49,7 @@ class Disk:
     was_primary: bool = False
     is_crashed_primary: bool = False
     has_failed: bool = False
+    was_outdated_by_hand: bool = False
 
 
 class Greeting(NamedTuple):

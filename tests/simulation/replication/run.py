@@ -4,12 +4,14 @@
 
 1. if the disk of its only current copy has failed, even briefly, or has been wiped;
 2. if that happened to one copy while DRBD had marked the other as stale, before the masters knew of the mark;
-3. if a restore of the cluster leads to a record that names a node without a copy.
+3. if an operator's ``drbdsetup disconnect`` outdates a copy that the masters are making the only current one;
+4. if a restore of the cluster leads to a record that names a node without a copy.
 """
 
 from __future__ import annotations
 
 from tests.simulation.replication.checks import Excluded
+from tests.simulation.replication.disk import BLANK
 from tests.simulation.replication.scenarios import Scenario, any_faults
 from tests.simulation.replication.world import World
 from tests.simulation.story import Violation
@@ -61,9 +63,13 @@ def _reason_to_wait(world: World) -> str:
     current = [host.disk for host in hosts if host.name in record.current]
     if all(disk is None or disk.has_failed for disk in current):
         return "the only current copy was destroyed"
-    is_peer_destroyed = record.stage == "Active" and record.secondary in world.destroyed
-    if is_peer_destroyed and world.hosts[record.primary].disk.state != "Consistent":
-        return "the other copy was destroyed after DRBD had marked this one as stale"
+    if any(disk is not None and not disk.has_failed and disk.state == "Consistent" for disk in current):
+        return ""
+    if len(current) == 1 and current[0].was_outdated_by_hand:
+        return "an operator outdated the copy that became the only current one"
+    marked = [host.name for host in hosts if host.disk is not None and host.disk.uuids.current != BLANK]
+    if any(node in record.current and record.peer_of(node) in world.destroyed for node in marked):
+        return "one copy was destroyed while DRBD had marked the other as stale"
     return ""
 
 

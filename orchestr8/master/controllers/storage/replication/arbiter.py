@@ -98,10 +98,17 @@ def _drop_damaged_copy(record: Replication, reports: Reports, situation: Situati
     if len(record.current) < 2:
         return None
     if _is_damaged(record, record.secondary, reports, situation):
-        return replace(record, current=(record.primary,))
+        return _without_secondary(record, reports)
     if _is_damaged(record, record.primary, reports, situation):
         return replace(_taken_over(record), current=(record.secondary,))
     return None
+
+
+def _without_secondary(record: Replication, reports: Reports) -> Replication:
+    """DRBD can overwrite a primary that is not promoted yet, so the dropped copy must not reach it on the old link."""
+    report = reports.get(record.primary)
+    keeps_link = len(record.current) < 2 or (report is not None and report.is_primary)
+    return replace(record, current=(record.primary,), link=record.link if keeps_link else record.epoch + 1)
 
 
 def _is_damaged(record: Replication, node: str, reports: Reports, situation: Situation) -> bool:
@@ -141,15 +148,11 @@ def _can_serve(record: Replication, node: str, situation: Situation) -> bool:
 def _grant_writing_alone(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
     """Grant the primary's request. This raises the epoch even if the primary is already the only current copy."""
     report = reports.get(record.primary)
-    return replace(record, current=(record.primary,)) if report is not None and report.asks_to_write_alone else None
+    return _without_secondary(record, reports) if report is not None and report.asks_to_write_alone else None
 
 
 def _renew_link(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
-    """Give a returning copy a new link, which the primary uses only once it knows that the copy is not current.
-
-    On the old link, the copy could overwrite a primary that is not promoted yet, or the primary could vouch for a
-    connection that ended when the copy restarted.
-    """
+    """Give a returning copy a new link, so that the primary cannot vouch for it from a connection that has ended."""
     report = reports.get(record.secondary)
     is_asked = report is not None and report.asks_to_write_alone and record.secondary not in record.current
     return replace(record, link=record.epoch + 1) if is_asked else None

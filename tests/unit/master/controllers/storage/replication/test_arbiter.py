@@ -18,13 +18,14 @@ ON_B = {"in_use_on": frozenset("b")}
 SYNCED = {"disk": "UpToDate", "peer_disk": "UpToDate", "is_connected": True}
 SERVING = SYNCED | {"is_primary": True}
 ASKS = {"asks_to_write_alone": True}
-ONLY_A, TO_B = {"current": ("a",)}, {"primary": "b", "link": 6}
+ONLY_A, TO_B = {"current": ("a",), "link": 6}, {"primary": "b", "link": 6}
 ONLY_B = TO_B | {"current": ("b",)}
 
 # The record, each node's report, the situation, and the fields that change, or None if the record stays as it is.
 CASES = {
     "nothing happens": (PROTECTED, {"a": SERVING, "b": SYNCED}, {}, None),
-    "the primary gets a grant": (PROTECTED, {"a": ASKS}, {}, ONLY_A),
+    "a frozen primary gets a grant": (PROTECTED, {"a": ASKS | {"is_primary": True}}, {}, {"current": ("a",)}),
+    "a primary that is not promoted also gets a new link": (PROTECTED, {"a": ASKS}, {}, ONLY_A),
     "a repeated grant raises the epoch": (DEGRADED, {"a": ASKS}, {}, {}),
     "a request of an old epoch": (PROTECTED, {"a": ASKS | {"epoch": 4}}, {}, None),
     "a current secondary cannot ask": (PROTECTED, {"b": ASKS}, {}, None),
