@@ -21,7 +21,6 @@ from orchestr8.api.storage.replication import (
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.controllers.storage.new_volumes import placed_on
-from orchestr8.master.controllers.storage.snapshots.objects import contents_moved
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volumes import lock_steps, placement
 from orchestr8.master.volumes.replication.protection import restarted_pods
@@ -86,9 +85,7 @@ def recovery_step(
     plan_recovery(view, current, node_name, found_on)
     node = next(each for each in view.list(Node) if each.metadata.name == node_name)
     recovered = with_new_replication(placed_on(current, node), node_name, view.revision)
-    previous = read_replication(current)
-    snapshots = contents_moved(view, current.metadata.name, previous.primary if previous else "", node_name)
-    return lock_steps.put_step([*placement.with_its_claim(view, recovered, node_name), *snapshots])
+    return lock_steps.put_step(placement.with_its_claim(view, recovered, node_name))
 
 
 def _has_working_primary(view: View, volume: PersistentVolume, record: Replication) -> bool:

@@ -28,7 +28,7 @@ from orchestr8.api.storage.snapshot_messages import (
 )
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import NotFound
-from orchestr8.master.controllers.storage.snapshots import binding, objects
+from orchestr8.master.controllers.storage.snapshots import binding, objects, relocation
 from orchestr8.master.controllers.storage.snapshots.sources import CLONE_FROM, is_settled
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.batches import key_of
@@ -85,6 +85,8 @@ def _content_operation(view: View, content: CustomObject) -> Operation | None:
     handle, subject = objects.handle_of(content), key_of(content)
     if handle is None:
         return None
+    if (copy := relocation.copy_to_search(view, content)) is not None:
+        return Operation(subject, copy.node, "snapshot.list", SnapshotQuery(volume=handle.volume))
     if content.metadata.deletion_timestamp is not None and binding.is_due_for_deletion(view, content):
         return Operation(subject, handle.node, "snapshot.delete", SnapshotReference(volume=handle.volume, id=handle.id))
     if objects.is_ready(content):
@@ -119,6 +121,8 @@ def plan_success(view: View, operation: Operation, response: Mapping[str, Any]) 
         return Plan((Update(without_finalizer(content, objects.FINALIZER)),))
     found = msgspec.convert(response.get("snapshots", [response]), list[SnapshotInfo])
     info = next((each for each in found if (each.volume, each.id) == (handle.volume, handle.id)), None)
+    if (copy := relocation.copy_to_search(view, content)) is not None:
+        return Plan((Update(relocation.after_search(content, handle, copy, is_found=info is not None)),))
     if info is None or info.automatic:  # the node deletes automatic snapshots whenever it needs room
         raise NotFound(f"node {handle.node} has no such snapshot: check spec.source.snapshotHandle")
     status = {
@@ -138,7 +142,7 @@ def plan_failure(view: View, operation: Operation, reason: str, now: datetime) -
         event, action = ("ProvisioningFailed", "copy the data source") if is_clone else ("VolumeResizeFailed", "resize")
         return Plan(events=_claim_events(view, volume, "Warning", event, f"failed to {action}; will retry: {reason}"))
     content = objects.get(view, *operation.subject)
-    if content is None:
+    if content is None or relocation.copy_to_search(view, content) is not None:  # the primary may not have mounted yet
         return NOTHING
     message = f"failed to {operation.method.partition('.')[2]} the snapshot; will retry: {reason}"
     error = binding.error_status(objects.field(content, "status.error"), message, now)

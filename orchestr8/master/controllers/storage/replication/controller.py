@@ -1,7 +1,7 @@
 """Reconcile one replicated volume: gather the facts for arbiter.py, and turn its record into writes. Pure.
 
-The volume's node affinity and its snapshots always name the primary, so that backups, snapshots and restores find the
-data as they do for any ``disk`` volume.
+The volume's node affinity always names the primary, so that backups, snapshots and restores find the data as they do
+for any ``disk`` volume.
 """
 
 from __future__ import annotations
@@ -29,7 +29,6 @@ from orchestr8.master.controllers.storage.replication import arbiter, state
 from orchestr8.master.controllers.storage.replication.arbiter import Situation
 from orchestr8.master.controllers.storage.replication.candidates import SecondaryChoice, choose_secondary
 from orchestr8.master.controllers.storage.replication.pods import evictions, nodes_in_use, pods_of
-from orchestr8.master.controllers.storage.snapshots.objects import contents_moved
 from orchestr8.master.controllers.storage.snapshots.sources import is_settled
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.batches import key_of
@@ -185,9 +184,8 @@ def _reconcile(view: View, volume: PersistentVolume, record: Replication, now: d
         secondary_absent_since=to_seconds(absent_since) if absent_since and decided.copies == record.copies else None,
     )
     updated = replication.with_status(_with_record(view, volume, record, decided), status)
-    moved = contents_moved(view, volume.metadata.name, record.primary, decided.primary)
     plan = Plan(
-        writes=(*_update(volume, updated).writes, *map(Update, moved)),
+        writes=_update(volume, updated).writes,
         events=tuple(_events(view, volume, (record, decided), (before, status))),
         wake_at=now + _CANDIDATE_RETRY if is_due else rebuild_at,
     )

@@ -28,6 +28,7 @@ from orchestr8.master.controllers.storage.snapshots.objects import (
     field,
     text,
 )
+from orchestr8.master.controllers.storage.snapshots.relocation import copy_to_search
 from orchestr8.master.scheduler.volume_matching import node_holding
 from orchestr8.master.state.batches import key_of
 from orchestr8.store.command import Key
@@ -183,6 +184,8 @@ def _content_problem(view: View, content: CustomObject) -> str:
     handle = objects.handle_of(content)
     if handle is None:
         return f'the snapshotHandle of volumesnapshotcontent "{content.metadata.name}" is not NODE/VOLUME/ID'
+    if copy_to_search(view, content) is not None:
+        return ""
     if view.get(Node, "", handle.node) is None:
         return f"node {handle.node}, which holds the snapshot, is not in the cluster"
     if not objects.is_ready(content) and text(content, "spec.source.volumeHandle"):
@@ -255,7 +258,7 @@ def _reconcile_content(view: View, content: CustomObject) -> Plan:
     handle = objects.handle_of(content)
     if handle is None or not _deletes_data(content):
         return Plan((release,))
-    if view.get(Node, "", handle.node) is None:
+    if view.get(Node, "", handle.node) is None and copy_to_search(view, content) is None:
         message = f"node {handle.node} is no longer in the cluster, so the snapshot's data was not deleted"
         return Plan((release,), (PlannedEvent(content, "Warning", "SnapshotDeleteError", message),))
     return NOTHING  # the finalizer is removed once the node has deleted the snapshot

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from orchestr8.api.custom.object import CustomObject, with_content
-from orchestr8.api.meta import with_metadata
+from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.storage.volume import DISK_PROVISIONER
 from orchestr8.store.view import View
 
@@ -68,20 +67,6 @@ def handle_of(content: CustomObject) -> Handle | None:
     """Return where the content's snapshot is, or None if its handle is malformed."""
     parts = (content.metadata.annotations.get(HANDLE) or text(content, "spec.source.snapshotHandle")).split("/")
     return Handle(*parts) if len(parts) == len(Handle._fields) and all(parts) else None
-
-
-def contents_moved(view: View, volume: str, old_node: str, new_node: str) -> list[CustomObject]:
-    """Return the contents of a replicated volume's snapshots, changed to name the volume's new primary."""
-    moved = []
-    for content in list_all(view, CONTENT_KIND) if old_node != new_node else ():
-        handle = handle_of(content)
-        if is_ours(content) and handle is not None and (handle.node, handle.volume) == (old_node, volume):
-            location = str(handle._replace(node=new_node))
-            content = with_metadata(content, annotations={**content.metadata.annotations, HANDLE: location})
-            if text(content, "status.snapshotHandle"):
-                content = with_content(content, status={**(content.status or {}), "snapshotHandle": location})
-            moved.append(content)
-    return moved
 
 
 def content_name(snapshot: CustomObject) -> str:

@@ -12,6 +12,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.controllers.storage.snapshots import objects
+from orchestr8.master.controllers.storage.snapshots.relocation import copy_to_search
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.store.view import View
 
@@ -76,6 +77,8 @@ def _snapshot_source(view: View, namespace: str, name: str) -> DataSource | str:
     if snapshot.metadata.deletion_timestamp is not None:
         return f'volumesnapshot "{name}" is being deleted'
     content = objects.content_of(view, snapshot)
+    if content is not None and copy_to_search(view, content) is not None:
+        return f'volumesnapshot "{name}" is moving to another node with its volume'
     handle = objects.handle_of(content) if content is not None and objects.is_ready(content) else None
     node = view.get(Node, "", handle.node) if handle is not None else None
     if content is None or handle is None or node is None:

@@ -14,6 +14,7 @@ from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.storage import layout
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, TypedLocalObjectReference, VolumeResourceRequirements
+from orchestr8.api.storage.replication import Replication, VolumeCopy, with_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.master.controllers.cluster import custom_resource_definitions
 from orchestr8.master.controllers.cluster.cluster_defaults import LocalStorageClass
@@ -265,3 +266,21 @@ def test_a_snapshot_is_kept_while_a_copy_is_filled_from_it(lab):
 def test_an_unusable_source_provisions_nothing(lab, copy, words):
     lab.add(copy)
     assert lab.reported(words) and len(lab.list(PersistentVolume)) == 1
+
+
+@pytest.mark.parametrize(("is_in_copy", "expected"), [(True, "w2"), (False, "w1")])
+def test_a_snapshot_follows_a_failover_unless_it_is_of_replaced_data(lab, is_in_copy, expected):
+    (volume,), handle = lab.list(PersistentVolume), objects.handle_of(lab.contents()[0])
+    copies = (VolumeCopy(node="w1", since=1), VolumeCopy(node="w2", since=1))
+    record = Replication(epoch=2, checked_revision=1, stage="Active", copies=copies, primary="w2", current=("w2",))
+    lab.add(with_replication(volume, record), copy_of("VolumeSnapshot", "first"))
+    assert lab.list(PersistentVolume)[1:] == [], "the clone must wait until the snapshot's node is known"
+    (search,) = lab.pending()
+    assert (search.node, search.method) == ("w2", "snapshot.list")
+    lab.write(search.subject, operations.plan_failure(lab.view, search, "not mounted", lab.now.wall))
+    assert objects.is_ready(lab.snapshot())
+
+    found = [{"volume": handle.volume, "id": handle.id, "createdAt": "2026-01-02T03:04:05Z"}] if is_in_copy else []
+    lab.write(search.subject, operations.plan_success(lab.view, search, {"snapshots": found}))
+    assert objects.text(lab.contents()[0], "status.snapshotHandle") == f"{expected}/{handle.volume}/{handle.id}"
+    assert [(each.node, each.method) for each in lab.pending()] == [(expected, "volume.clone")]
