@@ -118,14 +118,14 @@ class Shutdown:
 
     @property
     def seconds(self) -> float:
-        """Return the maximum duration of ``run``, or 0 if graceful shutdown is disabled."""
-        seconds = total_seconds(self._settings())
-        return seconds and seconds + self._replication.shutdown_seconds
+        """Return the maximum duration of ``run``."""
+        return total_seconds(self._settings()) + self._replication.shutdown_seconds
 
     async def run(self) -> None:
         """Stop the pods, and return once each has stopped or used up its grace period."""
         settings = self._settings()
         if not enabled(settings):
+            await self._replication.shut_down()
             return
         self._hold()
         with trio.move_on_after(FLUSH_SECONDS):  # first, so that Services route elsewhere

@@ -71,25 +71,28 @@ class VolumeDirectoryCleanup:
         while True:
             with trio.move_on_after(_RESYNC_SECONDS):
                 await self._woken.wait()
-            assignments = self._context.assignments()
-            if not assignments.volumes():
+            if not self._context.assignments().volumes():
                 continue
-            name = self._context.settings.node_name
-            own = assignments.node(name)
-            hostname = own.metadata.labels.get(HOSTNAME_LABEL, name) if own is not None else name
             directories = await self._context.host.volumes.directories()
-            # A restored state may call a copy outdated that has become the current one since.
-            records = ((each, read_replication(each)) for each in assignments.volumes())
-            volumes = [each for each, record in records if record is None or record.is_verified(assignments.revision)]
-            tasks = volume_directory_tasks(volumes, directories, name, hostname)
+            tasks = self._tasks(self._context.assignments().volumes(), directories)
             for report in tasks.report:
                 self._context.outbox.volume(report)
             for report in tasks.remove:
                 await self._remove(report)
 
+    def _tasks(self, volumes: Iterable[PersistentVolume], directories: Collection[str]) -> VolumeDirectoryTasks:
+        assignments, name = self._context.assignments(), self._context.settings.node_name
+        own = assignments.node(name)
+        hostname = own.metadata.labels.get(HOSTNAME_LABEL, name) if own is not None else name
+        # A restored state may call a copy outdated that has become the current one since.
+        records = ((each, read_replication(each)) for each in volumes)
+        verified = [each for each, record in records if record is None or record.is_verified(assignments.revision)]
+        return volume_directory_tasks(verified, directories, name, hostname)
+
     async def _remove(self, report: VolumeReport) -> None:
         volume = self._context.assignments().volume(report.name)
-        if volume is None:
+        # Earlier removals may have taken long enough for the volume to return to this node.
+        if volume is None or report not in self._tasks((volume,), ()).remove:
             return
         try:
             await self._context.host.volumes.remove(origin_of(volume, MOVED if report.what == "left" else DELETED))

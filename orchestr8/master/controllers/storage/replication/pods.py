@@ -60,9 +60,12 @@ def _evict(pod: Pod, record: Replication, now: datetime) -> Plan:
 
 
 def _is_replaceable(view: View, pod: Pod, ready: frozenset[str]) -> bool:
-    """Return whether the pod is being deleted on a lost node, and all of its claims can be taken from that node."""
-    is_lost = pod.metadata.deletion_timestamp is not None and pod.spec.node_name not in ready
-    return is_lost and None not in _records(view, pod)
+    """Return whether the pod is being deleted on a lost node, and a replacement can start without that node.
+
+    A StatefulSet's replacement waits until the pod is gone, which needs all of its claims to be taken from the node.
+    """
+    is_lost, owner = pod.metadata.deletion_timestamp is not None and pod.spec.node_name not in ready, controller_of(pod)
+    return is_lost and (owner is None or owner.kind != "StatefulSet" or None not in _records(view, pod))
 
 
 def _is_fenced(view: View, record: Replication | None, pod: Pod) -> bool:

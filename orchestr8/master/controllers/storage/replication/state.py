@@ -19,6 +19,9 @@ def describe(record: Replication, reports: Reports, situation: Situation, no_can
     if record.stage != "Active":
         waiting_for = _secondary_message(record, reports, situation, no_candidate) if record.stage == "Creating" else ""
         return ReplicationStatus(state="Creating", message=obstacle or waiting_for or "preparing the first copy")
+    secondary = reports.get(record.secondary, _NO_REPORT)
+    if not obstacle and not primary.is_mounted and secondary.is_primary and secondary.problem:
+        return ReplicationStatus(state="Waiting", message=f"node {record.secondary} {secondary.problem}")
     if obstacle and record.secondary in record.current and record.secondary in situation.ready:
         return ReplicationStatus(state="Degraded", message=f"{obstacle}; node {record.secondary} has a current copy")
     if obstacle:
@@ -36,7 +39,8 @@ def is_rebuilding(record: Replication, reports: Reports, situation: Situation) -
     """Return whether a second copy that is not current is catching up."""
     primary = reports.get(record.primary, _NO_REPORT)
     is_receiving = primary.is_connected and primary.peer_disk in ("Inconsistent", "UpToDate")
-    return is_receiving and record.secondary in situation.ready and record.secondary not in record.current
+    is_working = record.secondary in situation.ready and reports.get(record.secondary, _NO_REPORT).disk != "Unavailable"
+    return is_receiving and is_working and record.secondary not in record.current
 
 
 def _obstacle(record: Replication, report: CopyReport, situation: Situation) -> str:

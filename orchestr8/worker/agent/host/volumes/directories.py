@@ -23,6 +23,7 @@ from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, VolumeFail
 from orchestr8.worker.agent.host.volumes.disks.disk import (
     DISK_PREFIX,
     VolumeDisk,
+    check_is_complete,
     files_in,
     is_disk,
     is_replica,
@@ -156,6 +157,7 @@ class VolumeDirectories:
     def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
         directory = self._directory(name)
         with self.lock(name):
+            check_is_complete(self.trash.generation(entry_id))
             generation = directory / _published_name(self.trash.generation(entry_id), self._next_generation(directory))
             self.trash.take(entry_id, generation)
             self._switch_to(generation, replaced)

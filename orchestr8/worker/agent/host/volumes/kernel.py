@@ -17,6 +17,7 @@ import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 _OPEN_TREE, _MOVE_MOUNT, _OPENAT2, _MOUNT_SETATTR = 428, 429, 437, 442
 _RESOLVE_NO_MAGICLINKS, _RESOLVE_BENEATH, _RESOLVE_IN_ROOT = 0x02, 0x08, 0x10
@@ -100,8 +101,8 @@ def copy_tree(source: str, target: str, *, read_only: bool = False) -> None:
 def make_shared(directory: Path) -> None:
     """Let mounts under a directory propagate between the host and containers. Raises OSError."""
     path = os.fsencode(directory)
-    covering = [each for each in _mount_table() if (path + b"/").startswith(each[0].rstrip(b"/") + b"/")]
-    point, options = max(reversed(covering), key=lambda each: len(each[0]), default=(b"", b""))
+    covering = [each for each in _mount_table() if (path + b"/").startswith(each.point.rstrip(b"/") + b"/")]
+    _, point, options = max(reversed(covering), key=lambda each: len(each.point), default=(b"", b"", b""))
     if b" shared:" in options.partition(b" - ")[0]:  # the default under systemd
         return
     if point != path:
@@ -122,25 +123,43 @@ def detach(target: str) -> None:
 def mounted_below(directory: Path) -> list[str]:
     """Return the mount points at or under a directory, in the order they were mounted."""
     prefix = os.fsencode(directory) + b"/"
-    return [os.fsdecode(point) for point, _ in _mount_table() if (point + b"/").startswith(prefix)]
+    return [os.fsdecode(point) for _, point, _ in _mount_table() if (point + b"/").startswith(prefix)]
 
 
-def mounts_of(device: str, process: str = "self") -> list[str]:
-    """Return the mount points of a device in a process's mount namespace, in the order they were mounted."""
-    source = os.fsencode(device)
-    table = _mount_table(process)
-    return [os.fsdecode(point) for point, rest in table if rest.partition(b" - ")[2].split(b" ")[1:2] == [source]]
+def mounts_of(device: str, process: str = "self", root: str = "/") -> list[str]:
+    """Return where a process has the device's directory ``root``, or any below it, in the order they were mounted."""
+    source, prefix = os.fsencode(device), os.fsencode(root)
+    mounts = _mount_table(process)
+    return [os.fsdecode(each.point) for each in mounts if each.source == source and each.root.startswith(prefix)]
 
 
-def _mount_table(process: str = "self") -> Iterator[tuple[bytes, bytes]]:
-    """Yield each mount point with the rest of its line.
+def device_at(directory: Path) -> str:
+    """Return the device that is mounted at a directory, under the name that the mount table has for it, or ""."""
+    point = os.fsencode(directory.resolve())
+    return next((os.fsdecode(each.source) for each in _mount_table() if each.point == point), "")
+
+
+class _Mount(NamedTuple):
+    root: bytes  # the mounted directory within its file system
+    point: bytes
+    rest: bytes
+
+    @property
+    def source(self) -> bytes:
+        return self.rest.partition(b" - ")[2].split(b" ")[1]
+
+
+def _mount_table(process: str = "self") -> Iterator[_Mount]:
+    """Yield each mount of a process.
 
     The table includes directory names chosen by containers, which may contain any bytes except field and line
     separators.
     """
     for line in filter(None, Path("/proc", process, "mountinfo").read_bytes().split(b"\n")):
-        point, rest = line.split(b" ", 5)[4:]
-        yield _ESCAPED.sub(lambda match: bytes((int(match[1], 8),)), point) if b"\\" in point else point, rest
+        root, point, rest = line.split(b" ", 5)[3:]
+        if b"\\" in point:
+            point = _ESCAPED.sub(lambda match: bytes((int(match[1], 8),)), point)
+        yield _Mount(root, point, rest)
 
 
 def sync(directory: int) -> None:

@@ -58,7 +58,7 @@ class ObservedCopy(msgspec.Struct, frozen=True, kw_only=True):
 class ReplicaHost(Protocol):
     """Operations on a volume's copy, by the volume's name. Each may be repeated, and raises VolumeFailed.
 
-    Only ``mount`` and ``demote`` can block while the device is frozen, and no other method waits for them.
+    Only ``mount``, ``demote`` and ``reserve`` can block while the device is frozen, and no other method waits for them.
     """
 
     async def names(self) -> frozenset[str]:
@@ -122,7 +122,7 @@ class ReplicaHost(Protocol):
         ...
 
     async def demote(self, name: str) -> None:
-        """Unmount the file system and make the device secondary. Fails while a process still uses it."""
+        """Unmount the file system and make the device secondary. If that fails, kill the containers that hold it."""
         ...
 
     async def pause_users(self, name: str, *, paused: bool) -> None:

@@ -47,7 +47,8 @@ class CopyStep(enum.Enum):
     DEMOTE = "release the volume"
 
 
-BLOCKING_STEPS = (CopyStep.MOUNT, CopyStep.DEMOTE)  # the caller runs one at a time, and continues to decide meanwhile
+# These can block on a frozen device. The caller runs one at a time, and continues to decide meanwhile.
+BLOCKING_STEPS = (CopyStep.MOUNT, CopyStep.DEMOTE, CopyStep.RESERVE)
 
 
 class Desired(msgspec.Struct, frozen=True, kw_only=True):

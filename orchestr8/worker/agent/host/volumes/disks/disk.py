@@ -2,6 +2,7 @@
 
     GENERATION/disk.json        the file system's type and ID, and its volume group if it is on a logical volume
     GENERATION/ID.img           otherwise the image, with all of its space reserved
+    GENERATION/incomplete       marks a former copy of a replicated volume whose rebuild did not finish
     GENERATION/mnt              the mount point
     GENERATION/mnt/data         a subvolume on btrfs, and a directory on ext4
     GENERATION/mnt/data/files   the directory that pods see
@@ -34,7 +35,7 @@ from orchestr8.worker.disk import remove_tree
 DISK_PREFIX = "disk-"
 FILES = "mnt/data/files"
 REPLICA_RECORD = "replica"
-_RECORD = "disk.json"
+_RECORD, _INCOMPLETE = "disk.json", "incomplete"
 # Neither mkfs nor the mounted file system may discard blocks, because that frees the image's reserved space.
 _FORMAT = {
     BTRFS: ("mkfs.btrfs", "--quiet", "--nodiscard", "--sectorsize", "4096"),
@@ -64,6 +65,12 @@ def is_disk(generation: Path) -> bool:
 
 def is_replica(generation: Path) -> bool:
     return is_disk(generation) and (generation / REPLICA_RECORD).exists()
+
+
+def check_is_complete(generation: Path) -> None:
+    """Raise VolumeFailed if the generation holds a mix of old and new blocks, which may even mount."""
+    if is_disk(generation) and (generation / _INCOMPLETE).exists():
+        raise VolumeFailed("the data is a copy whose rebuild did not finish, so it is unusable: restore a backup")
 
 
 def unmount_below(directory: Path) -> None:
@@ -148,8 +155,12 @@ class VolumeDisk:
             raise VolumeFailed(
                 "this node's copy of the replicated volume is not the primary: see `orchestr8 volume list`"
             )
+        check_is_complete(self.generation)
         with self.backing.device() as device:
             self.mount_device(device)
+
+    def mark_incomplete(self) -> None:
+        write_durably(self.generation / _INCOMPLETE, b"")
 
     def mount_device(self, device: str) -> None:
         run_program("mount", "-t", self.fs_type, "-o", _MOUNT_OPTIONS[self.fs_type], "--", device, self.mount_point)

@@ -116,6 +116,7 @@ class LinuxDisks:
     def _list_snapshots(self, volume: str) -> list[SnapshotInfo]:
         if volume:
             with self._directories.lock(volume):
+                self._check_snapshots_are_known(volume)
                 return snapshots.list_snapshots(self._directories.generation(volume))
         found = [
             snapshot
@@ -131,6 +132,13 @@ class LinuxDisks:
                 disk = VolumeDisk(generation)
                 with disk.mounted():
                     snapshots.delete_snapshot(disk, snapshot.id)
+            else:
+                self._check_snapshots_are_known(snapshot.volume)
+
+    def _check_snapshots_are_known(self, volume: str) -> None:
+        """Raise VolumeFailed for a copy that is not mounted, because only the primary knows the snapshots."""
+        if self._directories.exists(volume) and is_replica(self._directories.generation(volume)):
+            self._directories.files(volume)
 
     def _roll_back(self, snapshot: SnapshotReference) -> None:
         with self._directories.lock(snapshot.volume):
@@ -143,7 +151,9 @@ class LinuxDisks:
 
     def _trim_automatic(self, volume: str) -> list[SnapshotInfo]:
         with self._directories.lock(volume):
-            if self._directories.exists(volume) and any(each.automatic for each in self._list_snapshots(volume)):
+            if not self._directories.exists(volume):
+                return []
+            if any(each.automatic for each in snapshots.list_snapshots(self._directories.generation(volume))):
                 return snapshots.trim_automatic(self._mounted(volume))
             return []
 

@@ -7,11 +7,12 @@
 
 A snapshot exists only if its marker does. The marker is written last and removed first, so a crash can only leave a
 subvolume without a marker, which ``remove_leftovers`` deletes. Markers inside the file system travel with it to the
-other copy, so they are the ones that count, and each mount copies them out.
+other copy, so they are the ones that count while it is mounted, and each mount copies them out.
 """
 
 from __future__ import annotations
 
+import contextlib
 import datetime as dt
 import os
 import uuid
@@ -38,13 +39,14 @@ def list_snapshots(generation: Path) -> list[SnapshotInfo]:
     """Return a generation's snapshots, oldest first. It does not have to be mounted, or of the class ``disk``."""
     if not is_disk(generation):
         return []
-    markers = (path for path in (generation / _MARKERS).glob("*") if not path.name.startswith("."))
+    markers = (path for path in _marker_directory(generation).glob("*") if not path.name.startswith("."))
     snapshots = (msgspec.json.decode(path.read_bytes(), type=SnapshotInfo) for path in markers)
     return sorted(snapshots, key=lambda snapshot: snapshot.created_at)
 
 
 def has_snapshot(generation: Path, snapshot_id: str) -> bool:
-    return _marker(generation, snapshot_id).is_file() and is_disk(generation)
+    name = _marker(generation, snapshot_id).name
+    return is_disk(generation) and (_marker_directory(generation) / name).is_file()
 
 
 def create_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
@@ -87,7 +89,8 @@ def share_markers(disk: VolumeDisk) -> None:
 def load_shared_markers(disk: VolumeDisk) -> None:
     """Replace the node's markers with those inside the file system that it has just mounted, if it has any."""
     if (shared := disk.mount_point / _MARKERS).is_dir():
-        _copy_markers(shared, disk.generation / _MARKERS)
+        with contextlib.suppress(OSError):  # a full host disk must not keep the volume from being used
+            _copy_markers(shared, disk.generation / _MARKERS)
 
 
 def forget_markers(disk: VolumeDisk) -> None:
@@ -134,9 +137,10 @@ def remove_leftovers(disk: VolumeDisk) -> None:
     if disk.fs_type != BTRFS:
         return
     for entry in disk.mount_point.iterdir():
-        name = entry.name.removeprefix(_SNAPSHOT)
-        is_marked = any((each / _MARKERS / name).is_file() for each in (disk.generation, disk.mount_point))
-        if (entry.name.startswith(_SNAPSHOT) and not is_marked) or entry.name.startswith(_TEMPORARY):
+        is_unmarked = entry.name.startswith(_SNAPSHOT) and not has_snapshot(
+            disk.generation, entry.name.removeprefix(_SNAPSHOT)
+        )
+        if is_unmarked or entry.name.startswith(_TEMPORARY):
             _delete_subvolume(entry)
 
 
@@ -161,6 +165,11 @@ def trim_automatic(disk: VolumeDisk) -> list[SnapshotInfo]:
 def _is_nearly_full(disk: VolumeDisk) -> bool:
     status = os.statvfs(disk.mount_point)
     return status.f_bavail < status.f_blocks * _FREE_SHARE_MIN
+
+
+def _marker_directory(generation: Path) -> Path:
+    shared = generation / "mnt" / _MARKERS
+    return shared if shared.is_dir() else generation / _MARKERS
 
 
 def _marker(generation: Path, snapshot_id: str) -> Path:

@@ -11,7 +11,6 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
-import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -65,10 +64,9 @@ class DiskCopy:
             DrbdDevice(state.slot).create_metadata(metadata, has_data=has_data)
         record_file.create(disk.generation / REPLICA_RECORD, state)
 
-    def check_is_complete(self) -> None:
+    def is_incomplete(self) -> bool:
         with self.disk.metadata.device() as metadata:
-            if self.device.is_inconsistent(metadata):
-                raise VolumeFailed("its rebuild did not finish, so it is unusable: use `orchestr8 volume restore`")
+            return self.device.is_inconsistent(metadata)
 
     def save(self, state: LocalCopy) -> None:
         record_file.update(self._record_path, state)
@@ -96,14 +94,14 @@ class DiskCopy:
         if may_format and not run_program("blkid", "--probe", path, also_ok=_NO_SIGNATURE):
             disk.format(path)
         disk.mount_device(path)
-        try:
-            if may_format:
+        if may_format:
+            try:
                 disk.create_files()
                 snapshots.share_markers(disk)
-            snapshots.load_shared_markers(disk)
-        except (OSError, VolumeFailed):
-            users.unmount(path)
-            raise
+            except (OSError, VolumeFailed):
+                users.unmount(path)
+                raise
+        snapshots.load_shared_markers(disk)
         with contextlib.suppress(VolumeFailed):  # leftovers only waste space
             snapshots.remove_leftovers(disk)
 
@@ -118,7 +116,12 @@ class DiskCopy:
 
     def demote(self) -> None:
         users.unmount(self.device.path)
-        self.device.demote()
+        try:
+            self.device.demote()
+        except VolumeFailed:
+            # The volume's pods are gone, but a container with a hostPath keeps the mounts that it started with.
+            users.kill_containers(self.device.path)
+            raise
         snapshots.forget_markers(self.disk)
 
     def take_down(self) -> None:
@@ -130,7 +133,7 @@ class DiskCopy:
         status = self.device.status()
         if status is None:
             return
-        users.signal_containers(self.device.path, signal.SIGKILL)
+        users.kill_containers(self.device.path, even_if_unsure=status.is_primary)
         self.device.disconnect()
         if status.is_primary:
             if status.disk != "Diskless":
@@ -142,9 +145,12 @@ class DiskCopy:
 
     def retire(self) -> None:
         """Flush the file system to this disk alone, remove the device, and delete the metadata."""
+        with contextlib.suppress(OSError, VolumeFailed):  # a copy on a broken disk must still be retired
+            if self.is_incomplete():
+                self.disk.mark_incomplete()
         status = self.device.status()
         if status is not None and status.is_primary and status.disk != "Diskless":
-            users.signal_containers(self.device.path, signal.SIGKILL)
+            users.kill_containers(self.device.path)
             self.device.disable_fencing()  # or the unmount could freeze, with nobody left to resume it
             self.device.disconnect()
             self.device.resume()

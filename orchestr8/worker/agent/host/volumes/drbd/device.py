@@ -10,7 +10,7 @@ import secrets
 
 from orchestr8.api.storage.replication import FIRST_PORT
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
-from orchestr8.worker.agent.host.volumes.drbd.status import read_devices
+from orchestr8.worker.agent.host.volumes.drbd.status import UNCONFIGURED, read_devices
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link
 
 RESOURCE_PREFIX = "orchestr8-"
@@ -58,7 +58,7 @@ class DrbdDevice:
 
     def is_inconsistent(self, metadata: str) -> bool:
         """Return whether the disk holds a mix of old and new blocks, as it does until a resynchronization ends."""
-        if (status := self.status()) is not None and status.disk != "Diskless":
+        if (status := self.status()) is not None and status is not UNCONFIGURED:
             return status.disk == "Inconsistent"
         self.down()  # drbdmeta refuses a device that exists
         return self._run_drbdmeta(metadata, "dstate").startswith("Inconsistent")

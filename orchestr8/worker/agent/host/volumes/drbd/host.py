@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import signal
 import socket
 import threading
 from collections.abc import Callable
@@ -17,10 +16,11 @@ import trio
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT, Replication
 from orchestr8.api.storage.trash_entry import TrashOrigin
+from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
-from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk, is_replica, unmount_below
+from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk, is_replica
 from orchestr8.worker.agent.host.volumes.drbd import status, users
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy, locked, retire
 from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
@@ -38,6 +38,7 @@ class DrbdHost:
         self._limiter = trio.CapacityLimiter(2 * COPIES_PER_NODE)
         self._slots_lock = threading.Lock()
         self._attached: set[int] = set()  # minors
+        self._known: dict[str, DiskCopy] = {}  # by volume, as last read from the disk
         self._links: dict[int, Link | None] = {}  # by minor; a cache, because reading a link runs a program
         self._polled: dict[int, DeviceStatus] = {}
 
@@ -69,7 +70,8 @@ class DrbdHost:
         await self._change(name, lambda each: each.save(copy))
 
     async def reserve(self, name: str, size_bytes: int) -> None:
-        await self._change(name, lambda copy: copy.reserve(size_bytes))
+        # LVM reads every device, so it can block on a frozen one. It must not hold the lock that resuming needs.
+        await self._in_thread(lambda: self._copy(name).reserve(size_bytes), may_abandon=True)
 
     async def attach(self, name: str) -> None:
         def attach(copy: DiskCopy) -> None:
@@ -86,7 +88,7 @@ class DrbdHost:
             self._attached.discard(copy.device.minor)
             copy.take_down()
 
-        await self._change(name, take_down)
+        await self._change(name, take_down, even_if_unreadable=True)
 
     async def connect(self, name: str, link: Link, *, discard_own_data: bool) -> None:
         def connect(copy: DiskCopy) -> None:
@@ -126,28 +128,32 @@ class DrbdHost:
         await self._in_thread(lambda: self._copy(name).demote(), may_abandon=True)
 
     async def pause_users(self, name: str, *, paused: bool) -> None:
-        number = signal.SIGSTOP if paused else signal.SIGCONT
-        await self._in_thread(lambda: users.signal_containers(self._copy(name).device.path, number))
+        await self._in_thread(lambda: users.pause_containers(self._last_known(name).device.path, paused=paused))
 
     def _observe(self, name: str) -> ObservedCopy:
-        if not self._directories.exists(name):
-            return ObservedCopy()
-        if not is_replica(self._directories.generation(name)):
-            return ObservedCopy(has_data=True)
-        copy = self._copy(name)
+        try:
+            if not self._directories.exists(name) or not is_replica(self._directories.generation(name)):
+                self._known.pop(name, None)
+                return ObservedCopy(has_data=self._directories.exists(name))
+            self._known[name] = copy = self._copy(name)
+            return self._observe_device(copy, copy.disk.is_mounted, copy.disk.backing.size_bytes())
+        except (OSError, VolumeFailed):
+            # A device must still be paused and taken down if the host's disk has become unreadable.
+            if name not in self._known or self._known[name].device.status() is None:
+                raise
+        copy = self._known[name]
+        return self._observe_device(copy, bool(kernel.mounts_of(copy.device.path)), copy.state.record.size_bytes)
+
+    def _observe_device(self, copy: DiskCopy, is_mounted: bool, size_bytes: int) -> ObservedCopy:
         minor, device = copy.device.minor, copy.device.status()
         if device is status.UNCONFIGURED and minor not in self._attached:
             device = None  # it has not lost its disk, but has never had one
         is_linked = device is not None and device.connection != "StandAlone"
         if is_linked and self._links.get(minor) is None:
             self._links[minor] = copy.device.link()
+        link = self._links[minor] if is_linked else None
         return ObservedCopy(
-            has_data=True,
-            copy=copy.state,
-            device=device,
-            link=self._links[minor] if is_linked else None,
-            is_mounted=copy.disk.is_mounted,
-            size_bytes=copy.disk.backing.size_bytes(),
+            has_data=True, copy=copy.state, device=device, link=link, is_mounted=is_mounted, size_bytes=size_bytes
         )
 
     def _create(self, name: str, record: Replication, layout: VolumeLayout, replaced: TrashOrigin) -> None:
@@ -165,14 +171,14 @@ class DrbdHost:
         generation = self._directories.generation(name)
         if not is_disk(generation):
             raise VolumeFailed(f"persistentvolume {name!r} is a plain directory, not a volume of the class disk")
-        if is_replica(generation):
-            DiskCopy(generation).check_is_complete()
-            retire(generation)
+        retire(generation)
         with self._directories.lock(name), locked(generation):
             disk = VolumeDisk(generation)
             disk.mount()
             snapshots.share_markers(disk)
-            unmount_below(generation)
+            device = kernel.device_at(disk.mount_point)
+            users.unmount(device)
+            users.kill_containers(device)  # only a container with a hostPath can still have the mount
             with self._slots_lock:
                 DiskCopy.create(disk, LocalCopy(record=record, slot=self._free_slot()), has_data=True)
 
@@ -190,11 +196,21 @@ class DrbdHost:
     def _copy(self, name: str) -> DiskCopy:
         return DiskCopy(self._directories.generation(name))
 
-    async def _change(self, name: str, change: Callable[[DiskCopy], None]) -> None:
+    def _last_known(self, name: str) -> DiskCopy:
+        return self._known.get(name) or self._copy(name)
+
+    async def _change(self, name: str, change: Callable[[DiskCopy], None], *, even_if_unreadable: bool = False) -> None:
         def run() -> None:
-            generation = self._directories.generation(name)
-            with locked(generation):
-                change(DiskCopy(generation))
+            with contextlib.ExitStack() as stack:
+                try:
+                    generation = self._directories.generation(name)
+                    stack.enter_context(locked(generation))
+                    copy = DiskCopy(generation)
+                except (OSError, VolumeFailed):
+                    if not even_if_unreadable:
+                        raise
+                    copy = self._last_known(name)
+                change(copy)
 
         await self._in_thread(run)
 

@@ -19,7 +19,7 @@ from orchestr8.worker import removal
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import snapshots
-from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, unmount_below
+from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, unmount_below
 from orchestr8.worker.agent.host.volumes.disks.snapshots import AUTOMATIC_SNAPSHOTS_MAX
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 
@@ -242,3 +242,26 @@ async def test_snapshots_travel_inside_a_file_system_that_has_been_replicated(vo
     assert await row(volumes) == "first"
     assert await snapshot_ids(volumes) == ["before", "after"]
     await volumes.disks.roll_back(SnapshotReference(volume="pv", id="before"))
+
+
+async def test_an_unfinished_copy_cannot_replace_a_volumes_data(volumes: LinuxVolumes) -> None:
+    VolumeDisk((await create(volumes, name="copy")).parents[2]).mark_incomplete()
+    await volumes.remove(TrashOrigin(volume="copy", reason=DELETED))
+    (entry,) = await volumes.trash.entries()
+    await create(volumes)
+    with pytest.raises(VolumeFailed, match="rebuild did not finish"):
+        await volumes.undelete("pv", entry.id, TrashOrigin(volume="pv", reason=REPLACED))
+    assert await row(volumes) == "first"
+
+
+async def test_a_copy_that_is_not_mounted_refuses_every_operation(volumes: LinuxVolumes) -> None:
+    generation = (await create(volumes)).parents[2]
+    unmount_below(generation)
+    (generation / REPLICA_RECORD).touch()
+    for operation in (
+        lambda: row(volumes),
+        lambda: snapshot_ids(volumes),
+        lambda: volumes.disks.delete_snapshot(SnapshotReference(volume="pv", id="elsewhere")),
+    ):
+        with pytest.raises(VolumeFailed, match="not the primary"):
+            await operation()

@@ -109,6 +109,37 @@ def test_a_pod_that_also_has_a_local_claim_keeps_the_volume_on_its_node():
     assert world.get(Pod, "db-0") is not None
 
 
+def test_a_pod_that_is_replaced_under_another_name_never_keeps_the_volume_on_a_lost_node():
+    world = protected(objects.local_class(), objects.claim("scratch"), objects.pod("web", "data", "scratch", on="w1"))
+    bind(world)
+    lose(world, "w1")
+    world.converge()
+    assert world.record().current == ("w2",)
+    assert world.get(Pod, "web") is not None, "it may still write to its other volume"
+
+
+def test_a_handover_that_the_old_primary_blocks_is_not_called_protected():
+    world = protected(stateful_pod("next", "data", on="w2"))
+    world.remove(world.get(Pod, "db-0"))
+    world.reconcile()
+    world.report("w1", world.volume(), is_primary=True, problem="cannot release the volume: it is busy")
+    world.reconcile()
+    assert (world.status().state, world.status().message) == (
+        "Waiting",
+        "node w1 cannot release the volume: it is busy",
+    )
+
+
+def test_a_connected_copy_that_its_node_cannot_record_is_replaced():
+    world = protected(drbd_node("w3"))
+    world.report("w2", world.volume(), disk="Unavailable", problem="cannot read its copy")
+    world.reconcile()
+    assert (world.status().state, world.status().message) == ("Degraded", "node w2 cannot read its copy")
+    world.seconds += 600
+    world.reconcile()
+    assert world.record().secondary == "w3"
+
+
 def test_a_volume_waits_if_its_only_current_copy_is_lost():
     world = protected()
     lose(world, "w2")
