@@ -39,6 +39,9 @@ _LONG_TIME_SLICES = (
     " for file in base_slice_ns latency_ns min_granularity_ns wakeup_granularity_ns;"
     ' do test -e $file && echo 40000000 >$file; done; cd /; umount /mnt; exec /sbin/init"'
 )
+# Without ssse3, the kernel uses its scalar code for WireGuard's cipher. With cx16, a guest of qemu 7.2 panicked with
+# corrupt CPU flags in the slab allocator's cmpxchg16b loop.
+_WHEN_EMULATED = f"clearcpuid=ssse3,cx16 {_LONG_TIME_SLICES}"
 _SSH_OPTIONS = (
     *("BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=error"),
     *("ConnectTimeout=60", "ServerAliveInterval=20", "ServerAliveCountMax=15", "ControlMaster=no"),
@@ -57,8 +60,9 @@ def until(what: str, check: Callable[[], T], seconds: float = TIMEOUT_SECONDS) -
 class Network:
     """A network namespace with a bridge for the VMs, and a directory for their disks."""
 
-    def __init__(self, name: str, directory: Path) -> None:
+    def __init__(self, name: str, directory: Path, mtu: int = 1500) -> None:
         self.name = name
+        self.mtu = mtu
         self.directory = directory
 
     def command(self, *argv: str | Path) -> list[str]:
@@ -102,7 +106,8 @@ def created(net: Network, image: Image, number: int) -> Iterator[Vm]:
     """Create a VM that is still off, and power it off at the end."""
     vm = Vm(net, image, number)
     run("qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", image.directory / "disk", vm.disk)
-    net.run("ip", "-batch", "-", input=f"tuntap add {vm.name} mode tap\nlink set {vm.name} master br0 up\n")
+    tap = f"tuntap add {vm.name} mode tap\nlink set {vm.name} mtu {net.mtu} master br0 up\n"
+    net.run("ip", "-batch", "-", input=tap)
     try:
         yield vm
     finally:
@@ -159,13 +164,14 @@ class Vm:
         """Start qemu. Call this from the main thread, because qemu is killed when the calling thread exits."""
         mac = f"52:54:00:00:00:0{self._number}"
         kvm = _kvm_works(self._image)
-        options = f"root=/dev/nvme0n1 rootwait rw systemd.hostname={self.name} {'' if kvm else _LONG_TIME_SLICES}"
+        options = f"root=/dev/nvme0n1 rootwait rw panic=-1 systemd.hostname={self.name} {'' if kvm else _WHEN_EMULATED}"
         command = _qemu(self._image, kvm=kvm, kernel_options=options)
         command += ["-chardev", f"file,id=console,path={self._console},append=on", "-serial", "chardev:console"]
         # cache=unsafe only ignores flushes to this machine's disk. A power cut still loses the guest's page cache.
         command += ["-drive", f"id=disk,file={self.disk},if=none,cache=unsafe", "-device", "nvme,drive=disk,serial=1"]
         command += ["-netdev", f"tap,id=net,ifname={self.name},script=no,downscript=no"]
-        command += ["-device", f"virtio-net-pci,netdev=net,mac={mac},romfile=", "-device", "virtio-rng-pci"]
+        command += ["-device", f"virtio-net-pci,netdev=net,mac={mac},host_mtu={self.network.mtu},romfile="]
+        command += ["-device", "virtio-rng-pci"]
         # The kernel kills qemu if the test process dies before its cleanup.
         guarded = self.network.command("setpriv", "--pdeathsig=KILL", *command)
         self._qemu = subprocess.Popen(guarded, stdin=subprocess.DEVNULL)

@@ -30,6 +30,7 @@ Object = dict[str, Any]
 MASTERS = ("m1", "m2", "m3")
 FEATURE = "ReplicatedVolumes"
 
+_JUMBO_MTU = 9000  # each packet is expensive under emulation, and a resync sends many
 _TRUST_REGISTRY = f'[[registry]]\nlocation = "{REGISTRY}"\ninsecure = true\n'
 _HEALTH_TAINTS = re.compile(r"node\.kubernetes\.io/")
 _MERGE = "application/merge-patch+json"
@@ -40,7 +41,7 @@ def running_cluster(binary: Path) -> Iterator[VmCluster]:
     """Start the masters, the registry and two workers, which install ``binary``."""
     image = images.build("trixie", platform.machine())
     with Lab(MASTERS, registry=True) as lab, contextlib.ExitStack() as cleanup:
-        network = qemu.Network(lab.segment, lab.directory)
+        network = qemu.Network(lab.segment, lab.directory, _JUMBO_MTU)
         network.run("ip", "address", "add", f"{GATEWAY}/24", "dev", "br0")
         no_redirects = [f"net.ipv4.conf.{link}.send_redirects=0" for link in ("all", "br0")]
         network.run("sysctl", "net.ipv4.ip_forward=1", *no_redirects)
@@ -172,11 +173,11 @@ class VmCluster(Cluster):
         return super().cli(*arguments, check=check, timeout_seconds=timeout_seconds)
 
     def diagnostics(self) -> str:
-        """Describe the cluster, its volumes, and DRBD and the worker on every running VM."""
+        """Describe the cluster, its volumes, and DRBD and the worker on each VM."""
         volumes = self.kubectl("get", "pv", "-o", "jsonpath={..annotations}", "--request-timeout=10s", check=False)
         parts = [super().diagnostics(), volumes]
         for vm in self.vms:
-            if vm.is_on and not vm.is_paused:
+            if not vm.is_paused:
                 kernel = vm.attempt("timeout 20 drbdsetup status --verbose; dmesg | tail -60").stdout
                 parts.append(f"--- {vm.name}\n{vm.diagnostics()}\n{kernel}")
         return "\n".join(parts)
