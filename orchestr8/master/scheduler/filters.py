@@ -35,7 +35,7 @@ from orchestr8.master.scheduler.framework import (
     short_size,
 )
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, NodeRequirements, PodFamily
-from orchestr8.master.scheduler.volumes import VolumeCapacityFilter, VolumeClaimsFilter, VolumeNodeAffinityFilter
+from orchestr8.master.scheduler.volume_filters import VolumeCapacityFilter, VolumeClaimsFilter, VolumeNodeAffinityFilter
 
 NOT_READY = Taint(key=NOT_READY_TAINT, effect="NoSchedule")
 _PRESSURES = {  # pressure taint -> what the node needs

@@ -22,7 +22,8 @@ from orchestr8.master.controllers.storage import volume_binding
 from orchestr8.master.controllers.storage.snapshots import binding, installation, objects
 from orchestr8.master.controllers.storage.snapshots.objects import CLASS_KIND, CONTENT_KIND, GROUP, SNAPSHOT_KIND
 from orchestr8.master.scheduler.info import node_info
-from orchestr8.master.scheduler.volumes import VolumeIndex, VolumeNodeAffinityFilter
+from orchestr8.master.scheduler.volume_filters import VolumeNodeAffinityFilter
+from orchestr8.master.scheduler.volumes import VolumeIndex
 from orchestr8.master.state.batches import key_of, put
 from orchestr8.master.volumes.snapshots import operations
 from orchestr8.store.command import Txn
