@@ -66,5 +66,6 @@ def read_file_from_secondary(vm: Vm, name: str) -> str:
     backing = read_backing_device(vm)
     return vm.run(
         f"cd $(mktemp -d) && blockdev --flushbufs {backing}"
-        f" && btrfs restore --path-regex '^/(|data(|/files(|/{name})))$' {backing} . >&2 && cat data/files/{name}"
+        f" && btrfs restore --snapshots --path-regex '^/(|data(|/files(|/{name})))$' {backing} . >&2"
+        f" && cat data/files/{name}"
     )

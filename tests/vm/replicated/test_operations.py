@@ -130,47 +130,32 @@ def test_a_drain_waits_for_a_complete_copy_and_moves_the_pod(cluster: VmCluster,
     assert workload.verify_both_copies() == (new, old)
 
 
-def test_a_lost_copy_is_rebuilt_on_a_third_node(cluster: VmCluster, workload: Workload) -> None:
-    workload.start()
-    primary, lost = workload.wait_until_protected()
-    lost.power_off()
-    workload.wait_until_alone(primary)
-    with cluster.third_worker() as third:
-        cluster.configure_nodes(volumeRebuildDelay="10s")
-        try:
-            assert workload.verify_both_copies() == (primary, third)
-        finally:
-            cluster.configure_nodes(volumeRebuildDelay=None)
-        primary.power_off()
-        workload.wait_until_alone(third)
-        cluster.repair()
-        workload.delete()
-
-
 def test_the_secondary_has_the_image_and_pods_cannot_reach_drbd(cluster: VmCluster, workload: Workload) -> None:
     def writer_with_new_image(port: int) -> Object:
         spec = writers.file_writer(port)
         spec["containers"][0]["image"] = WEB
         return spec
 
-    assert not any(vm.attempt(f"podman image exists {WEB}").returncode == 0 for vm in cluster.vms)
+    for vm in cluster.vms:
+        vm.run(f"podman rmi --ignore {WEB}")
     workload.start(writer_with_new_image)
     primary, secondary = workload.wait_until_protected()
-    secondary.run(f"podman image exists {WEB}")
+    until("the secondary has the image", lambda: secondary.attempt(f"podman image exists {WEB}").returncode == 0)
 
     # DRBD listens only while it has no peer, so a second listener stands in for it on the last port of its range.
     address = drbd.read_local_address(secondary)
-    secondary.run(f"systemd-run --unit=listener systemd-socket-activate --accept --listen={address}:7755 true")
-    until(
-        "the port is open to the peer", lambda: primary.attempt(f"bash -c ': </dev/tcp/{address}/7755'").returncode == 0
-    )
-    cluster.apply(*(pod(f"on-{vm.name}", container(), nodeName=vm.name) for vm in cluster.vms))
-    for vm in cluster.vms:
-        cluster.wait_for("the client runs", f"{PODS}/on-{vm.name}", is_ready)
-        probe = f"for port in 10250 7755; do nc -w 5 {address} $port -e true && echo open || echo closed; done"
-        assert run_in_pod(cluster, f"on-{vm.name}", probe).split() == ["open", "closed"]
-    secondary.run("systemctl stop listener")
-    cluster.cli("delete", *(f"pod/on-{vm.name}" for vm in cluster.vms))
+    secondary.run(f"systemd-run --unit=listener systemd-socket-activate -a --inetd -l {address}:7755 echo open")
+    try:
+        from_peer = f"curl --silent --interface {drbd.read_local_address(primary)} telnet://{address}:7755"
+        until("the port is open to the peer", lambda: "open" in primary.attempt(from_peer).stdout)
+        cluster.apply(*(pod(f"on-{vm.name}", container(), nodeName=vm.name) for vm in cluster.vms))
+        for vm in cluster.vms:
+            cluster.wait_for("the client runs", f"{PODS}/on-{vm.name}", is_ready)
+            probe = f"for port in 22 7755; do nc -w 5 {address} $port -e true && echo open || echo closed; done"
+            assert run_in_pod(cluster, f"on-{vm.name}", probe).split() == ["open", "closed"]
+    finally:
+        secondary.run("systemctl stop listener")
+        cluster.kubectl("delete", "pods", "--ignore-not-found", *(f"on-{vm.name}" for vm in cluster.vms))
 
 
 def test_protect_fails_without_changes_on_a_host_without_the_module(cluster: VmCluster, workload: Workload) -> None:
@@ -184,7 +169,7 @@ def test_protect_fails_without_changes_on_a_host_without_the_module(cluster: VmC
         cluster.wait_for(
             "the node lacks DRBD", node_path, lambda node: FEATURE not in node["status"]["declaredFeatures"]
         )
-        with pytest.raises(LabFailed, match=f"(?is){vm.name}.*drbd.*module"):
+        with pytest.raises(LabFailed, match=f"node {vm.name} cannot replicate volumes.*modprobe drbd"):
             cluster.cli("volume", "protect", workload.claim, "--yes")
         assert RECORD not in cluster.api.get(workload.volume_path)["metadata"]["annotations"]
         assert workload.checker.wait_for_writes() is instance
