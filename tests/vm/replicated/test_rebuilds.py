@@ -84,8 +84,11 @@ def test_12_an_older_cluster_backup_is_restored_after_a_failover(cluster: VmClus
     assert read_volume(cluster.api.get(workload.volume_path)).primary == old.name
     old.power_on()
     cluster.wait_ready(old)
-    drbd.wait_for_device(old, "waits for its peer", lambda device: device.connection == "WFConnection")
-    workload.wait_for_state("Waiting")
+    drbd.wait_for_device(old, "could be promoted", lambda device: device.disk == "Consistent")
+    workload.wait_for_volume(
+        f"waits only for {new.name}",
+        lambda volume: volume.state == "Waiting" and new.name in volume.message and old.name not in volume.message,
+    )
     assert drbd.read_device(old).role == "Secondary"
 
     new.power_on()
