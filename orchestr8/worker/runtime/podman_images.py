@@ -13,6 +13,7 @@ import io
 import os
 import re
 import shutil
+import subprocess
 import tarfile
 import time
 from collections.abc import AsyncIterable, Mapping
@@ -106,6 +107,7 @@ class PullReport:
 _DOCKER_PREFIX = "/v1.40"
 _RESPONSE_BYTES_MAX = 64 * 1024
 _HALF_WRITTEN = re.compile(r'for image with ID "([0-9a-f]{64})" \(consider removing the image')
+_SYNC_SECONDS = 10.0
 _LIST_TRIES = 5
 _WRITE_SECONDS = 1.0  # far longer than a pull takes between writing an image's record and its manifest
 
@@ -227,8 +229,10 @@ class PodmanImages:
 
     async def _sync_storage(self) -> None:
         """Write new layers to the disk. Podman does not, so a power cut would leave an image with empty files."""
-        with contextlib.suppress(RuntimeFailed, OSError):  # the image is usable without this
-            await trio.run_process(["sync", "--file-system", await self.directory()], check=False)
+        # The image is usable without this. A sync cannot be interrupted, so a slow one finishes in the background.
+        with trio.move_on_after(_SYNC_SECONDS), contextlib.suppress(RuntimeFailed, OSError):
+            command = ["sync", "--file-system", await self.directory()]
+            await trio.to_thread.run_sync(subprocess.call, command, abandon_on_cancel=True)
 
     async def _list_raw(self) -> Any:
         """Return Podman's image list, which fails while any image is partly written.
