@@ -13,11 +13,11 @@ from tests.cluster.api import NODES, PODS, is_ready
 from tests.cluster.manifests import container, pod
 from tests.cluster.volumes.objects import claim, mount, of_claim
 from tests.install import dist
-from tests.vm.qemu import TIMEOUT_SECONDS, Vm, until
+from tests.vm.qemu import TIMEOUT_SECONDS, Vm
 from tests.vm.replicated import by_hand, drbd
 from tests.vm.replicated.cluster import VmCluster, running_cluster
 from tests.vm.replicated.volume import VOLUMES, read_volume
-from tests.vm.replicated.workload import Workload, checked_workload
+from tests.vm.replicated.workload import Workload, checked_workload, purge_volumes
 
 WRITE_ROUNDS, FAILOVER_ROUNDS = 9, 3
 COMMITS, STREAM_MIB = 100, 32
@@ -85,7 +85,7 @@ def measure_memory(cluster: VmCluster) -> list[Figure]:
     cluster.wait_for("all volumes are protected", VOLUMES, are_protected)
     after = measure_with_pod()
     cluster.cli("delete", "pvc", *names)
-    until("DRBD is down on all nodes", lambda: not any(map(drbd.read_devices, cluster.vms)))
+    purge_volumes(cluster)
     return [
         Figure(f"extra memory for each volume on the {role}", "MB", [(new - old) / len(names)], target=20)
         for role, old, new in zip(("primary", "secondary"), before, after, strict=True)

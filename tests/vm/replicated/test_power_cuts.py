@@ -12,7 +12,7 @@ from tests.cluster.lab.lab import REGISTRY_HOST
 from tests.vm import qemu
 from tests.vm.qemu import Vm
 from tests.vm.replicated import drbd, writers
-from tests.vm.replicated.cluster import MASTERS, VmCluster, count_worker_starts
+from tests.vm.replicated.cluster import MASTERS, Object, VmCluster, count_worker_starts
 from tests.vm.replicated.workload import Workload
 
 
@@ -94,9 +94,15 @@ def cut_all_power(cluster: VmCluster) -> None:
         vm.power_off()
 
 
+def impatient_writer(port: int) -> Object:
+    """After a blackout, a pod waits five minutes for its host to boot unless it has a shorter toleration."""
+    toleration = {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute"}
+    return writers.file_writer(port) | {"tolerations": [toleration | {"tolerationSeconds": 20}]}
+
+
 @pytest.mark.parametrize("first_role", ["primary", "secondary"])
 def test_08_after_a_blackout_one_copy_is_enough(cluster: VmCluster, workload: Workload, first_role: str) -> None:
-    workload.start()
+    workload.start(writers.file_writer if first_role == "primary" else impatient_writer)
     primary, secondary = workload.wait_until_protected()
     first, missing = (primary, secondary) if first_role == "primary" else (secondary, primary)
     cut_all_power(cluster)

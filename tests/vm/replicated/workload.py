@@ -108,6 +108,16 @@ class Workload:
         until("DRBD is down on all nodes", lambda: not any(map(drbd.read_devices, self.cluster.vms)))
 
 
+def purge_volumes(cluster: VmCluster) -> None:
+    """Empty the trash until no VM has a copy of any deleted volume."""
+
+    def is_purged() -> bool:
+        cluster.cli("volume", "purge", "--all", "--yes", check=False)  # the trash may still be empty
+        return not any(vm.run("find /var/lib/orchestr8/worker -xdev -name disk.json") for vm in cluster.vms)
+
+    until("all volumes are purged", is_purged)
+
+
 @contextlib.contextmanager
 def checked_workload(cluster: VmCluster) -> Iterator[Workload]:
     """Yield a workload that is not started yet. Afterwards, repair the cluster and delete the workload."""
@@ -119,4 +129,5 @@ def checked_workload(cluster: VmCluster) -> Iterator[Workload]:
         finally:
             cluster.repair()
             workload.delete()
+            purge_volumes(cluster)
         checker.assert_no_violations()
