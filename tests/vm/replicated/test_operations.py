@@ -174,4 +174,4 @@ def test_protect_fails_without_changes_on_a_host_without_the_module(cluster: VmC
         assert RECORD not in cluster.api.get(workload.volume_path)["metadata"]["annotations"]
         assert workload.checker.wait_for_writes() is instance
     finally:
-        vm.run(f"mv /root/module {module} && systemctl restart orchestr8-worker && sync")
+        vm.run(f"mv /root/module {module} && modprobe drbd && systemctl restart orchestr8-worker && sync")
