@@ -9,6 +9,7 @@ import re
 import secrets
 
 from orchestr8.api.storage.replication import FIRST_PORT
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
 from orchestr8.worker.agent.host.volumes.drbd.status import UNCONFIGURED, read_devices
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link
@@ -97,7 +98,11 @@ class DrbdDevice:
         """Cut the link by force. A polite disconnect would let the primary write on without asking the masters."""
         status = self.status()
         if status is not None and status.connection != "StandAlone" and (link := self.link()) is not None:
-            run_program("drbdsetup", "disconnect", *self._endpoints(link), "--force")
+            try:
+                run_program("drbdsetup", "disconnect", *self._endpoints(link), "--force")
+            except VolumeFailed:
+                if self.link() is not None:  # otherwise the kernel has dropped the link first
+                    raise
 
     def skip_first_sync(self) -> None:
         self._run("new-current-uuid", "--clear-bitmap")
