@@ -16,7 +16,7 @@ _LANES = (
     ("main_job", "power", "slow_host", "confinement", "resources", "uninstall"),
     (*PLATFORMS, "network", "storage", "nfs"),
 )
-# These tests take hours and keep two cores busy, so they run only on request.
+# These tests take more than an hour and keep two cores busy, so they run only on request.
 _REPLICATED = "replicated"
 
 
