@@ -14,7 +14,6 @@ from orchestr8.api.storage.layout import BTRFS, RESTIC_FEATURE, VolumeLayout, la
 from orchestr8.api.storage.nas import NFS_FEATURE, volume_export
 from orchestr8.api.storage.replication import (
     REPLICATION_FEATURE,
-    Replication,
     is_replicated_class,
     read_replication,
     with_new_replication,
@@ -71,11 +70,6 @@ def will_be_replicated(volume: PersistentVolume, new_class: StorageClass | None)
     return record is not None and record.stage != "Removing"
 
 
-def is_being_verified(view: View, record: Replication) -> bool:
-    """Return whether the record came from a backup of the cluster, so that its primary may have outdated data."""
-    return bool(record.verification) or record.predates_restore(view.revision)
-
-
 def describe_missing_drbd(node: str) -> str:
     return (
         f"node {node} cannot replicate volumes, which needs the kernel's DRBD 8.4 (not DRBD 9): on its host, run "
@@ -120,7 +114,7 @@ def check_has_newest_data(view: View, bound: BoundClaim) -> None:
     volume, name = lock_steps.current_volume(view, bound.volume), bound.claim.metadata.name
     if not is_on(view, volume, bound.node):
         raise Conflict(f'"{name}" has just left node {bound.node.metadata.name}, so it was not moved: try again')
-    if (record := read_replication(volume)) is not None and is_being_verified(view, record):
+    if (record := read_replication(volume)) is not None and not record.is_verified(view.revision):
         raise Conflict(
             f'"{name}" cannot be moved until the masters have verified which copy is the newest after the restore of '
             "the cluster: see `orchestr8 volume list`"

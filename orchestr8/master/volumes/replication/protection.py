@@ -165,7 +165,7 @@ def _check_primary_is_intact(view: View, volume: PersistentVolume, record: Repli
 
 def _primary_problem(view: View, volume: PersistentVolume, record: Replication) -> str:
     node, report = view.get(Node, "", record.primary), read_reports(volume).get(record.primary)
-    if placement.is_being_verified(view, record):
+    if not record.is_verified(view.revision):
         return "the masters are still verifying which copy is the newest after a restore of the cluster"
     if not record.primary:
         return "replication has not started yet"
