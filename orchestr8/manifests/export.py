@@ -10,6 +10,8 @@ import copy
 from typing import Any
 
 from orchestr8.api.machinery.conditions import document_has_finished
+from orchestr8.api.storage.replication import REPLICATED_CLASS
+from orchestr8.api.storage.volume import DISK_CLASS, DISK_PROVISIONER, LOCAL_CLASS, PROVISIONER
 from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET, SERVICE_ACCOUNT_TOKEN_SECRET
 from orchestr8.manifests.user_fields import Document, authored_part
 
@@ -45,7 +47,7 @@ _SYSTEM_OBJECTS = {
     },
     "Service": {"default/kubernetes", "kube-system/kube-dns"},
     "ServiceCIDR": {"kubernetes"},
-    "StorageClass": {"disk", "local"},
+    "StorageClass": {LOCAL_CLASS, DISK_CLASS, REPLICATED_CLASS},
     "VolumeSnapshotClass": {"disk"},
 }
 _SYSTEM_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
@@ -119,7 +121,8 @@ def is_created_by_cluster(document: Document) -> bool:
     if any(key in marks and (not values or marks[key] in values) for key, values in _CONTROLLER_MARKERS.items()):
         return annotations.get("rbac.authorization.kubernetes.io/autoupdate") != "false"
     if f"{metadata.get('namespace', '')}/{name}".lstrip("/") in _SYSTEM_OBJECTS.get(kind, ()):
-        return True
+        # A user may have given the name to a class of another provisioner before it became a built-in class.
+        return kind != "StorageClass" or document.get("provisioner") in (PROVISIONER, DISK_PROVISIONER)
     if metadata.get("namespace") == "kube-system" and name.startswith("orchestr8-") and "managedFields" not in metadata:
         return True  # internal state of the masters that no client has written to
     if (kind, name) == ("ServiceAccount", "default") or (kind == "Namespace" and name in _SYSTEM_NAMESPACES):
