@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator
+from pathlib import Path
 
 import pytest
 
 from tests.install import dist
 from tests.vm.replicated.cluster import VmCluster, running_cluster
 from tests.vm.replicated.workload import Workload, checked_workload
+
+_RESULTS = Path(__file__).parents[3] / ".tmp/results/replicated"
 
 
 @pytest.fixture(scope="session")
@@ -26,8 +29,16 @@ def workload(cluster: VmCluster) -> Iterator[Workload]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Add the state of the cluster and its VMs to a failure, before the repair changes it."""
+    """Write each test's output and failure to a file at once, because the whole run takes hours.
+
+    A failure includes the state of the cluster and its VMs, which the repair is about to change.
+    """
     report = yield
-    if report.failed and report.when == "call" and isinstance(cluster := item.funcargs.get("cluster"), VmCluster):
-        report.sections.append(("cluster", cluster.diagnostics()))
+    if isinstance(cluster := item.funcargs.get("cluster"), VmCluster) and (report.failed or report.when == "call"):
+        _RESULTS.mkdir(parents=True, exist_ok=True)
+        with (_RESULTS / f"{item.name}.{report.when}.log").open("w") as log:
+            print(f"{report.outcome} after {report.duration:.0f} s", report.capstdout, file=log, sep="\n")
+            if report.failed:
+                print(report.longreprtext, file=log, flush=True)
+                print(cluster.diagnostics(), file=log)
     return report
