@@ -17,7 +17,7 @@ from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, format_size
 from orchestr8.cli.volumes.data_loss import describe_backup
-from orchestr8.errors import NotFound, Unavailable
+from orchestr8.errors import BadRequest, NotFound, Unavailable
 from orchestr8.util.terminal_text import sanitized
 
 _PATH = "/orchestr8/v1/trash"
@@ -70,10 +70,8 @@ def purge(cluster: Cluster, names: tuple[str, ...], everything: bool, node: str 
         echo("No deleted volume data found.", err=True)
     elif not yes:
         confirm("This permanently deletes the data listed above. Continue?")
-    for item in items:
-        query = f"?export={quote(item.location, safe='')}" if item.export is not None else ""
-        cluster.api.request("DELETE", f"{_PATH}/{quote(item.node, safe='')}/{quote(item.entry.id, safe='')}{query}")
-        echo(sanitized(f"purged {item.entry.id}"))
+    if failed := [item.entry.id for item in items if not _purge_item(cluster, item)]:
+        raise Failure(f"cannot free the space of {', '.join(failed)}", "see the warnings above")
     if everything and (skipped := [each for each in response["problems"] if node in (None, each)]):
         raise Unavailable(f"the trash of {', '.join(skipped)} was not purged: try again when the node responds")
 
@@ -92,6 +90,18 @@ def select_items(items: Sequence[TrashItem], names: Sequence[str], namespace: st
                 "`orchestr8 volume list --deleted`"
             )
     return [item for item in items if any(matches(item, name) for name in names)]
+
+
+def _purge_item(cluster: Cluster, item: TrashItem) -> bool:
+    """Return whether the entry was purged. An entry that its node cannot delete must not keep the others."""
+    query = f"?export={quote(item.location, safe='')}" if item.export is not None else ""
+    try:
+        cluster.api.request("DELETE", f"{_PATH}/{quote(item.node, safe='')}/{quote(item.entry.id, safe='')}{query}")
+    except BadRequest as error:
+        output.print_warnings([f"{item.entry.id} on {item.location}: {error.message}"])
+        return False
+    echo(sanitized(f"purged {item.entry.id}"))
+    return True
 
 
 def _fetch(cluster: Cluster) -> Any:

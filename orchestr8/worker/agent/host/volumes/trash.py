@@ -92,7 +92,12 @@ class TrashDirectory:
             generation = self.generation(entry_id)
             generation.rename(generation.with_name(f"{_PURGING}{generation.name}"))
             sync_directory(generation.parent)
-        _remove_entry(generation.parent)
+        try:
+            _remove_entry(generation.parent)
+        except VolumeFailed as error:
+            raise VolumeFailed(
+                f"{error.message}; the entry has left the trash, and the worker retries freeing its space at each start"
+            ) from error
 
     def age_seconds(self, entry_id: str) -> int:
         """Return an entry's age. A missing or damaged record counts as new, which keeps the data longer."""

@@ -5,6 +5,7 @@ import pytest
 
 from orchestr8.api.storage.snapshot_messages import SnapshotInfo
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.trash import TrashDirectory
 
 
@@ -43,3 +44,15 @@ def test_an_entry_on_a_logical_volume_does_not_occupy_the_disk(tmp_path):
     assert not trash.occupies(entry, str(tmp_path))
     (trash.generation(entry) / "1.img").touch()
     assert trash.occupies(entry, str(tmp_path))
+
+
+def test_a_purge_that_cannot_free_the_space_is_retried_at_the_next_start(tmp_path):
+    trash, entry = trash_with(tmp_path, "disk-1")
+    (trash.generation(entry) / "disk.json").write_text("corrupt")
+    with pytest.raises(VolumeFailed, match=r"is corrupt.*retries"):
+        trash.purge(entry)
+    assert trash.entries() == []
+    (record,) = trash.root.rglob("disk.json")
+    record.write_text('{"fsType": "btrfs", "id": "1"}')
+    trash.prepare()
+    assert list(trash.root.iterdir()) == []
