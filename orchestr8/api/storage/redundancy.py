@@ -1,4 +1,4 @@
-"""Tell whether a replicated volume can do without one of its nodes. Pure."""
+"""Decide whether a replicated volume stays available without one of its nodes. Pure."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ PROBLEM_CHARS_MAX = 500
 
 
 class VolumeCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """One node's copy. ``since`` is the epoch in which it was assigned, which tells it from the node's earlier ones."""
+    """One node's copy. ``since`` is the epoch of its assignment, which distinguishes it from earlier copies there."""
 
     node: str
     since: int
@@ -198,7 +198,7 @@ def with_replication(volume: PersistentVolume, record: Replication) -> Persisten
 
 
 def without_replication(volume: PersistentVolume, kept_on: str) -> PersistentVolume:
-    """Return the volume without a record. Every node but ``kept_on`` is told to move its copy to the trash."""
+    """Return the volume without a record. Every node but ``kept_on`` is instructed to move its copy to the trash."""
     record = read_replication(volume)
     if record is not None:
         volume = with_stale_nodes(volume, (stale_nodes(volume) | set(record.nodes)) - {kept_on})

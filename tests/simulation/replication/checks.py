@@ -1,4 +1,4 @@
-"""The safety promise of a replicated volume, checked against what the pods were told and what the disks really hold.
+"""The safety promise of a replicated volume, checked against the acknowledged writes and the contents of the disks.
 
 The promise excludes exactly two cases, in which a run ends with ``Excluded``:
 
@@ -44,7 +44,7 @@ class Checker:
         self.forgotten -= set(old.current) - set(new.current)
 
     def acknowledge(self, device: Device, block: int, record: Replication) -> None:
-        """Check a write that a pod was told is durable."""
+        """Check a write that was acknowledged to a pod as durable."""
         writer = self._writer
         if writer is None or self._promotions.index(device) <= self._promotions.index(writer):
             self._writer = device
@@ -59,7 +59,7 @@ class Checker:
         if visible is None or not (missing := self.acknowledged & ~visible):
             return
         if device.node in self.forgotten and device.disk.has_failed:
-            raise Excluded("a disk failure that nobody recorded")
+            raise Excluded("an unrecorded disk failure")
         if not device.has_disk and record.current == (device.node,):
             raise Excluded("a failure of the only current disk")
         raise Violation(f"lost write: {device.node} uses the volume without {_describe(missing)}")

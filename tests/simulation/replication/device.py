@@ -32,7 +32,7 @@ def without_resync(state: DiskState) -> DiskState:
 
 @dataclass
 class Write:
-    """A write in flight. ``on_done`` is told whether it succeeded."""
+    """A write in flight. ``on_done`` is called with whether it succeeded."""
 
     block: int
     on_done: Callable[[bool], None]
@@ -184,7 +184,7 @@ class Device:
             self.release_write()
 
     def change(self, state: DiskState, peer_state: DiskState) -> None:
-        """Change the disk states, apply the consequences, and tell the peer."""
+        """Change the disk states, apply the consequences, and notify the peer."""
         if self.connection is not None and "Diskless" in (state, peer_state):
             state, peer_state = without_resync(state), without_resync(peer_state)
         had_access = "UpToDate" in (self.state, self.peer_state)

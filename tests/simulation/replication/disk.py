@@ -53,7 +53,7 @@ class Disk:
 
 
 class Greeting(NamedTuple):
-    """What a device tells its peer when they connect. Without a disk, ``uuids`` names the data that it last served."""
+    """A device's handshake with its peer. Without a disk, ``uuids`` names the data that the device last served."""
 
     node: str
     state: DiskState

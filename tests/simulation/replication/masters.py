@@ -87,7 +87,7 @@ class Masters:
             self.world.note_decision(state.record, record)
 
     def restore(self) -> None:
-        """Put back a state that is usually recent, because that is the hardest to tell from the present one."""
+        """Restore an earlier state, usually a recent one, which is the hardest to distinguish from the present."""
         age = int(len(self.history) * self.world.random.random() ** 2)
         old = self.history[-1 - age]
         revision = self.state.revision + limits.RESTORE_REVISIONS

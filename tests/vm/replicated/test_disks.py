@@ -60,7 +60,7 @@ def full_disk(vm: Vm) -> Iterator[None]:
 
 @pytest.fixture
 def no_disk_eviction(cluster: VmCluster) -> Iterator[None]:
-    """Keep the writer on a host with a full disk, so that it goes on writing there."""
+    """Keep the writer on a host with a full disk, so that it keeps writing there."""
     cluster.configure_nodes(evictionHard={"nodefs.available": "0", "imagefs.available": "0"})
     yield
     cluster.configure_nodes(evictionHard=None)

@@ -77,7 +77,7 @@ def _verify(record: Replication, reports: Reports, situation: Situation) -> Repl
     """Replace a restored record with the newest one that a node has recorded, once all of its nodes have answered.
 
     A node records each epoch before it acts on it, so a decision that no copy has recorded has had no effect. A node
-    without a copy cannot tell where the data has gone since, so the volume then waits for an operator.
+    without a copy cannot know where the data has moved since, so the volume then waits for an operator.
     """
     recorded = {
         node: report.recorded

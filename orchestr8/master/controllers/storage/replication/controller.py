@@ -135,7 +135,7 @@ def _ended(view: View, volume: PersistentVolume, record: Replication) -> Persist
         is_due = _is_released(volume) and (_is_ready(view, record.primary) or not may_be_taken_over)
         return replication.with_replication_ending(volume, record) if is_due else None
     is_done = primary is None or (report is not None and report.epoch == record.epoch and report.disk == "Missing")
-    # A deleted volume is the only thing that tells the other node to move its copy to the trash.
+    # The other node learns from this volume that it must move its copy to the trash, so the volume has to remain.
     is_awaited = _is_released(volume) and any(_is_ready(view, node) for node in storage.stale_nodes(volume))
     return replication.without_replication(volume, record.primary) if is_done and not is_awaited else None
 

@@ -44,7 +44,7 @@ class ObservedCopy(msgspec.Struct, frozen=True, kw_only=True):
     """One volume on this host.
 
     ``has_data`` is also true for a volume that is not replicated, which has no ``copy``. ``device`` is None until the
-    copy is attached. ``link`` is the last one that the device was told to connect over.
+    copy is attached. ``link`` is the link that the device was last configured to use.
     """
 
     has_data: bool = False
@@ -102,7 +102,7 @@ class ReplicaHost(Protocol):
     async def connect(self, name: str, link: Link, *, discard_own_data: bool) -> None: ...
 
     async def disconnect(self, name: str) -> None:
-        """Cut the link without telling the peer, so that a primary freezes."""
+        """Cut the link without notifying the peer, so that a primary freezes."""
         ...
 
     async def skip_first_sync(self, name: str) -> None:

@@ -35,7 +35,7 @@ _FIRST_RETRY_SECONDS, _MAX_RETRY_SECONDS = 0.25, 8.0
 _REPEAT_SECONDS = {CopyStep.CONNECT: 1.0, CopyStep.RESERVE: 10.0, CopyStep.ATTACH: 10.0}
 _MIN_REPEAT_SECONDS = 0.02
 _REPORT_SECONDS, _REPORT_RETRY_SECONDS = 5.0, 1.0
-# A grant takes much less than this. A volume that stays frozen may have been taken over, so its pods must not go on
+# A grant takes much less than this. A volume that stays frozen may have been taken over, so its pods must not keep
 # answering from their caches, or act beside their replacements.
 _PAUSE_AFTER_SECONDS = 2.0
 

@@ -74,7 +74,7 @@ class DiskCopy:
     def reserve(self, size_bytes: int) -> None:
         for space, needed_bytes in ((self.disk.metadata, metadata_bytes(size_bytes)), (self.disk.backing, size_bytes)):
             space.reserve(needed_bytes)
-            with space.device():  # tells a loop device its new size
+            with space.device():  # updates a loop device's size
                 pass
 
     def attach(self) -> None:
@@ -151,7 +151,7 @@ class DiskCopy:
         status = self.device.status()
         if status is not None and status.is_primary and status.disk != "Diskless":
             users.kill_containers(self.device.path)
-            self.device.disable_fencing()  # or the unmount could freeze, with nobody left to resume it
+            self.device.disable_fencing()  # otherwise the unmount could freeze, and nothing would resume it
             self.device.disconnect()
             self.device.resume()
             self._release()

@@ -66,7 +66,7 @@ def _signal_containers(is_user: Callable[[Sequence[Path]], bool], number: signal
 
 
 def _containers() -> list[list[Path]]:
-    """Group processes by mount namespace. Host services with their own namespace are told apart by their cgroup."""
+    """Group processes by mount namespace. The cgroup identifies host services that have their own namespace."""
     by_namespace: dict[Path, list[Path]] = defaultdict(list)
     for process in _processes():
         with contextlib.suppress(OSError):
