@@ -10,14 +10,13 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.events import Event
 from orchestr8.api.custom.object import CustomObject
-from orchestr8.api.fields import change
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, uses_claim
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimCondition, storage_of
-from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout, is_managed, layout_of
+from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
+from orchestr8.api.storage.layout import TRASH_FEATURE, is_managed
 from orchestr8.api.storage.nas import NfsExport, class_export, volume_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
 from orchestr8.api.storage.volume import (
@@ -31,6 +30,7 @@ from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.storage.new_volumes import provision_local_volume, provision_nfs_volume
 from orchestr8.master.controllers.storage.snapshots import objects as snapshots
 from orchestr8.master.controllers.storage.snapshots.sources import CLONE_FROM, find_data_source
+from orchestr8.master.controllers.storage.volume_expansion import expand, with_resizing
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler import volume_space
 from orchestr8.master.state.events import EventReport, EventSubject, event_name
@@ -310,50 +310,18 @@ class _Binder:
         return bound_claim(claim, bound)
 
     def _expand(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
-        """Expand the volume to the claim's request, if the class and disk allow it.
-
-        A directory has no fixed size, so its capacity changes at once. A file system is only marked, which reserves the
-        space, and its capacity changes after the node has grown it (master/volumes/snapshots/).
-        """
         if not is_managed(volume):
             return claim
-        annotations = {key: value for key, value in volume.metadata.annotations.items() if key != rules.GROW_TO}
-        updated = with_metadata(volume, annotations=annotations)
-        if self._may_expand(claim, volume):
-            if layout_of(volume).fs_type:
-                updated = with_metadata(volume, annotations={**annotations, rules.GROW_TO: storage_of(claim)})
-                self._record_event(claim, "Normal", "Resizing", f"the volume is being resized to {storage_of(claim)}")
-            else:
-                capacity = {**volume.spec.capacity, "storage": storage_of(claim)}
-                updated = change(updated, spec=change(volume.spec, capacity=capacity))
-                message = f"the volume was resized to {storage_of(claim)}"
-                self._record_event(claim, "Normal", "FileSystemResizeSuccessful", message)
-                claim = bound_claim(claim, updated)
+        storage_class = self._classes.get(class_of(claim) or "")
+        updated, event = expand(claim, volume, storage_class, self._nodes, self._volumes.values())
+        if event is not None:
+            self._record_event(claim, *event)
         if updated != volume:
             self._volumes[volume.metadata.name] = updated
             self._writes.append(Update(updated))
-        return _with_resizing(claim, rules.GROW_TO in updated.metadata.annotations, self._now)
-
-    def _may_expand(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> bool:
-        storage_class = self._classes.get(class_of(claim) or "")
-        requested = VolumeLayout(fs_type=layout_of(volume).fs_type, size_bytes=rules.requested_bytes(claim))
-        if (
-            requested.size_bytes <= rules.capacity_bytes(volume)
-            or storage_class is None
-            or not storage_class.allow_volume_expansion
-        ):
-            return False
-        if volume_export(volume) is not None:
-            return True
-        extra_bytes = requested.reserved_bytes - rules.target_layout(volume).reserved_bytes
-        holders = [node for node in self._nodes if volume_space.is_stored_on(volume, node)]
-        full = [node.metadata.name for node in holders if self._free_bytes(node) < extra_bytes]
-        if extra_bytes > 0 and (full or not holders):
-            name = full[0] if full else storage.node_of(volume)
-            message = f"node {name} does not have another {quantity.format_bytes(extra_bytes)} free for volumes"
-            self._record_event(claim, "Warning", "VolumeResizeFailed", message)
-            return False
-        return True
+        if updated.spec.capacity != volume.spec.capacity:
+            claim = bound_claim(claim, updated)
+        return with_resizing(claim, updated, self._now)
 
     def _record_event(self, claim: PersistentVolumeClaim, type_: str, reason: str, message: str) -> None:
         """Record an event unless it already exists, because every change to any claim reconciles all claims."""
@@ -361,17 +329,6 @@ class _Binder:
         report = EventReport(EventSubject(claim.kind, meta.name, meta.namespace, meta.uid), type_, reason, message)
         if self._view.get(Event, meta.namespace, event_name(report, NAME, "")) is None:
             self._events.append(PlannedEvent(claim, type_, reason, message))
-
-
-def _with_resizing(claim: PersistentVolumeClaim, is_resizing: bool, now: datetime) -> PersistentVolumeClaim:
-    """Return the claim with or without the condition Resizing."""
-    conditions = tuple(each for each in claim.status.conditions if each.type != "Resizing")
-    if is_resizing == (conditions != claim.status.conditions):
-        return claim
-    if is_resizing:
-        since = to_seconds(now)
-        conditions += (PersistentVolumeClaimCondition(type="Resizing", status="True", last_transition_time=since),)
-    return change(claim, status=change(claim.status, conditions=conditions))
 
 
 def _no_volume_event(claim: PersistentVolumeClaim, storage_class: StorageClass | None) -> tuple[str, str, str]:
