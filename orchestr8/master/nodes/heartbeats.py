@@ -3,7 +3,8 @@
 This is kept only in memory, so an idle cluster writes nothing. A worker sends heartbeats to the one master that it is
 connected to. Once per period, each pair of masters exchanges the ages of their nodes' last heartbeats (ages rather than
 timestamps, because host clocks differ). Every master, including a newly elected leader, therefore knows the last
-heartbeat of every node.
+heartbeat of every node. The masters also name the nodes that have fallen silent, so that a restarted master can
+distinguish a lost node from one that is still booting after a blackout.
 
 A master that could not receive heartbeats (because it just started, was suspended or was partitioned) must not conclude
 that the nodes are down. ``restart_leases`` treats every node as last seen no earlier than now.
@@ -42,6 +43,7 @@ class Heartbeats:
         self._expected_until: dict[str, float] = {}  # end of the grace period of each node that announced a restart
         self._seen_by: dict[str, dict[str, float]] = {}
         self._restarts_by: dict[str, set[str]] = {}  # the announced restarts in each master's last report
+        self._silent_by: dict[str, frozenset[str]] = {}  # the silent nodes in each master's last report
         self._reported_at: dict[str, float] = {}
         self._listening_since = now
         self._last_tick = now
@@ -64,8 +66,15 @@ class Heartbeats:
         return self._expected_until.get(node, -math.inf)
 
     def has_heard(self, node: str) -> bool:
-        """Return whether any master has seen the node since this master started."""
-        return node in self._last_seen
+        """Return whether any master has seen the node since that master started."""
+        return node in self._last_seen or any(node in nodes for nodes in self._silent_by.values())
+
+    def silent_nodes(self, now: float) -> list[str]:
+        """Return the nodes whose heartbeats have stopped.
+
+        Nodes that only another master has reported as silent are left out, or the masters would never forget them.
+        """
+        return sorted(node for node, at in self._last_seen.items() if now - at > limits.PING_AFTER_SECONDS)
 
     def master_of(self, node: str, now: float) -> str | None:
         """Return the other master that most recently reported the node as connected, or None.
@@ -120,13 +129,14 @@ class Heartbeats:
         """Start the grace period of a node that has announced a worker restart."""
         self._expected_until[node] = now + limits.NODE_RESTART_SECONDS
 
-    def merge_report(self, master: str, ages: Mapping[str, float], now: float) -> None:
+    def merge_report(self, master: str, ages: Mapping[str, float], now: float, silent: Iterable[str] = ()) -> None:
         """Merge another master's report, received as a request or as the response to ours."""
         if master not in self._others:
             return
         last_seen = {node: now - max(0.0, age) for node, age in ages.items()}
         self._seen_by[master] = last_seen
         self._restarts_by[master] = {node for node, age in ages.items() if age < 0}
+        self._silent_by[master] = frozenset(silent)
         self._reported_at[master] = now
         for node, at in last_seen.items():
             self._last_seen[node] = max(at, self._last_seen.get(node, at))

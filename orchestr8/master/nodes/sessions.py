@@ -76,13 +76,14 @@ class ReportParams(msgspec.Struct, frozen=True):
     """Parameters and result of ``master.nodes``: the age in seconds of each worker's last heartbeat.
 
     Each master process picks a random ``instance`` and numbers its reports, so that a report that arrives out of order
-    can be discarded.
+    can be discarded. ``silent`` names the nodes whose heartbeats have stopped; older masters do not send it.
     """
 
     master: str
     instance: int
     number: int
     ages: Annotated[dict[str, float], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)]
+    silent: Annotated[tuple[str, ...], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = ()
 
 
 class RelayParams(msgspec.Struct, frozen=True):
@@ -306,15 +307,21 @@ class WorkerSessions:
 
     def _own_report(self) -> dict[str, Any]:
         self._report_count += 1
-        ages = self._heartbeats.report(trio.current_time())
-        return {"master": self._me, "instance": self._instance, "number": self._report_count, "ages": ages}
+        now = trio.current_time()
+        return {
+            "master": self._me,
+            "instance": self._instance,
+            "number": self._report_count,
+            "ages": self._heartbeats.report(now),
+            "silent": self._heartbeats.silent_nodes(now),
+        }
 
     def _merge_report(self, report: ReportParams) -> None:
         instance, number = self._newest.get(report.master, (0, 0))
         if report.instance == instance and report.number < number:
             return
         self._newest[report.master] = (report.instance, report.number)
-        self._heartbeats.merge_report(report.master, report.ages, trio.current_time())
+        self._heartbeats.merge_report(report.master, report.ages, trio.current_time(), report.silent)
 
     async def _relay(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         self.check_master(peer)

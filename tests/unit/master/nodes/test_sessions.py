@@ -6,11 +6,13 @@ from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
+from orchestr8 import limits
 from orchestr8.errors import Forbidden, NotFound, Unavailable
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.service import MessageStream, RpcPeer
-from tests.support.nodes.fakes import master_peer, masters
+from tests.support.nodes.fakes import Masters, master_peer, masters
 from tests.support.nodes.service import register
 from tests.support.nodes.sessions import settled, worker_service
 
@@ -146,6 +148,29 @@ async def test_every_master_knows_when_each_worker_was_last_seen(autojump_clock:
         await trio.sleep(4)
         for name in THREE:
             assert abs(made.nodes[name].heartbeats.last_seen("w1") - beaten) < 0.01
+
+
+async def test_a_restarted_master_learns_of_a_node_that_was_lost_before(autojump_clock: trio.abc.Clock) -> None:
+    """Otherwise, as the leader, it would wait minutes for the node to boot, as it does after a blackout."""
+    async with trio.open_nursery() as nursery:
+        made = Masters(nursery, *THREE)
+        running = {name: await made.start_one(name) for name in THREE}
+
+        async def restart(*names: str) -> None:
+            for name in names:
+                running[name].cancel()
+            await trio.testing.wait_all_tasks_blocked()
+            running.update({name: await made.start_one(name) for name in names})
+            await trio.sleep(limits.NODE_LEASE_SECONDS)
+
+        async with made.worker("w1", "m3") as worker:
+            await settled(made)
+            await register(worker)
+        await restart("m3")
+        assert made.nodes["m3"].heartbeats.has_heard("w1")
+        await restart(*THREE)
+        assert not any(each.heartbeats.has_heard("w1") for each in made.nodes.values())
+        nursery.cancel_scope.cancel()
 
 
 async def test_second_connection_does_not_disturb_the_worker_session(autojump_clock: trio.abc.Clock) -> None:
