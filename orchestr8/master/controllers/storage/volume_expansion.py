@@ -70,7 +70,7 @@ def _space_problem(
     nodes: Iterable[Node],
     all_volumes: Collection[PersistentVolume],
 ) -> str:
-    """Return why a node that stores the volume has no room for the claim's request, or ""."""
+    """Return a message if a node that stores the volume lacks the free space to expand it, or ""."""
     if volume_export(volume) is not None:
         return ""
     requested = VolumeLayout(fs_type=layout_of(volume).fs_type, size_bytes=rules.requested_bytes(claim))
