@@ -10,8 +10,6 @@ import copy
 from typing import Any
 
 from orchestr8.api.machinery.conditions import document_has_finished
-from orchestr8.api.storage.replication import REPLICATED_CLASS
-from orchestr8.api.storage.volume import DISK_CLASS, DISK_PROVISIONER, LOCAL_CLASS, PROVISIONER
 from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET, SERVICE_ACCOUNT_TOKEN_SECRET
 from orchestr8.manifests.user_fields import Document, authored_part
 
@@ -47,7 +45,7 @@ _SYSTEM_OBJECTS = {
     },
     "Service": {"default/kubernetes", "kube-system/kube-dns"},
     "ServiceCIDR": {"kubernetes"},
-    "StorageClass": {LOCAL_CLASS, DISK_CLASS, REPLICATED_CLASS},
+    "StorageClass": {"disk", "local", "replicated"},
     "VolumeSnapshotClass": {"disk"},
 }
 _SYSTEM_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
@@ -122,7 +120,7 @@ def is_created_by_cluster(document: Document) -> bool:
         return annotations.get("rbac.authorization.kubernetes.io/autoupdate") != "false"
     if f"{metadata.get('namespace', '')}/{name}".lstrip("/") in _SYSTEM_OBJECTS.get(kind, ()):
         # A user may have given the name to a class of another provisioner before it became a built-in class.
-        return kind != "StorageClass" or document.get("provisioner") in (PROVISIONER, DISK_PROVISIONER)
+        return kind != "StorageClass" or document.get("provisioner") in ("orchestr8.io/disk", "orchestr8.io/local")
     if metadata.get("namespace") == "kube-system" and name.startswith("orchestr8-") and "managedFields" not in metadata:
         return True  # internal state of the masters that no client has written to
     if (kind, name) == ("ServiceAccount", "default") or (kind == "Namespace" and name in _SYSTEM_NAMESPACES):
