@@ -56,19 +56,17 @@ class ImageGarbageCollector:
     async def free(self, needed_bytes: int) -> int:
         """Remove ``needed_bytes`` of unused images to relieve disk pressure, regardless of the thresholds.
 
-        Return the bytes freed. Runtime errors propagate.
+        Return the size of the removed images. Runtime errors propagate.
         """
         if not self._context.assignments().revision:  # manually loaded images are not known yet
             return 0
-        disk = self._context.runtime.images.disk
-        before = (await disk()).used_bytes
-        await self.collect(needed_bytes)
-        return max(before - (await disk()).used_bytes, 0)
+        return await self.collect(needed_bytes)
 
     async def collect(self, needed_bytes: int = 0) -> int:
-        """Remove eligible images. Return how many more bytes the low threshold or ``needed_bytes`` requires.
+        """Remove images until the low threshold and ``needed_bytes`` are met. Runtime errors propagate.
 
-        Runtime errors propagate.
+        Return the size of the removed images. The change in disk usage is no substitute, because other processes write
+        and delete files at the same time.
         """
         context, now = self._context, self._context.clock.now().timestamp()
         images = await context.runtime.images.list()
@@ -81,12 +79,14 @@ class ImageGarbageCollector:
         loaded = {name for image in context.assignments().loaded_images() for name in image.spec.normalized_names}
         removable = [image for image in images if loaded.isdisjoint(image.names)]
         unused, missing_bytes = pull_records.images_to_remove(changed, removable, settings, disk, now, needed_bytes)
+        removed_bytes = 0
         for victim in unused:
             if self._images.records.wanted_since(victim.names, now):  # a pod has requested it since the listing
                 continue
-            for name in victim.names:
-                await context.runtime.images.remove(name)
-            get_logger().info("removed an image", names=victim.names, size_bytes=victim.size_bytes, why=victim.why)
+            removed = [await context.runtime.images.remove(name) for name in victim.names]
+            if all(removed):
+                removed_bytes += victim.size_bytes
+                get_logger().info("removed an image", names=victim.names, size_bytes=victim.size_bytes, why=victim.why)
         if unused:
             self._images.forget_all()
         if missing_bytes:
@@ -96,7 +96,7 @@ class ImageGarbageCollector:
                 f"{missing_bytes} more bytes must be freed, but no unused images are left to remove"
             )
             context.outbox.node_warning(context.settings.node_name, "FreeDiskSpaceFailed", message)
-        return missing_bytes
+        return removed_bytes
 
     async def _collect_periodically(self) -> None:
         images, has_failed = self._images, False

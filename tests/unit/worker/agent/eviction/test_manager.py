@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import itertools
+
 import pytest
 import trio
+from msgspec.structs import replace
 from trio.testing import MockClock
 
+from orchestr8.api.cluster.image_settings import ImageSettings
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.settings import NAME, ClusterSettings, ClusterSettingsSpec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import ResourceRequirements
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
-from orchestr8.worker.agent.images.garbage_collection import ImageGarbageCollector
+from orchestr8.worker.agent.eviction.manager import CHECK_SECONDS
+from orchestr8.worker.runtime.image_store import DiskUse
 from tests.fakes.host import GIB
 from tests.support.agent.world import World, container, pod, world
 
@@ -205,25 +210,26 @@ async def test_allocatable_follows_the_settings(autojump_clock: MockClock) -> No
         assert w.cluster.node_status.capacity["cpu"] == "4"
 
 
-async def test_unused_images_are_removed_before_pods_are_evicted(
-    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    freed: list[int] = []
-    async with world(agent=False) as w:
-
-        async def free(images: ImageGarbageCollector, needed_bytes: int) -> int:
-            freed.append(needed_bytes)
-            w.host.storage_available_bytes += needed_bytes
-            return needed_bytes
-
-        monkeypatch.setattr(ImageGarbageCollector, "free", free)
-        await w.start_agent()
+async def test_unused_images_are_removed_before_the_trash_and_pods(autojump_clock: MockClock) -> None:
+    """The image disk's usage stays the same here, as it does when a pod writes as much as the removal frees."""
+    unused = "registry.example/unused:1"
+    async with world() as w:
+        finished = pod("finished", containers=(replace(container(), image=unused),))
+        w.cluster.put(finished)
         w.cluster.put(pod("writer"))
-        await running(w, "writer")
-        w.host.storage_available_bytes = 3 * GIB
-        await w.cluster.until(lambda: w.cluster.condition("DiskPressure") == "True")
+        await running(w, "finished", "writer")
+        w.cluster.delete(finished, w.clock, 0)
+        await trio.sleep(ImageSettings().minimum_age_seconds + 60)
+        trash = w.host.volumes.trash
+        trash.add(b"", TrashOrigin(volume="data", reason=DELETED))
+        assert unused in w.runtime.images.here
+
+        plenty, w.host.storage_available_bytes = w.host.storage_available_bytes, 3 * GIB
+        await w.cluster.until(lambda: unused not in w.runtime.images.here)
+        w.host.storage_available_bytes = plenty
         await trio.sleep(60)
-        assert w.cluster.phase("uid-writer") == "Running" and sum(freed) == 15 * GIB - 3 * GIB
+        assert len(trash.kept) == 1
+        assert w.cluster.phase("uid-writer") == "Running"
 
 
 async def test_the_trash_is_emptied_before_pods_are_evicted(autojump_clock: MockClock) -> None:
@@ -240,6 +246,23 @@ async def test_the_trash_is_emptied_before_pods_are_evicted(autojump_clock: Mock
         assert [entry.origin.volume for entry in await trash.entries()] == ["newer"]
         assert w.cluster.phase("uid-writer") == "Running"
         assert "VolumeTrashEvicted" in [reason for reason, _ in w.cluster.events]
+
+
+async def test_space_that_another_process_frees_does_not_postpone_eviction(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    used_bytes = itertools.count(50 * GIB, -4096)
+
+    async def shrinking_disk() -> DiskUse:
+        return DiskUse(used_bytes=next(used_bytes), capacity_bytes=100 * GIB)
+
+    async with world() as w:
+        w.cluster.put(pod("writer"))
+        await running(w, "writer")
+        monkeypatch.setattr(w.runtime.images, "disk", shrinking_disk)
+        w.host.storage_available_bytes = 3 * GIB
+        with trio.fail_after(2 * CHECK_SECONDS):
+            await w.cluster.until(lambda: w.cluster.phase("uid-writer") == "Failed")
 
 
 async def test_eviction_waits_for_an_unavailable_runtime(autojump_clock: MockClock) -> None:
