@@ -70,6 +70,8 @@ def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, sp
 
 
 def test_disk_pressure_empties_the_trash_with_an_event(cluster: Cluster, space: Space) -> None:
+    # A node evicts one entry per measurement, oldest first, so the entries of earlier tests would delay this one.
+    cluster.cli("volume", "purge", "--all", "--yes")
     space.create(claim("data"), user("db", "data", COUNTS_STARTS))
     starts_when(cluster, space, 1)
     ended(space, "db")
