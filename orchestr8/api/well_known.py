@@ -18,6 +18,9 @@ PROXY_LABEL = "orchestr8.io/ingress"
 # Annotation of a node that should be uncordoned after a reboot. The value is the boot ID before the reboot.
 REBOOTS_FROM = "orchestr8.io/reboots-from"
 
+# Annotation of an Eviction. If it is "true", the eviction does not wait for the pod's replicated volumes.
+IGNORE_REPLICATION = "orchestr8.io/ignore-replication"
+
 # Node taints
 NOT_READY_TAINT = "node.kubernetes.io/not-ready"
 UNREACHABLE_TAINT = "node.kubernetes.io/unreachable"

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from orchestr8.api.machinery.conditions import document_has_finished
-from orchestr8.api.well_known import PROXY_LABEL
+from orchestr8.api.well_known import IGNORE_REPLICATION, PROXY_LABEL
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
@@ -212,8 +212,10 @@ class PodRemoval:
             progress.print_line(f"evicting pod {namespace}/{name}" + (" (server dry run)" if self.dry_run else ""))
         try:
             if self.with_budgets:
-                kind = {"apiVersion": "policy/v1", "kind": "Eviction"}
-                body = {**kind, "metadata": {"name": name, "namespace": namespace}, "deleteOptions": options}
+                target: dict[str, Any] = {"name": name, "namespace": namespace}
+                if self.copies is None:
+                    target["annotations"] = {IGNORE_REPLICATION: "true"}
+                body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": target, "deleteOptions": options}
                 self.cluster.api.request("POST", resource.path(namespace, name, "eviction"), body)
             else:
                 self.cluster.api.request("DELETE", resource.path(namespace, name), options)

@@ -118,12 +118,12 @@ export class Drain {
 
   async evict(each) {
     const { namespace, name, uid } = each.pod.metadata;
-    const eviction = {
+    const eviction = () => ({
       apiVersion: "policy/v1",
       kind: "Eviction",
-      metadata: { namespace, name },
+      metadata: { namespace, name, annotations: { "orchestr8.io/ignore-replication": `${this.ignoresVolumes}` } },
       deleteOptions: { preconditions: { uid } },
-    };
+    });
     if (!each.isAllowed)
       return Object.assign(each, {
         tone: "warn",
@@ -131,7 +131,7 @@ export class Drain {
       });
     while (!this.signal.aborted && this.left.has(uid)) {
       try {
-        await api.post(path("pod", namespace, name, "eviction"), eviction, { signal: this.signal });
+        await api.post(path("pod", namespace, name, "eviction"), eviction(), { signal: this.signal });
         Object.assign(each, { tone: "busy", why: "terminating" });
         return this.draw();
       } catch (error) {

@@ -14,6 +14,7 @@ from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.redundancy import as_replicated
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.well_known import IGNORE_REPLICATION
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.manifests import manifest_text
 from orchestr8.manifests.manifest_text import Manifest
@@ -138,13 +139,14 @@ async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: 
     """Try once to evict each pod, and return the pods whose eviction was rejected."""
     blocked: list[Pod] = []
     rejections: dict[tuple[tuple[str, str], ...], str] = {}  # budgets that rejected one ready pod will reject the next
+    metadata = {"annotations": {IGNORE_REPLICATION: "true"}}  # the caller has already simulated that wait
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
     for pod in pods:
         namespace, name = pod.metadata.namespace, pod.metadata.name
         budgets = tuple((namespace, each.metadata.name) for each in budgets_for(trial.view(), pod))
         reason = rejections.get(budgets, "") if pod.is_ready else ""
         if not reason:
             try:
-                eviction = {"apiVersion": "policy/v1", "kind": "Eviction"}
                 await client.request("POST", ResourceTarget(kinds.by_class(Pod), namespace, name, "eviction"), eviction)
             except RequestRejected as refusal:
                 reason = "" if refusal.status == 404 else refusal.message

@@ -104,7 +104,10 @@ def test_drain_waits_until_the_volume_is_protected(api, shop, visit, is_skipped)
     api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "copies-a"}})
     try:
         stays = [{"operator": "Exists"}]
-        shop.create(pod("copies", nodeName="copies-a", tolerations=stays, terminationGracePeriodSeconds=0))
+        spec = {"tolerations": stays, "terminationGracePeriodSeconds": 0, "volumes": [of_claim("copies")]}
+        shop.create(pod("copies", nodeName="copies-a", **spec))
+        status = f"/api/v1/namespaces/{shop.name}/pods/copies/status"
+        api.request("PATCH", status, {"status": {"phase": "Running"}}, media_type=MERGE)
         tab = visit("admin", "nodes/copies-a")
         dialog, main = tab.page.get_by_role("dialog"), tab.page.locator("main")
         button(main, "Drain").click()

@@ -114,18 +114,22 @@ def test_a_backup_is_restored_to_both_copies(cluster: VmCluster, workload: Workl
     workload.verify_both_copies()
 
 
-def test_a_drain_waits_for_a_complete_copy_and_moves_the_pod(cluster: VmCluster, workload: Workload) -> None:
+@pytest.mark.parametrize("program", ["orchestr8", "kubectl"])
+def test_a_drain_waits_for_a_complete_copy_and_moves_the_pod(
+    cluster: VmCluster, workload: Workload, program: str
+) -> None:
+    run = cluster.cli if program == "orchestr8" else cluster.kubectl
     workload.start()
     old, new = workload.wait_until_protected()
     cluster.partitions.cut(old.name, new.name)
     workload.wait_until_alone(old)
     instance = workload.checker.wait_for_writes()
     with pytest.raises(LabFailed, match=workload.claim):
-        cluster.cli("drain", old.name, "--timeout=10s")
+        run("drain", old.name, "--timeout=10s")
     assert workload.checker.wait_for_writes() is instance
 
     cluster.partitions.heal()
-    cluster.cli("drain", old.name)
+    run("drain", old.name)
     workload.checker.wait_for_writes(new.name)
     assert workload.verify_both_copies() == (new, old)
 

@@ -23,6 +23,7 @@ from orchestr8.api.machinery.conditions import replace_condition
 from orchestr8.api.meta import DeleteOptions, Object, with_metadata
 from orchestr8.api.pods.pod import Binding, Eviction, Pod, PodCondition
 from orchestr8.api.validation import objects as validation
+from orchestr8.api.well_known import IGNORE_REPLICATION
 from orchestr8.api.workloads.replicas import Scale, new_scale
 from orchestr8.errors import BadRequest, Conflict, Invalid
 from orchestr8.master.apiserver.admission import managed_fields
@@ -38,6 +39,7 @@ from orchestr8.master.apiserver.verbs.objects import ObjectHandler, patch_type
 from orchestr8.master.apiserver.verbs.options import request_field_manager, warning_headers, write_options
 from orchestr8.master.apiserver.versions.conversion import to_requested_version
 from orchestr8.master.policy.disruption import spend_disruption, with_disruption_target
+from orchestr8.master.policy.replicated_volumes import check_volumes_allow_eviction
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 
@@ -124,7 +126,7 @@ class SubresourceHandler:
         return success_response(code=201)
 
     async def evict(self, target: ResourceTarget, request: Request) -> Response:
-        """Delete a pod. Raises TooManyRequests if a disruption budget currently forbids it."""
+        """Delete a pod. Raises TooManyRequests if a disruption budget or a replicated volume currently forbids it."""
         options = write_options(request.query)
         body = await bodies.read_object(request)
         if body.get("apiVersion") == _LEGACY_EVICTION_VERSION:
@@ -142,6 +144,8 @@ class SubresourceHandler:
             return with_disruption_target(old, "EvictionByEvictionAPI", "Eviction API: evicting", now)
 
         def spend(old: Any, view: View) -> tuple[Object, ...]:
+            if eviction.metadata.annotations.get(IGNORE_REPLICATION) != "true":
+                check_volumes_allow_eviction(view, old)
             return spend_disruption(view, old, now) if old.metadata.deletion_timestamp is None else ()
 
         dry_run = options.dry_run or bool(delete_options.dry_run)
