@@ -19,10 +19,12 @@ from tests.vm.replicated.cluster import VmCluster, running_cluster
 from tests.vm.replicated.volume import VOLUMES, read_volume
 from tests.vm.replicated.workload import Workload, checked_workload, purge_volumes
 
-WRITE_ROUNDS, FAILOVER_ROUNDS = 9, 3
+WRITE_ROUNDS = 60  # under emulation, a single round varies by 20 %, which is twice the margin of the target
+FAILOVER_ROUNDS = 3
 COMMITS, STREAM_MIB = 100, 32
 MEMORY_VOLUMES = 4
 PEER = "DRBD by hand"
+DONE = "the first write is acknowledged"
 
 
 def time_dd(vm: Vm, directory: str, options: str) -> float:
@@ -52,7 +54,15 @@ def measure_writes(cluster: VmCluster) -> list[Figure]:
     return [
         Figure("commit: overwrite 8 KiB and sync", "ms", commits[ours], peer=Series(PEER, commits[theirs])),
         Figure("sequential write and sync", "MiB/s", streams[ours], peer=Series(PEER, streams[theirs])),
+        relative_speed("commit speed", commits[theirs], commits[ours]),
+        relative_speed("throughput", streams[ours], streams[theirs]),
     ]
+
+
+def relative_speed(name: str, numerators: list[float], denominators: list[float]) -> Figure:
+    """Return each round's ratio, for which more is better."""
+    ratios = [above / below for above, below in zip(numerators, denominators, strict=True)]
+    return Figure(f"{name} relative to {PEER}", "x", ratios, target=0.9, at_least=True)
 
 
 def read_used_memory_mb(vm: Vm) -> float:
@@ -125,7 +135,7 @@ def time_failover(cluster: VmCluster, workload: Workload) -> dict[str, float]:
     instance = workload.checker.wait_for_writes(new.name)
     times["the copy is promoted"] = read_promotion_time(new)
     times["the container runs"] = workload.checker.connected_at[instance]
-    times["the first write is acknowledged"] = workload.checker.first_write_at[instance]
+    times[DONE] = workload.checker.first_write_at[instance]
     old.power_on()
     return {step: moment - cut_at for step, moment in times.items()}
 
@@ -135,7 +145,10 @@ def measure_failover(cluster: VmCluster) -> list[Figure]:
         workload.start()
         rounds = [time_failover(cluster, workload) for _ in range(FAILOVER_ROUNDS)]
         workload.verify_both_copies()
-    return [Figure(f"from the power cut until {step}", "s", [each[step] for each in rounds]) for step in rounds[0]]
+    return [
+        Figure(f"from the power cut until {step}", "s", [each[step] for each in rounds], 20 if step == DONE else None)
+        for step in rounds[0]
+    ]
 
 
 def main() -> None:
