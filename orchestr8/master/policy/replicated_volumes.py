@@ -5,16 +5,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.pods.volume_claims import claims_of
-from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.redundancy import ReplicatedVolume, as_replicated
-from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.storage.redundancy import replicated_volumes
 from orchestr8.errors import TooManyRequests
 from orchestr8.master.state.object_state import is_active
+from orchestr8.master.state.pod_volumes import volumes_of_pod
 from orchestr8.store.view import View
 
 
@@ -26,7 +22,7 @@ def check_volumes_allow_eviction(view: View, pod: Pod) -> None:
     node = view.get(Node, "", pod.spec.node_name or "")
     if node is None or not node.spec.unschedulable or not is_active(pod) or pod.status.phase in (None, "Pending"):
         return
-    for volume in _replicated_volumes(view, pod):
+    for volume in replicated_volumes(filter(None, volumes_of_pod(view, pod))):
         if volume.depends_on(node.metadata.name):
             # There is no Retry-After, because kubectl would then retry without printing the message.
             raise TooManyRequests(
@@ -34,11 +30,3 @@ def check_volumes_allow_eviction(view: View, pod: Pod) -> None:
                 f"{node.metadata.name} (`orchestr8 drain --ignore-replication` skips this); it is {volume.describe()}",
                 retry_after_seconds=None,
             )
-
-
-def _replicated_volumes(view: View, pod: Pod) -> Iterator[ReplicatedVolume]:
-    for use in claims_of(pod):
-        claim = view.get(PersistentVolumeClaim, pod.metadata.namespace, use.claim)
-        volume = view.get(PersistentVolume, "", claim.spec.volume_name or "") if claim is not None else None
-        if volume is not None and (replicated := as_replicated(volume)) is not None:
-            yield replicated

@@ -7,11 +7,11 @@ from datetime import datetime, timedelta
 
 from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.pods.volume_claims import claims_of, uses_claim
-from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.replication import Replication, read_replication
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.policy.disruption import with_disruption_target
+from orchestr8.master.state.pod_volumes import volumes_of_pod
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Remove, merge
 from orchestr8.store.view import View
 
@@ -74,6 +74,4 @@ def _is_fenced(view: View, record: Replication | None, pod: Pod) -> bool:
 
 def _records(view: View, pod: Pod) -> list[Replication | None]:
     """Return the record of each of the pod's claims, or None for a claim that is not replicated."""
-    claims = (view.get(PersistentVolumeClaim, pod.metadata.namespace, use.claim) for use in claims_of(pod))
-    volumes = (view.get(PersistentVolume, "", claim.spec.volume_name or "") if claim else None for claim in claims)
-    return [read_replication(volume) if volume is not None else None for volume in volumes]
+    return [read_replication(volume) if volume is not None else None for volume in volumes_of_pod(view, pod)]
