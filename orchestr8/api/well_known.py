@@ -50,6 +50,8 @@ NON_REVISION_ANNOTATIONS = frozenset(
         COMPLETED_PODS,
     }
 )
+INGRESS_CONTROLLER = "orchestr8.io/ingress"  # spec.controller of the IngressClasses that we serve
+HOST_APPROVALS = "ingress.orchestr8.io/approved-paths"  # written by admission; see policy/host_names/approvals.py
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 DNS_ALIASES = "orchestr8.io/dns-aliases"  # on a Service: comma-separated extra names in its namespace

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from orchestr8.api.well_known import DEPLOYMENT_REVISION
+from orchestr8.api.well_known import DEPLOYMENT_REVISION, HOST_APPROVALS
 
 Document = dict[str, Any]
 
@@ -14,7 +14,9 @@ _SERVER_METADATA = frozenset(
         *("managedFields", "resourceVersion", "selfLink", "uid"),
     }
 )
-_SYSTEM_ANNOTATIONS = frozenset({DEPLOYMENT_REVISION, "kubectl.kubernetes.io/last-applied-configuration"})
+_SYSTEM_ANNOTATIONS = frozenset(
+    {DEPLOYMENT_REVISION, HOST_APPROVALS, "kubectl.kubernetes.io/last-applied-configuration"}
+)
 
 
 def authored_part(document: Document) -> Document:

@@ -65,6 +65,7 @@ from orchestr8.master.controllers.workloads import (
     replicaset,
     statefulset,
 )
+from orchestr8.master.ingress import host_controller
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.gateway import controller as gateway
 from orchestr8.master.ingress.gateway import installation
@@ -203,6 +204,7 @@ def controllers(
         _controller("resource-slice-controller", resource_slices, *resource_slices.WATCHED_KINDS),
         _controller("resource-claim-controller", resource_claims, *resource_claims.WATCHED_KINDS),
         _controller("device-taint-eviction-controller", device_taints, *device_taints.WATCHED_KINDS, pause_seconds=0.5),
+        _controller("host-name-controller", host_controller, *host_controller.WATCHED_KINDS, pause_seconds=0.05),
         _controller("ingress-controller", ingress, *ingress.WATCHED_KINDS, pause_seconds=0.25),
         _controller("gateway-installation-controller", installation, *installation.WATCHED_KINDS),
         _controller("gateway-controller", gateway, *gateway.WATCHED_KINDS, pause_seconds=0.25),

@@ -12,7 +12,7 @@ import msgspec
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import Object, controller_of
-from orchestr8.api.well_known import DEPLOYMENT_REVISION
+from orchestr8.api.well_known import DEPLOYMENT_REVISION, HOST_APPROVALS
 from orchestr8.manifests import export
 from orchestr8.master.history.entry import CREATED, DELETED, UPDATED, HistoryEntry
 from orchestr8.master.history.timeline_notes import node_and_owner
@@ -21,7 +21,12 @@ from orchestr8.store.view import Change
 
 _IGNORED_KINDS = frozenset({"Event", "Lease"})
 # Annotations that tools use for bookkeeping. Older controllers use the last one as their lease.
-_BOOKKEEPING_ANNOTATIONS = (LAST_APPLIED, DEPLOYMENT_REVISION, "control-plane.alpha.kubernetes.io/leader")
+_BOOKKEEPING_ANNOTATIONS = (
+    LAST_APPLIED,
+    DEPLOYMENT_REVISION,
+    HOST_APPROVALS,
+    "control-plane.alpha.kubernetes.io/leader",
+)
 
 
 def revision_of(change: Change) -> HistoryEntry | None:

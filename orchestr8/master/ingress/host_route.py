@@ -17,6 +17,8 @@ from orchestr8.api.cluster.ingress_settings import HTTPS_PORT
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.network.ingress import GROUP
 from orchestr8.errors import NotFound
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.admission.host_names import may_write_ingresses
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -55,19 +57,20 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     namespace, host = call.rest
     call.require(Attributes("list", GROUP, "ingresses", namespace=namespace))
     await warm_up(controller.warm_caches, deps.store.view(), deps.clock)
-    return json_response(host_report(deps.store.view(), namespace, host.lower(), deps.clock.now()))
+    return json_response(host_report(deps.store.view(), namespace, host.lower(), deps.clock.now(), call.identity))
 
 
-def host_report(view: View, namespace: str, host: str, now: dt.datetime) -> IngressHostReport:
+def host_report(
+    view: View, namespace: str, host: str, now: dt.datetime, user: Identity | None = None
+) -> IngressHostReport:
     settings, claims = cluster_settings(view).spec.ingress, hosts(view)
     naming = [each for each in summaries.served(view) if host in each.claimed]
-    is_foreign = summaries.host_owners(naming).get(host, namespace) != namespace
     report = IngressHostReport(
         enabled=bool(settings.enabled),
         acme=bool(settings.acme.directory),
         dns01=allowed_solver(settings.acme.dns01, namespace, host) is not None,
         url=f"https://{host}" + ("" if settings.https_port in (None, HTTPS_PORT) else f":{settings.https_port}"),
-        taken=is_foreign or host in claims.won or claims.older_claim(host, namespace, None) is not None,
+        taken=host in claims.won or _is_foreign(view, namespace, host, user),
     )
     own = [each for each in naming if each.ingress.metadata.namespace == namespace]
     if not own or not report.enabled or report.taken:
@@ -79,6 +82,16 @@ def host_report(view: View, namespace: str, host: str, now: dt.datetime) -> Ingr
     if names and (secret := view.get(Secret, namespace, names[0])) is not None:
         _add_certificate(report, view, secret, host, now)
     return report
+
+
+def _is_foreign(view: View, namespace: str, host: str, user: Identity | None) -> bool:
+    """Return whether an application that ``user`` deploys in the namespace would not own the host."""
+    ownership = hosts(view).ownership
+    reserved = ownership.reserved_by(host)
+    if reserved is None or reserved.owner == namespace:
+        return False
+    is_permitted = reserved.lists(namespace) or (user is not None and may_write_ingresses(user, view, reserved.owner))
+    return reserved.host == host or not is_permitted
 
 
 def _add_certificate(report: IngressHostReport, view: View, secret: Secret, host: str, now: dt.datetime) -> None:

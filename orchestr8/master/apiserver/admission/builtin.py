@@ -43,6 +43,7 @@ from orchestr8.master.apiserver.admission.certificates import DECISIONS, with_re
 from orchestr8.master.apiserver.admission.checks import check
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest, Admitted
 from orchestr8.master.apiserver.admission.escalation import check_no_escalation
+from orchestr8.master.apiserver.admission.host_names import with_host_approvals
 from orchestr8.master.apiserver.admission.owners import with_distinct_owners
 from orchestr8.master.apiserver.admission.preconditions import (
     check_not_terminating,
@@ -117,7 +118,7 @@ def prepare_create(target: ResourceTarget, obj: Any, view: View, context: Admiss
 async def check_create(target: ResourceTarget, obj: Any, view: View, context: AdmissionContext) -> Admitted:
     """Validate a prepared object and return the object to store. Raises Forbidden or Invalid."""
     distinct = with_distinct_owners(obj)
-    obj = distinct.obj
+    obj = with_host_approvals(None, distinct.obj, context.identity, view)
     size_bytes = codec.size(obj)
     raise_invalid(target, obj.metadata.name, too_complex(None, obj, size_bytes))
 
@@ -164,7 +165,7 @@ def prepare_update(target: ResourceTarget, old: Any, new: Any) -> Any:
 async def check_update(target: ResourceTarget, old: Any, new: Any, view: View, context: AdmissionContext) -> Admitted:
     """Validate a prepared update and return the object to store (``old`` if unchanged). Raises Invalid."""
     distinct = Admitted(new) if target.subresource else with_distinct_owners(new)
-    new = distinct.obj
+    new = with_host_approvals(old, distinct.obj, context.identity, view)
     if new == old:
         return Admitted(old, distinct.warnings)
     size_bytes = codec.size(new)

@@ -32,6 +32,7 @@ from orchestr8.master.apiserver.admission.backup_policies import check_backup_po
 from orchestr8.master.apiserver.admission.certificates import check_signable, check_signing
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.device_claims import check_admin_access
+from orchestr8.master.apiserver.admission.host_names import warn_about_foreign_hosts
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.admission.protected_configmaps import check_leader_records
 from orchestr8.master.apiserver.admission.trust import check_trust
@@ -272,6 +273,7 @@ CHECKS: tuple[Check, ...] = (
     check_backup_policies,
     check_leader_records,
     _check_host_addresses,
+    warn_about_foreign_hosts,
     _check_limit_ranges,
     _check_node_restriction,
 )

@@ -104,7 +104,9 @@ class _Planner:
         """Check that the host name is free, and add a step that enables Ingress if necessary."""
         self._call.require(Attributes("list", "networking.k8s.io", "ingresses", namespace=self._namespace))
         await warm_up(controller.warm_caches, self._deps.store.view(), self._deps.clock)
-        report = host_report(self._deps.store.view(), self._namespace, plan.host, self._deps.clock.now())
+        report = host_report(
+            self._deps.store.view(), self._namespace, plan.host, self._deps.clock.now(), self._call.identity
+        )
         own = {each.object["metadata"]["name"] for each in plan.steps if each.object["kind"] == "Ingress"}
         if report.taken or (report.problems and own.isdisjoint(report.problems)):
             _check_field("host", f"Another application already uses {plan.host}. Choose another host name.")

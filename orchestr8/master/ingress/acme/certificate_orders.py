@@ -26,10 +26,9 @@ from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.classic.sites import wildcard_of
 from orchestr8.master.ingress.gateway.addresses import service_of
-from orchestr8.master.ingress.gateway.hosts import hosts
+from orchestr8.master.ingress.gateway.hosts import hosts, survey
 from orchestr8.master.ingress.gateway.objects import Parsed
 from orchestr8.master.ingress.gateway.references import kind_text
-from orchestr8.master.ingress.gateway.survey import survey
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.pki.acme import certificate_id, validity
@@ -101,18 +100,16 @@ def ingress_orders(
     served: Iterable[summaries.IngressSummary],
     allows_wildcard: WildcardFilter = lambda namespace, host: False,
 ) -> Iterator[CertificateOrder]:
-    """Yield the orders of these Ingresses, except for hosts that belong to another namespace."""
-    if not cluster_settings(view).spec.ingress.enabled:
+    """Yield the orders of these Ingresses, without the hosts that belong to another namespace."""
+    if not cluster_settings(view).spec.ingress.enabled or not hosts(view).ownership.is_recorded:
         return
-    owned, claims = summaries.host_owners(summaries.served(view)), hosts(view)
+    may_order = hosts(view).ownership.may_order_certificate
     for ingress in (each.ingress for each in served if each.ingress.spec.tls and not each.is_canary):
         namespace = ingress.metadata.namespace
         for tls in () if _is_for_cert_manager(view, ingress) else ingress.spec.tls:
             listed = dict.fromkeys(host.lower() for host in tls.hosts)
             named = tuple(host for host in listed if "*" not in host or allows_wildcard(namespace, host))
-            if not tls.secret_name or not named or any(owned[host] != namespace for host in named):
-                continue
-            if not any(claims.older_claim(host, namespace, None) for host in named):
+            if tls.secret_name and (named := tuple(host for host in named if may_order(host, namespace))):
                 subject = Key("Ingress", namespace, ingress.metadata.name)
                 yield CertificateOrder(namespace=namespace, secret=tls.secret_name, subject=subject, hosts=named)
 
@@ -120,7 +117,7 @@ def ingress_orders(
 def _listener_orders(view: View, allows_wildcard: WildcardFilter) -> Iterator[CertificateOrder]:
     """Yield one order per Gateway or ListenerSet and Secret, for the listeners whose first certificateRef it is."""
     found = survey(view)
-    for gateway in found.placed:
+    for gateway in found.placed if found.placed and hosts(view).ownership.is_recorded else ():
         service = service_of(view, gateway.resource) if found.has_pools else None
         addresses = load_balancer.addresses(service) if service is not None else ()
         hosts_by_secret: dict[tuple[Parsed[Any], str], dict[str, None]] = {}
@@ -129,7 +126,7 @@ def _listener_orders(view: View, allows_wildcard: WildcardFilter) -> Iterator[Ce
             for to in listener.spec.tls.certificate_refs[:1] if host and listener.spec.ends_tls else ():
                 is_own = kind_text(to) == "Secret" and to.namespace in ("", owner.namespace) and not subdomain(to.name)
                 is_allowed = "*" not in host or allows_wildcard(owner.namespace, host)
-                if is_own and is_allowed and not hosts(view).older_claim(host, owner.namespace, gateway):
+                if is_own and is_allowed and hosts(view).ownership.may_order_certificate(host, owner.namespace):
                     hosts_by_secret.setdefault((owner, to.name), {})[host] = None
         for (owner, secret), named in hosts_by_secret.items():
             if not _is_for_cert_manager(view, owner.obj) and not _is_for_cert_manager(view, gateway.resource.obj):

@@ -43,6 +43,7 @@ from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.gateway import objects
 from orchestr8.master.ingress.proxy import pods
 from orchestr8.master.ingress.proxy.frontends import CHALLENGE_PATH
+from orchestr8.master.policy.host_names import records
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.events import record_events
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
@@ -128,7 +129,7 @@ class _Issuer:
             try:
                 async with self._store.watch(self._store.revision) as changes:
                     async for batch in changes:
-                        if any(change.key.kind in _KINDS for change in batch):
+                        if any(change.key.kind in _KINDS or records.is_record(change.key) for change in batch):
                             self._changed.set()
             except Expired:
                 continue  # the watch fell behind, so check everything

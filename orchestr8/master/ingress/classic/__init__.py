@@ -5,10 +5,10 @@ This module defines the names of the objects, labels and annotations involved.
 
 from __future__ import annotations
 
-from orchestr8.api.well_known import PROXY_LABEL
+from orchestr8.api.well_known import INGRESS_CONTROLLER, PROXY_LABEL
 from orchestr8.manifests.application import INGRESS_CLASS, REDIRECT_TO_HTTPS
 
-CONTROLLER = "orchestr8.io/ingress"  # spec.controller of the IngressClasses that we serve
+CONTROLLER = INGRESS_CONTROLLER
 CLASS = INGRESS_CLASS  # the IngressClass that is created when Ingress is enabled
 NAMESPACE = "kube-system"
 LEGACY_CONFIG = "orchestr8-ingress"  # Secret: the configuration of the Caddy proxies that earlier releases ran

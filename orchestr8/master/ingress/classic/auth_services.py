@@ -22,6 +22,7 @@ from orchestr8.master.ingress.classic.auth_annotations import HEADERS_CONFIG_MAP
 from orchestr8.master.ingress.classic.nginx import Annotated
 from orchestr8.master.ingress.routes import backends
 from orchestr8.master.ingress.routes.model import AuthUrl, BackendTls, RuleBackend
+from orchestr8.master.policy.host_names.claims import HostPath
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -29,6 +30,8 @@ SHARED = "ingress.orchestr8.io/auth-service"  # Service annotation: other namesp
 _SERVICE_HOST = re.compile(rf"([^.]+)\.([^.]+)\.svc(?:\.{re.escape(OWN_DOMAIN)})?")
 _CREDENTIALS = frozenset({"authorization", "cookie"})  # an application verifies these itself
 _USE_SERVICE = f"use the URL of the auth Service, http://SERVICE.NAMESPACE.svc.{OWN_DOMAIN}:PORT/PATH"
+
+TrustedPaths = frozenset[tuple[str, HostPath]]  # the namespaces and paths of guests that may answer an auth-url
 
 
 def auth_hosts(ingress: Ingress) -> list[str]:
@@ -50,8 +53,10 @@ def auth_inputs(ingress: Ingress) -> Iterator[Key]:
 class AuthServices:
     """The auth services of a group of Ingresses, which must be sorted oldest first."""
 
-    def __init__(self, view: View, group: Sequence[tuple[Ingress, Annotated]], owned: Mapping[str, str]) -> None:
-        self._view, self._owned = view, owned
+    def __init__(
+        self, view: View, group: Sequence[tuple[Ingress, Annotated]], owned: Mapping[str, str], trusted: TrustedPaths
+    ) -> None:
+        self._view, self._owned, self._trusted = view, owned, trusted
         self._paths: dict[str, list[tuple[HTTPIngressPath, Ingress, Annotated]]] = defaultdict(list)
         self._identity_headers: dict[tuple[str, str], set[str]] = defaultdict(set)  # by namespace and host
         for ingress, options in group if any(each.rule.access.forward_auth for _, each in group) else ():
@@ -113,14 +118,19 @@ class AuthServices:
         return self._with_readiness(backends.service_backend(self._view, namespace, name, port), namespace, name, port)
 
     def _published_backend(self, url: AuthUrl, namespace: str, host: str, *, is_same_host: bool) -> RuleBackend:
-        # Any namespace can add a path to a host, and could then approve every request.
         trusted, wanted = dict.fromkeys((namespace, self._owned[host])), url.target.partition("?")[0]
-        candidates = [
+        serving = [
             (path, ingress, options)
             for path, ingress, options in self._paths[host]
-            if ingress.metadata.namespace in trusted and _serves(path, wanted)
+            if _serves(path, wanted)
             # An application at / may respond with 200 to any path, so it must not replace a deleted auth Ingress.
             if not is_same_host or rules.path_key(path)[0]
+        ]
+        # A guest on the host could approve every request, so it never displaces these namespaces.
+        candidates = [each for each in serving if each[1].metadata.namespace in trusted] or [
+            (path, ingress, options)
+            for path, ingress, options in serving
+            if (ingress.metadata.namespace, HostPath(host, path.path_type or "", path.path or "")) in self._trusted
         ]
         if not candidates:
             return RuleBackend(

@@ -1,7 +1,7 @@
 """Select the certificates that the proxies load, and the hosts for which they present them. Pure.
 
-A host belongs to the namespace of the oldest Ingress that names it. Only that namespace can supply or order
-certificates for the host. Invalid Secrets are skipped, because one would make the proxy reject the whole configuration.
+Only the namespace that owns a host can supply its certificates. Invalid Secrets are skipped, because one would make the
+proxy reject the whole configuration.
 """
 
 from __future__ import annotations
@@ -10,17 +10,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache, partial
 
-from orchestr8.api.network.ingress import Ingress, IngressTLS
+from orchestr8.api.network.ingress import Ingress
 from orchestr8.master.ingress.routes.certificates import read_certificate
 from orchestr8.master.ingress.routes.model import Certificate
 from orchestr8.pki.user_certificates import host_names
 from orchestr8.store.view import View
-
-
-def _ownership_problem(ingress: Ingress, tls: IngressTLS, owned: Mapping[str, str]) -> str:
-    """Return an error message if another namespace owns one of the hosts in ``tls``, or ""."""
-    others = [host for host in tls.hosts if owned.get(host.lower()) != ingress.metadata.namespace]
-    return f"{', '.join(others)} belongs to an older Ingress in another namespace" if others else ""
 
 
 def certificates(
@@ -34,17 +28,16 @@ def certificates(
     for ingress in ingresses:
         namespace, name = ingress.metadata.namespace, ingress.metadata.name
         for tls in ingress.spec.tls:
-            if foreign := _ownership_problem(ingress, tls, owned):
-                problems[f"{namespace}/{name}"].append(foreign)
             if not tls.secret_name:
                 continue
             found = read(namespace, tls.secret_name)
             if isinstance(found, str):
-                problems[f"{namespace}/{name}"].append(f"secret {namespace}/{tls.secret_name} {found}")
+                if not tls.hosts or any(owned.get(host.lower()) == namespace for host in tls.hosts):
+                    problems[f"{namespace}/{name}"].append(f"secret {namespace}/{tls.secret_name} {found}")
                 continue
             by_secret[found.secret] = found
             for host in tls.hosts:
-                if owned[host.lower()] == namespace and found not in by_host[host.lower()]:
+                if owned.get(host.lower()) == namespace and found not in by_host[host.lower()]:
                     by_host[host.lower()].append(found)
     readable = tuple(by_secret[secret] for secret in sorted(by_secret))
     return readable, _certificates_by_host(owned, by_host, readable), dict(problems)

@@ -33,12 +33,13 @@ from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import legacy_caddy, routing, summaries
 from orchestr8.master.ingress.gateway import node_ports, objects
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
+from orchestr8.master.ingress.gateway.hosts import hosts, survey
 from orchestr8.master.ingress.gateway.inputs import changes_routes
-from orchestr8.master.ingress.gateway.survey import survey
 from orchestr8.master.ingress.proxy import frontends, pods, secret
 from orchestr8.master.ingress.routes.backends import routes_of
 from orchestr8.master.ingress.routes.model import Routes
 from orchestr8.master.ingress.routes.size_limit import ConfigEntry
+from orchestr8.master.policy.host_names import records
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, UpdateStatus, Write
@@ -58,7 +59,6 @@ WATCHED_KINDS = (
     "Secret",
     "Service",
 )
-_ROUTE_KINDS = routing.KINDS | frozenset(objects.KINDS)
 _ALL = Key("Ingress", "", "")
 _ALWAYS_RELEVANT_KINDS = ("ClusterSettings", "Ingress", "IngressClass", "Node")
 _GENERATED_NAMES = (names.LEGACY_CONFIG, names.CHALLENGES, pods.node_proxies(IngressSettings()).secret)
@@ -90,7 +90,8 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     else:
         writes += legacy_caddy.config_writes(view, served)
     if ingress_settings.enabled:
-        writes += _status_writes(served, _status(node_addresses(nodes, pods.proxies(view, proxy_set))))
+        if hosts(view).ownership.is_recorded:
+            writes += _status_writes(served, _status(node_addresses(nodes, pods.proxies(view, proxy_set))))
     elif known is not None or view.get(Secret, names.NAMESPACE, names.LEGACY_CONFIG) is not None:
         writes += _status_writes(served, IngressStatus())
     return Plan(tuple(writes), tuple(events))
@@ -99,7 +100,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
 def warm_caches(view: View) -> Iterator[WarmUpStep]:
     """Return the remaining steps that compute the proxies' configuration. All callers share the steps."""
     # ``chain`` keeps the shared generator open if this caller is cancelled.
-    yield from chain(view.derived(_ROUTE_KINDS, _warm_up_steps))
+    yield from chain(view.derived(routing.KINDS, _warm_up_steps))
     if (routes := node_routes(view)) is not None:
         yield from secret.warm_caches(routes)
 
@@ -141,6 +142,8 @@ def affected(change: Change, view: View) -> Iterator[Key]:
         or (namespace, name) == API_SERVICE  # ExternalName backends must not point to its addresses
         or (kind in ("EndpointSlice", "Secret", "Service") and _may_be_referenced(change, view))
         or _is_auth_input(change, view)
+        or records.is_record(change.key)
+        or (kind in objects.KINDS and view.count("Ingress"))  # they can own a host, and share it
     ):
         yield _ALL
 

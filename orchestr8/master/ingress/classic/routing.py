@@ -13,11 +13,13 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.network.ingress import Ingress
-from orchestr8.master.ingress.classic import summaries
+from orchestr8.master.ingress.classic import guests, summaries
 from orchestr8.master.ingress.classic.certificates import certificates
 from orchestr8.master.ingress.classic.recording_view import Reads, RecordingView
 from orchestr8.master.ingress.classic.sites import HostRules, MergedGroup, merge_group, wildcard_of
 from orchestr8.master.ingress.classic.summaries import IngressSummary
+from orchestr8.master.ingress.gateway.hosts import KINDS as HOST_KINDS
+from orchestr8.master.ingress.gateway.hosts import Hosts, hosts
 from orchestr8.master.ingress.proxy.pods import node_proxies
 from orchestr8.master.ingress.routes.certificates import read_certificate
 from orchestr8.master.ingress.routes.model import (
@@ -31,27 +33,17 @@ from orchestr8.master.ingress.routes.model import (
     RuleBackend,
     VirtualHost,
 )
+from orchestr8.master.policy.host_names.claims import DEFAULT_BACKEND
+from orchestr8.master.policy.host_names.ownership import WIDER_RULES
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.view import View
 
 # The kinds that the routes depend on.
-KINDS = frozenset(
-    {
-        "ClusterSettings",
-        "ConfigMap",
-        "EndpointSlice",
-        "Ingress",
-        "IngressClass",
-        "NetworkPolicy",
-        "Node",
-        "Secret",
-        "Service",
-    }
-)
+KINDS = HOST_KINDS | {"NetworkPolicy"}
 _NOT_FOUND = Rule(backends=(RuleBackend(status=404),))
 _NO_RULES = HostRules()
 _WARM_CERTIFICATES_MAX = 2_000  # more would evict each other from the cache in pki/user_certificates.py
-# The groups of the latest pass, by their Ingresses, the owners of their hosts and the HTTPS port.
+# The groups of the latest pass, by their Ingresses, what those may do on their hosts, and the HTTPS port.
 _latest: dict[tuple[object, ...], tuple[Reads, MergedGroup]] = {}
 
 
@@ -82,10 +74,11 @@ def warm_caches(view: View) -> Iterator[None]:
     """Do most of the work of ``ingress_routes``, with one group or certificate in each step."""
     served = summaries.served(view)
     yield
-    owned = summaries.host_owners(served)
+    owners = hosts(view)
+    yield
     _, (_, https) = node_proxies(cluster_settings.cluster_settings(view).spec.ingress).ports
     for group in _groups(served):
-        key, known = _cached_group(view, group, owned, https)
+        key, known = _cached_group(view, group, owners, https)
         _latest[key] = known
         yield
     ingresses = (each.ingress for each in served if not each.is_canary)
@@ -97,21 +90,25 @@ def warm_caches(view: View) -> Iterator[None]:
 
 def _merge_ingresses(view: View) -> IngressRoutes:
     served = summaries.served(view)
-    owned = summaries.host_owners(served)
+    owners = hosts(view)
+    owned, may_fall_through = owners.of_ingresses, owners.ownership.may_fall_through
     (_, http), (_, https) = node_proxies(cluster_settings.cluster_settings(view).spec.ingress).ports
-    groups = _merged_groups(view, served, owned, https)
+    groups = _merged_groups(view, served, owners, https)
     by_host = {host: rules for group in groups for host, rules in group.hosts.items()}
-    fallback = min((each for group in groups for each in group.fallbacks), key=lambda each: each[0], default=None)
+    fallbacks: dict[str, Rule] = {}  # the first of each namespace
+    for _, rule in sorted((each for group in groups for each in group.fallbacks), key=lambda each: each[0]):
+        fallbacks.setdefault(rule.namespace, rule)
     with_tls = [each.ingress for each in served if each.ingress.spec.tls and not each.is_canary]
     found, host_certificates, certificate_problems = certificates(view, with_tls, owned)
     problems = {name: texts for group in groups for name, texts in group.problems.items()}
-    for name, texts in certificate_problems.items():
+    host_problems = {each.name: texts for each in served if (texts := [*guests.problems(each, owners)])}
+    for name, texts in (*host_problems.items(), *certificate_problems.items()):
         problems[name] = tuple(dict.fromkeys((*problems.get(name, ()), *texts)))
     listeners: list[Listener] = []
     for host in sorted({"", *owned}):
-        # A host that appears only under spec.tls is served by the rules that cover it.
-        rules = by_host.get(host) or by_host.get(wildcard_of(host)) or by_host.get("") or _NO_RULES
-        default = rules.default or (fallback[1] if fallback else None)
+        rules = by_host.get(host) or _covering_rules(host, by_host, owners)
+        allowed = (rule for name, rule in fallbacks.items() if may_fall_through(host, name, DEFAULT_BACKEND))
+        default = rules.default or (next(allowed, None) if fallbacks else None)
         listeners += _listeners(host, owned.get(host, ""), rules, default, host_certificates.get(host, ()), http, https)
     return IngressRoutes(
         listeners=tuple(listeners),
@@ -121,24 +118,34 @@ def _merge_ingresses(view: View) -> IngressRoutes:
     )
 
 
-def _merged_groups(
-    view: View, served: Sequence[IngressSummary], owned: Mapping[str, str], https: int
-) -> list[MergedGroup]:
-    current = dict(_cached_group(view, group, owned, https) for group in _groups(served))
+def _covering_rules(host: str, by_host: Mapping[str, HostRules], owners: Hosts) -> HostRules:
+    """Return the rules for a host that appears only under spec.tls."""
+    for name in (wildcard_of(host), ""):
+        if name in by_host and owners.ownership.may_fall_through(host, owners.of_ingresses[name], WIDER_RULES):
+            return by_host[name]
+    return _NO_RULES
+
+
+def _merged_groups(view: View, served: Sequence[IngressSummary], owners: Hosts, https: int) -> list[MergedGroup]:
+    current = dict(_cached_group(view, group, owners, https) for group in _groups(served))
     _latest.clear()
     _latest.update(current)
     return [merged for _, merged in current.values()]
 
 
 def _cached_group(
-    view: View, group: Sequence[IngressSummary], owned: Mapping[str, str], https: int
+    view: View, group: Sequence[IngressSummary], owners: Hosts, https: int
 ) -> tuple[tuple[object, ...], tuple[Reads, MergedGroup]]:
     """Return a group's key and value for ``_latest``. The group is merged again if its entry is missing or stale."""
-    key = (https, *group, *[owned.get(host) for each in group for host in each.routed])
+    owned, ownership = owners.of_ingresses, owners.ownership
+    refused = [guests.refused_paths(each, ownership) for each in group] if ownership.refusals else []
+    trusted = guests.trusted_paths(group, ownership) if len(group) > 1 else frozenset()
+    key = (https, trusted, *group, *filter(None, refused), *[owned.get(host) for each in group for host in each.routed])
     known = _latest.get(key)
     if known is None or not known[0].are_unchanged_in(view):
         recording = RecordingView(view)
-        known = recording.reads, merge_group(recording, group, owned, https)
+        permitted = [guests.without_refused_paths(each, ownership) for each in group]
+        known = recording.reads, merge_group(recording, permitted, owned, trusted, https)
     return key, known
 
 

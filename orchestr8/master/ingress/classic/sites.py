@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from orchestr8.api.network.ingress import REGEX_CHARS_MAX, HTTPIngressPath, Ingress
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import nginx, rules
-from orchestr8.master.ingress.classic.auth_services import AuthServices
+from orchestr8.master.ingress.classic.auth_services import AuthServices, TrustedPaths
 from orchestr8.master.ingress.classic.nginx import Annotated
 from orchestr8.master.ingress.classic.summaries import IngressSummary, full_name
 from orchestr8.master.ingress.proxy.checks import TOO_MANY_REGEXES, rule_problem
@@ -79,11 +79,13 @@ class _Site:
     client_certificates: ClientCertificates | None = None
 
 
-def merge_group(view: View, group: Sequence[IngressSummary], owned: Mapping[str, str], https: int) -> MergedGroup:
+def merge_group(
+    view: View, group: Sequence[IngressSummary], owned: Mapping[str, str], trusted: TrustedPaths, https: int
+) -> MergedGroup:
     """Merge Ingresses, which must be sorted oldest first. ``owned`` holds the namespace that owns each host."""
     requested = [(each.ingress, nginx.annotated(view, each.ingress)) for each in group]
     ordinary = [(ingress, options) for ingress, options in requested if options.canary is None]
-    sites = _Sites(view, ordinary, owned, https)
+    sites = _Sites(view, ordinary, owned, trusted, https)
     problems = {full_name(ingress): [*sites.add(ingress, options)] for ingress, options in ordinary}
     for ingress, options in requested:
         if options.canary is not None:
@@ -100,11 +102,16 @@ def merge_group(view: View, group: Sequence[IngressSummary], owned: Mapping[str,
 
 class _Sites:
     def __init__(
-        self, view: View, requested: list[tuple[Ingress, Annotated]], owned: Mapping[str, str], https: int
+        self,
+        view: View,
+        requested: list[tuple[Ingress, Annotated]],
+        owned: Mapping[str, str],
+        trusted: TrustedPaths,
+        https: int,
     ) -> None:
         self._view, self._owned, self._https = view, owned, https
         self._sites: dict[str, _Site] = defaultdict(_Site)
-        self._auth_services = AuthServices(view, requested, owned)
+        self._auth_services = AuthServices(view, requested, owned, trusted)
         self._regex_chars: Counter[str] = Counter()  # per Ingress
         self.fallbacks: list[tuple[tuple[bool, float, str], Rule]] = []
         of_owners = [
@@ -209,7 +216,7 @@ class _Sites:
         """Add the redirects of from-to-www-redirect, for the hosts that no rule serves."""
         namespace = ingress.metadata.namespace
         for alias, host in nginx.www_aliases(ingress).items():
-            if alias not in self._sites and self._owned[alias] == namespace:
+            if alias not in self._sites and self._owned.get(alias) == namespace:
                 redirect = Rule(redirect=Redirect(status=308, host=host), namespace=namespace)
                 self._sites[alias] = _Site(since=self._sites[host].since, default=redirect)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from operator import attrgetter
 
 import msgspec
@@ -11,6 +11,7 @@ from orchestr8.api.network.ingress import OLD_CLASS, Ingress, IngressClass
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import auth_services, nginx
 from orchestr8.master.ingress.classic.canaries import is_canary
+from orchestr8.master.policy.host_names.claims import Claim, claims_of
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -20,7 +21,7 @@ KINDS = frozenset({"Ingress", "IngressClass"})
 class IngressSummary(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     """One version of an Ingress. It compares by identity.
 
-    ``claimed`` holds the hosts that it owns unless an older Ingress does, and ``routed`` the hosts whose rules it can
+    ``claims`` holds its claim to each of the hosts in ``claimed``, and ``routed`` the hosts whose rules it can
     affect or depends on. ``dialled`` holds the namespace and name of each Service whose pods the proxy may connect to
     directly. ``auth_inputs`` holds the objects that its forward authentication refers to.
     """
@@ -30,6 +31,7 @@ class IngressSummary(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     age: tuple[float, str]
     class_name: str | None
     is_canary: bool
+    claims: tuple[Claim, ...]
     claimed: tuple[str, ...]
     routed: tuple[str, ...]
     dialled: tuple[tuple[str, str], ...]
@@ -62,11 +64,6 @@ def _warm_up_steps(view: View) -> Iterator[None]:
     served(view)  # drops the summaries of old versions
 
 
-def host_owners(summaries: Iterable[IngressSummary]) -> dict[str, str]:
-    """Return host -> owning namespace; "" is the catch-all host. ``summaries`` must be sorted oldest first."""
-    return {host: each.ingress.metadata.namespace for each in reversed(list(summaries)) for host in each.claimed}
-
-
 def _served(view: View) -> list[IngressSummary]:
     current = {id(each): _latest.get(id(each)) or _summarize(each) for each in view.list(Ingress)}
     _latest.clear()
@@ -81,11 +78,7 @@ def _served(view: View) -> list[IngressSummary]:
 def _summarize(ingress: Ingress) -> IngressSummary:
     meta, spec, name = ingress.metadata, ingress.spec, full_name(ingress)
     routed = [*((rule.host or "").lower() for rule in spec.rules), *nginx.www_aliases(ingress)]
-    claimed = [
-        *routed,
-        *(host.lower() for tls in spec.tls for host in tls.hosts),
-        *([""] if spec.default_backend else []),
-    ]
+    claims = () if is_canary(ingress) else tuple(claims_of(ingress, nginx.www_aliases(ingress)))
     backends = [spec.default_backend, *(path.backend for rule in spec.rules if rule.http for path in rule.http.paths)]
     services = {each.service.name for each in backends if each is not None and each.service is not None}
     # A canary inherits the session affinity of its main Ingress.
@@ -96,7 +89,8 @@ def _summarize(ingress: Ingress) -> IngressSummary:
         age=(meta.created_seconds, name),
         class_name=meta.annotations.get(OLD_CLASS) if spec.ingress_class_name is None else spec.ingress_class_name,
         is_canary=is_canary(ingress),
-        claimed=() if is_canary(ingress) else tuple(dict.fromkeys(claimed)),
+        claims=claims,
+        claimed=tuple(dict.fromkeys(each.host for each in claims)),
         routed=tuple(dict.fromkeys((*routed, *auth_services.auth_hosts(ingress)))),
         dialled=tuple((meta.namespace, each) for each in dialled),
         auth_inputs=tuple(auth_services.auth_inputs(ingress)),

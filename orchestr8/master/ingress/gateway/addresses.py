@@ -34,10 +34,13 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.validation import syntax
 from orchestr8.master.controllers.network.endpoint_slices import MANAGED_BY
 from orchestr8.master.ingress.gateway import GROUP, udp
+from orchestr8.master.ingress.gateway.claims import gateway_key
 from orchestr8.master.ingress.gateway.conditions import Fault
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
+from orchestr8.master.ingress.gateway.hosts import hosts, survey
+from orchestr8.master.ingress.gateway.isolation import isolated
 from orchestr8.master.ingress.gateway.objects import GatewaySpec, Parsed
-from orchestr8.master.ingress.gateway.survey import SurveyedGateway, survey
+from orchestr8.master.ingress.gateway.survey import SurveyedGateway
 from orchestr8.master.ingress.proxy import pods, secret
 from orchestr8.master.ingress.routes import model
 from orchestr8.master.ingress.routes.backends import routes_of
@@ -137,7 +140,7 @@ def pool_routes(view: View) -> model.Routes | None:
     """Return the routes for the proxies of pool Gateways, or None if there is no such Gateway."""
     found = survey(view)
     ports = _inner_ports(view, [each for each in found.gateways if found.has_pools and each.accepted])
-    listeners = [each for gateway, own_ports in ports.items() for each in _listeners(gateway, own_ports)]
+    listeners = [each for gateway, own_ports in ports.items() for each in _listeners(view, gateway, own_ports)]
     return routes_of(view, (model.Listener(port=PROXIES.ready_port), *listeners)) if ports else None
 
 
@@ -179,8 +182,11 @@ def _inner_ports(view: View, gateways: Sequence[SurveyedGateway]) -> dict[Survey
     return {gateway: own for gateway, own in ports.items() if all(own.values())}
 
 
-def _listeners(gateway: SurveyedGateway, ports: Mapping[int, int]) -> list[model.Listener]:
-    served = [replace(each, port=ports[each.port], public_port=each.port) for each in gateway.served()]
+def _listeners(view: View, gateway: SurveyedGateway, ports: Mapping[int, int]) -> list[model.Listener]:
+    owners = hosts(view)
+    names, operator = owners.of_gateway(gateway_key(gateway)), gateway.resource.namespace
+    listeners = isolated(list(gateway.served()), names, operator, owners.ownership)
+    served = [replace(each, port=ports[each.port], public_port=each.port) for each in listeners]
     if HTTP_PORT in ports and all(each.spec.is_udp or each.spec.port != HTTP_PORT for each in gateway.accepted):
         served.append(model.Listener(port=ports[HTTP_PORT], public_port=HTTP_PORT))  # only for ACME challenges
     return served

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from orchestr8.master.ingress.gateway.hosts import survey
 from orchestr8.master.ingress.gateway.objects import Parsed
-from orchestr8.master.ingress.gateway.survey import SurveyedGateway, survey
+from orchestr8.master.ingress.gateway.survey import SurveyedGateway
 from orchestr8.master.ingress.proxy.secret import CONFIG_FULL_MESSAGE
 from orchestr8.master.ingress.routes.size_limit import ConfigEntry
 from orchestr8.store.plan import PlannedEvent

@@ -12,17 +12,18 @@ from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.gateway import addresses, installation, node_ports, objects
 from orchestr8.master.ingress.gateway.conditions import Fault
-from orchestr8.master.ingress.gateway.hosts import hosts
+from orchestr8.master.ingress.gateway.hosts import KINDS, hosts, survey
 from orchestr8.master.ingress.gateway.inputs import changes_routes
 from orchestr8.master.ingress.gateway.status import status_writes
-from orchestr8.master.ingress.gateway.survey import READ_KINDS, Survey, SurveyedGateway, survey
+from orchestr8.master.ingress.gateway.survey import Survey, SurveyedGateway
 from orchestr8.master.ingress.proxy import pods, secret
+from orchestr8.master.policy.host_names import records
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from orchestr8.store.view import Change, View
 
-WATCHED_KINDS = (*READ_KINDS, "CustomResourceDefinition", "Ingress", "IngressClass", "Pod", "ResourceQuota")
+WATCHED_KINDS = (*KINDS, "CustomResourceDefinition", "Pod", "ResourceQuota")
 _ALL = Key(objects.gateways.stored_as, "", "")
 
 
@@ -32,7 +33,10 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     placed, placements = addresses.place(view, found.gateways if found.has_pools else ())
     if not found.has_pools:
         placements = _node_placements(view, found)
-    return Plan((*placed.writes, *status_writes(view, found, placements, hosts(view).lost, now.wall)), placed.events)
+    if found.gateways and not hosts(view).ownership.is_recorded:
+        return placed
+    lost = hosts(view).lost if found.shared else ()
+    return Plan((*placed.writes, *status_writes(view, found, placements, lost, now.wall)), placed.events)
 
 
 def warm_caches(view: View) -> Iterable[WarmUpStep]:
@@ -78,4 +82,6 @@ def _is_relevant(change: Change, view: View) -> bool:
         return change.key.name in installation.NAMES
     if change.key.kind == "ResourceQuota":
         return view.count(objects.gateways.stored_as, change.key.namespace) > 0
-    return change.key.kind in ("Ingress", "IngressClass") or changes_routes(change, view)
+    return (
+        change.key.kind in ("Ingress", "IngressClass") or records.is_record(change.key) or changes_routes(change, view)
+    )

@@ -1,98 +1,105 @@
-"""Resolve hostname conflicts between Ingresses and Gateways: the oldest object wins. "" means any host.
-
-The owner of a hostname receives its requests when both share the nodes' ports. It is also the only one that can order a
-certificate for it, which matters because every proxy responds to every ACME challenge.
-"""
+"""Apply the ownership of host names (policy/host_names/) to all Ingresses and Gateways. "" means any host."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import Any
+from functools import cached_property
 
-import msgspec
+from msgspec.structs import replace
 
-from orchestr8.master.ingress.classic.summaries import IngressSummary, served
-from orchestr8.master.ingress.gateway.listeners import covering
-from orchestr8.master.ingress.gateway.objects import Parsed
-from orchestr8.master.ingress.gateway.survey import READ_KINDS, SurveyedGateway, survey
+from orchestr8.master.ingress.classic import summaries
+from orchestr8.master.ingress.gateway import claims, objects
+from orchestr8.master.ingress.gateway.survey import READ_KINDS, Survey, survey_without
+from orchestr8.master.policy.host_names import records
+from orchestr8.master.policy.host_names.claims import Claim
+from orchestr8.master.policy.host_names.ownership import Ownership
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.view import View
 
-KINDS = READ_KINDS | {"Ingress", "IngressClass"}
+_INGRESS_KINDS = summaries.KINDS | records.KINDS | objects.KINDS | {"ClusterSettings"}
+KINDS = READ_KINDS | _INGRESS_KINDS
 
 
-class Claim(msgspec.Struct, frozen=True):
-    """An object's claim to a hostname. ``namespace`` is that of the Ingress, or of the listener that would serve it."""
-
-    seconds: float
-    namespace: str
-    by: str
-
-
-Claims = dict[str, Claim]
-
-
-class HostClaims:
-    """The oldest claim to each hostname, among all Ingresses and within each Gateway that has an address.
-
-    ``won`` and ``lost`` hold the hostnames that both the shared Gateway and an Ingress claim, from the Gateway's point
-    of view.
-    """
+class Hosts:
+    """The owners of all hosts, and what follows from them for Ingresses and Gateways."""
 
     def __init__(self, view: View) -> None:
-        found = survey(view)
-        is_enabled = cluster_settings.cluster_settings(view).spec.ingress.enabled
-        self._ingress_claims = theirs = _oldest(_ingress_claims(served(view) if is_enabled and found.gateways else ()))
-        self._claims_by_gateway = {gateway: _oldest(_gateway_claims(gateway)) for gateway in found.placed}
-        self._shared = found.shared
-        ours = self._claims_by_gateway[found.shared] if found.shared else {}
-        self.won = {host: each for host, each in ours.items() if host in theirs and each.seconds < theirs[host].seconds}
-        self.kept_by_ingresses = theirs.keys() - self.won.keys()
-        self.lost = ours.keys() & self.kept_by_ingresses
+        spec = cluster_settings.cluster_settings(view).spec
+        of_ingresses = [claim for each in summaries.served(view) for claim in each.claims]
+        if spec.gateway.enabled and not spec.ingress.enabled:
+            of_ingresses = [replace(each, can_acquire=False, is_served=False) for each in of_ingresses]
+        unrestricted = view.derived(READ_KINDS, _unrestricted_survey)
+        uses = dict(claims.served_claims(unrestricted))
+        dormant = view.derived(objects.KINDS, claims.dormant_claims)
+        self.ownership = Ownership(view, (*of_ingresses, *uses, *dormant))
+        refused = {uses[claim]: each.message for claim, each in self.ownership.refusals.items() if claim in uses}
+        self.survey = survey_without(view, refused) if refused else unrestricted
+        self._of_ingresses = of_ingresses
+        self._of_gateways = [each for each in uses if each not in self.ownership.refusals]
 
-    def older_claim(self, host: str, namespace: str, gateway: SurveyedGateway | None) -> Claim | None:
-        """Return the older claim from another namespace that denies ``host`` to this object, if any.
+    @cached_property
+    def of_ingresses(self) -> dict[str, str]:
+        """Return the hosts that Ingresses serve, each with the namespace that sets its certificate and defaults.
 
-        ``gateway`` is None for an Ingress. A wildcard conflicts only at a different address. At the same address the
-        more specific name receives the requests.
+        That is the owner or, if the owner has no Ingress for the host, the guest with the oldest one.
         """
-        here = (None, self._shared) if gateway in (None, self._shared) else (gateway,)
-        wider = [each for each in covering(host) if each]
-        claims = [
-            claim
-            for place, claims in ((None, self._ingress_claims), *self._claims_by_gateway.items())
-            for name in ([host] if place in here else wider)
-            if (claim := claims.get(name)) is not None
-        ]
-        oldest = min(claims, key=lambda claim: claim.seconds, default=None)
-        return oldest if oldest is not None and oldest.namespace != namespace else None
+        found: dict[str, str] = {}
+        owners, is_refused = self.ownership.records, self.ownership.is_refused
+        for each in self._of_ingresses:
+            if not each.is_served or each.host not in owners or is_refused(each):
+                continue
+            if each.host not in found or owners[each.host].namespace == each.namespace:
+                found[each.host] = each.namespace
+        return found
+
+    def of_gateway(self, key: str) -> dict[str, None]:
+        """Return the hosts that the Gateway with this namespace/name serves."""
+        return self._by_gateway.get(key, {})
+
+    @cached_property
+    def won(self) -> dict[str, Claim]:
+        """Return the hosts that the Gateway on the nodes' ports serves although an Ingress may use them too."""
+        firsts = {host: self._first_on_node_ports(host) for host in self._contested}
+        return {host: each for host, each in firsts.items() if not each.is_ingress}
+
+    @property
+    def lost(self) -> set[str]:
+        """Return the hosts that an Ingress serves although the Gateway on the nodes' ports may use them too."""
+        return self._contested - self.won.keys()
+
+    @cached_property
+    def _by_gateway(self) -> dict[str, dict[str, None]]:
+        found: dict[str, dict[str, None]] = {}
+        for each in self._of_gateways:
+            found.setdefault(each.gateway, {})[each.host] = None
+        return found
+
+    @cached_property
+    def _contested(self) -> set[str]:
+        shared = self.survey.shared
+        return self.of_gateway(claims.gateway_key(shared)).keys() & self.of_ingresses.keys() if shared else set()
+
+    def _first_on_node_ports(self, host: str) -> Claim:
+        owner = self.ownership.owner(host)
+        return min(
+            self.ownership.served_claims(host),
+            key=lambda each: (each.namespace != owner, each.obj.metadata.created_seconds, not each.is_ingress),
+        )
 
 
-def hosts(view: View) -> HostClaims:
-    return view.derived(KINDS, HostClaims)
+def hosts(view: View) -> Hosts:
+    if cluster_settings.cluster_settings(view).spec.gateway.enabled:
+        return view.derived(KINDS, Hosts)
+    return view.derived(_INGRESS_KINDS, _hosts_without_gateways)  # not computed again for every endpoint or Secret
 
 
-def _oldest(claims: Iterable[tuple[str, Claim]]) -> Claims:
-    oldest: Claims = {}
-    for host, claim in sorted(claims, key=lambda each: each[1].seconds):
-        oldest.setdefault(host, claim)
-    return oldest
+def survey(view: View) -> Survey:
+    """Return the resolved Gateway API objects, without the hosts that they may not use."""
+    return hosts(view).survey if cluster_settings.cluster_settings(view).spec.gateway.enabled else Survey()
 
 
-def _ingress_claims(ingresses: Iterable[IngressSummary]) -> Iterator[tuple[str, Claim]]:
-    for each in ingresses:
-        meta = each.ingress.metadata
-        claim = Claim(meta.created_seconds, meta.namespace, f"Ingress {meta.namespace}/{meta.name}")
-        yield from ((host, claim) for host in each.claimed)
+def _hosts_without_gateways(view: View) -> Hosts:
+    return Hosts(view)
 
 
-def _gateway_claims(gateway: SurveyedGateway) -> Iterator[tuple[str, Claim]]:
-    def claim(by: Parsed[Any], namespace: str) -> Claim:
-        return Claim(by.obj.metadata.created_seconds, namespace, str(by))
-
-    for listener in gateway.accepted:
-        namespace = listener.owner.namespace
-        if listener.spec.hostname:
-            yield listener.spec.hostname, claim(listener.owner, namespace)
-        for route, names in gateway.routes.get(listener, {}).items():
-            yield from ((host, claim(route.resource, namespace)) for host in names)
+def _unrestricted_survey(view: View) -> Survey:
+    return survey_without(view, {})

@@ -7,7 +7,7 @@ ListenerSet. A wildcard matches one or more labels.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -28,6 +28,15 @@ ROUTE_KINDS = {
 INSECURE = "AllowInsecureFallback"
 
 
+class HostUse(NamedTuple):
+    """A listener's own use of a host, or that of a ``route`` on the listener."""
+
+    owner: str
+    listener: str
+    route: str
+    host: str
+
+
 class CheckedListener(msgspec.Struct, kw_only=True, eq=False):
     """A listener of ``owner``, a Gateway or ListenerSet, with its validation results.
 
@@ -45,6 +54,9 @@ class CheckedListener(msgspec.Struct, kw_only=True, eq=False):
     unresolved: Fault | None = None
     overlap: Fault | None = None
 
+    def use(self, host: str, route: Parsed[Any] | None = None) -> HostUse:
+        return HostUse(str(self.owner), self.spec.name, str(route or ""), host)
+
     @property
     def fault(self) -> Fault | None:
         """Return the reason why the listener cannot serve, or None."""
@@ -59,19 +71,27 @@ def covering(host: str) -> list[str]:
 
 
 def checked_listeners(
-    view: View, gateway: Parsed[GatewaySpec], owners: Sequence[Parsed[Any]], ports: Mapping[str, int] | None
+    view: View,
+    gateway: Parsed[GatewaySpec],
+    owners: Sequence[Parsed[Any]],
+    ports: Mapping[str, int] | None,
+    refused: Mapping[HostUse, str],
 ) -> dict[Parsed[Any], list[CheckedListener]]:
     """Validate the listeners of ``owners``, which lists the Gateway and then its ListenerSets, oldest first.
 
-    ``ports`` is the only port allowed for each protocol, if the Gateway uses the nodes' own addresses.
+    ``ports`` is the only port allowed for each protocol, if the Gateway uses the nodes' own addresses. ``refused``
+    explains the hosts that belong to other namespaces.
     """
     by_owner = {}
     held: dict[tuple[int, bool], dict[str, CheckedListener]] = {}  # socket -> host -> listener
     for owner in owners:
         by_owner[owner] = own = [_check_listener(view, gateway, owner, spec, ports) for spec in owner.spec.listeners]
-        rivals = [each for each in own if each.refusal is None]
+        foreign = {each: text for each in own if (text := refused.get(each.use(each.spec.hostname)))}
+        rivals = [each for each in own if each.refusal is None and each not in foreign]
         for listener in own:
             listener.conflict = _conflict(listener, held.get(listener.spec.socket, {}), rivals)
+            if listener in foreign:
+                listener.conflict = Fault("HostnameConflict", foreign[listener])
             listener.refusal = listener.conflict or listener.refusal
         for listener in rivals:
             if listener.conflict is None:

@@ -1,7 +1,7 @@
 """Serve the oldest Gateway on the nodes' own ports, alongside Ingress, when there is no address pool.
 
-Each host is served either by Ingress or by the Gateway, whichever claimed it first, with that side's certificates. A
-host therefore moves to the Gateway when its Ingress is deleted, and neither side can take over the other's hosts or
+Each host is served either by Ingress or by the Gateway, whichever its owner used first, with that side's certificates.
+A host therefore moves to the Gateway when its Ingress is deleted, and neither side can take over the other's hosts or
 paths.
 """
 
@@ -13,10 +13,12 @@ from msgspec.structs import replace
 
 from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.gateway.addresses import NO_PROXY, GatewayPlacement, requested_gateway_addresses
+from orchestr8.master.ingress.gateway.claims import gateway_key
 from orchestr8.master.ingress.gateway.conditions import Fault
-from orchestr8.master.ingress.gateway.hosts import hosts
+from orchestr8.master.ingress.gateway.hosts import hosts, survey
+from orchestr8.master.ingress.gateway.isolation import isolated
 from orchestr8.master.ingress.gateway.listeners import covering
-from orchestr8.master.ingress.gateway.survey import Survey, SurveyedGateway, survey
+from orchestr8.master.ingress.gateway.survey import Survey, SurveyedGateway
 from orchestr8.master.ingress.proxy.pods import node_proxies
 from orchestr8.master.ingress.routes.model import Listener
 from orchestr8.master.state import cluster_settings
@@ -30,14 +32,16 @@ def merge_listeners(view: View, ingress_listeners: Sequence[Listener]) -> Sequen
     gateway = survey(view).shared
     if gateway is None:
         return ingress_listeners
-    ingress_hosts, served = hosts(view).kept_by_ingresses, list(gateway.served())
+    owners = hosts(view)
+    ingress_hosts, served = owners.of_ingresses.keys() - owners.won.keys(), list(gateway.served())
     ready_port = node_proxies(cluster_settings.cluster_settings(view).spec.ingress).ready_port
-    return [
+    merged = [
         *(each for each in ingress_listeners if each.host.name in ingress_hosts),
         *(each for each in served if each.host.name not in ingress_hosts),
         *_shadowed_listeners(served, ingress_hosts),
-        Listener(port=ready_port),
     ]
+    names = [each for each in owners.of_gateway(gateway_key(gateway)) if each not in ingress_hosts]
+    return [*isolated(merged, names, gateway.resource.namespace, owners.ownership), Listener(port=ready_port)]
 
 
 def _shadowed_listeners(served: Sequence[Listener], ingress_hosts: Collection[str]) -> Iterator[Listener]:
@@ -59,7 +63,9 @@ def taken_from_ingresses(view: View) -> dict[str, tuple[str, ...]]:
     won = hosts(view).won
     taken = {
         each.name: tuple(
-            f"{host or 'any host'} belongs to {won[host].by}, which is older" for host in each.claimed if host in won
+            f"{host or 'any host'} belongs to {won[host].subject}, which is older"
+            for host in each.claimed
+            if host in won
         )
         for each in (summaries.served(view) if won else ())
     }

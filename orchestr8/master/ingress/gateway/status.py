@@ -47,7 +47,7 @@ SUPPORTED_FEATURES = (
     *("TCPRoute", "TLSRoute", "TLSRouteModeMixed", "TLSRouteModeTerminate"),
 )
 _NEED_POOLS = ("GatewayInfrastructurePropagation", "GatewayPort8080", "GatewayStaticAddresses", "TCPRoute")
-HOST_CONFLICT = "HostConflict"  # orchestr8's own condition: an older Ingress owns the host
+HOST_CONFLICT = "HostConflict"  # orchestr8's own condition: another namespace or an Ingress has the host
 _DISABLED_MESSAGE = "Gateway API is disabled: set spec.gateway.enabled in ClusterSettings"
 # also used for Gateways that are not accepted
 _UNPLACED = GatewayPlacement(fault=Fault("NoResources", "the proxies have no free port"))
@@ -215,7 +215,10 @@ def _route_statuses(view: View, found: Survey, lost: Collection[str], now: datet
                 condition_unless("Accepted", parent.refusal),
                 condition_unless("ResolvedRefs", route.rules.unresolved),
                 *warning("PartiallyInvalid", None if parent.refusal else route.rules.dropped),
-                *_host_conflict(hosts, lost if parent.gateway is found.shared else ()),
+                *(
+                    warning(HOST_CONFLICT, parent.foreign)
+                    or _host_conflict(hosts, lost if parent.gateway is found.shared else ())
+                ),
             ]
             entries.setdefault(route.resource, []).append((route.resource.obj.spec["parentRefs"][index], findings))
     for each in objects.routes(view):

@@ -1,12 +1,12 @@
 """Resolve all objects of our GatewayClasses at once: the Gateways, their listeners and the attached routes.
 
-The plan, the statuses, the problem list and certificate orders all read this result, which is cached until an input
-changes. It excludes objects of other controllers' classes.
+The plan, the statuses, the problem list and certificate orders all read this result, which hosts.py caches until an
+input changes. It excludes objects of other controllers' classes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import msgspec
@@ -18,7 +18,7 @@ from orchestr8.master.ingress.gateway.attach import attach
 from orchestr8.master.ingress.gateway.backend_tls import BackendPolicies, CheckedPolicy
 from orchestr8.master.ingress.gateway.budget import MatchBudget
 from orchestr8.master.ingress.gateway.conditions import Fault
-from orchestr8.master.ingress.gateway.listeners import CheckedListener, checked_listeners
+from orchestr8.master.ingress.gateway.listeners import CheckedListener, HostUse, checked_listeners
 from orchestr8.master.ingress.gateway.objects import (
     GatewayClassSpec,
     GatewaySpec,
@@ -37,12 +37,16 @@ READ_KINDS = objects.KINDS | {"ClusterSettings", "ConfigMap", "EndpointSlice", "
 
 
 class RouteAttachment(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of attaching a route to one of its parentRefs. ``hosts`` holds its hostnames on each listener."""
+    """The result of attaching a route to one of its parentRefs.
+
+    ``hosts`` holds its hostnames on each listener. ``foreign`` explains those that other namespaces own.
+    """
 
     reference: ParentRef
     gateway: SurveyedGateway
     hosts: dict[CheckedListener, tuple[str, ...]]
     refusal: Fault | None
+    foreign: Fault | None
 
 
 class SurveyedRoute(msgspec.Struct, kw_only=True, eq=False):
@@ -129,10 +133,6 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
             yield from (each for listener in gateway.accepted for each in listener.certificates)
 
 
-def survey(view: View) -> Survey:
-    return view.derived(READ_KINDS, _survey)
-
-
 def our_classes(view: View) -> dict[str, Parsed[GatewayClassSpec]]:
     return {each.name: each for each in objects.classes(view) if each.spec.controller_name == CONTROLLER}
 
@@ -151,7 +151,8 @@ def parent_key(child: Parsed[Any], reference: ParentRef) -> tuple[str, str, str]
     return reference.kind if reference.group == GROUP else "", reference.namespace or child.namespace, reference.name
 
 
-def _survey(view: View) -> Survey:
+def survey_without(view: View, refused: Mapping[HostUse, str]) -> Survey:
+    """Resolve all objects. ``refused`` explains the hosts to leave out, because other namespaces own them."""
     spec = cluster_settings.cluster_settings(view).spec
     if not spec.gateway.enabled:
         return Survey()
@@ -167,10 +168,10 @@ def _survey(view: View) -> Survey:
             refusal = _validate_gateway(resource.spec, classes[resource.spec.gateway_class_name].spec)
             is_shared = not has_pools and shared is None and refusal is None
             own_sets = sets.get((resource.kind, resource.namespace, resource.name), [])
-            gateways.append(_gateway(view, resource, refusal, own_sets, node_ports if is_shared else None))
+            gateways.append(_gateway(view, resource, refusal, own_sets, node_ports if is_shared else None, refused))
             shared = gateways[-1] if is_shared else shared
     policies = BackendPolicies(view)
-    routes = list(_routes(view, gateways, policies))
+    routes = list(_routes(view, gateways, policies, refused))
     return Survey(gateways=gateways, routes=routes, policies=policies.all, has_pools=has_pools, shared=shared)
 
 
@@ -186,6 +187,7 @@ def _gateway(
     refusal: Fault | None,
     sets: list[Parsed[ListenerSetSpec]],
     ports: dict[str, int] | None,
+    refused: Mapping[HostUse, str],
 ) -> SurveyedGateway:
     allowed, cert = resource.spec.allowed_listeners.namespaces, resource.spec.tls.backend.client_certificate_ref
     taken = {each: references.allows(view, allowed, "None", resource.namespace, each.namespace) for each in sets}
@@ -193,13 +195,26 @@ def _gateway(
     return SurveyedGateway(
         resource=resource,
         refusal=refusal,
-        listeners=checked_listeners(view, resource, [resource, *filter(taken.get, sets)], ports),
+        listeners=checked_listeners(view, resource, [resource, *filter(taken.get, sets)], ports, refused),
         outsiders=[each for each in sets if not taken[each]],
         client_certificate=certificate,
     )
 
 
-def _routes(view: View, gateways: list[SurveyedGateway], policies: BackendPolicies) -> Iterator[SurveyedRoute]:
+def _permitted_hosts(
+    route: Parsed[RouteSpec], hosts: Mapping[CheckedListener, tuple[str, ...]], refused: Mapping[HostUse, str]
+) -> tuple[dict[CheckedListener, tuple[str, ...]], Fault | None]:
+    """Return the hosts that the route may use on each listener, and the reason for the first one that it may not."""
+    uses = {each: [each.use(host, route) for host in names] for each, names in hosts.items()}
+    kept = {each: tuple(use.host for use in own if use not in refused) for each, own in uses.items()}
+    texts = (refused[use] for own in uses.values() for use in own if use in refused)
+    fault = next((Fault("HostOfAnotherNamespace", text) for text in texts), None)
+    return {each: names for each, names in kept.items() if names}, fault
+
+
+def _routes(
+    view: View, gateways: list[SurveyedGateway], policies: BackendPolicies, refused: Mapping[HostUse, str]
+) -> Iterator[SurveyedRoute]:
     """Yield the routes that reference one of our Gateways, and register each with the listeners it attaches to."""
     parents = {
         (owner.kind, owner.namespace, owner.name): (gateway, gateway.listeners.get(owner))
@@ -219,10 +234,12 @@ def _routes(view: View, gateways: list[SurveyedGateway], policies: BackendPolici
             outsider = Fault("NoMatchingParent", f"{gateway.resource} does not allow this ListenerSet")
             found = outsider if listeners is None else attach(view, resource, reference, listeners)
             refusal = found if isinstance(found, Fault) else route.rules.refusal
-            hosts = {} if isinstance(found, Fault) else found
-            refusal = refusal or budgets[gateway].take(route.rules.rules, hosts)
+            hosts, foreign = _permitted_hosts(resource, {} if isinstance(found, Fault) else found, refused)
+            refusal = refusal or (None if hosts else foreign) or budgets[gateway].take(route.rules.rules, hosts)
             hosts = {} if refusal else hosts
-            route.parents[index] = RouteAttachment(reference=reference, gateway=gateway, hosts=hosts, refusal=refusal)
+            route.parents[index] = RouteAttachment(
+                reference=reference, gateway=gateway, hosts=hosts, refusal=refusal, foreign=foreign
+            )
             for listener, names in hosts.items():
                 gateway.routes.setdefault(listener, {})[route] = names
         yield route

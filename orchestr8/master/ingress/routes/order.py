@@ -65,13 +65,13 @@ def sites(listeners: dict[HostPattern, Listener]) -> list[Site]:
             tried = owner.virtual_hosts
             if len(tried) != 1 or tried[0].host != host:  # the common case needs no search
                 if id(owner) not in indexes:
-                    indexes[id(owner)] = _index_by_host(owner)
+                    indexes[id(owner)] = index_by_host(owner)
                 tried = tuple(each for wider in covering(host) for each in indexes[id(owner)].get(wider, ()))
             found.append(Site(host=host, listener=owner, steps=_cached_steps(tried)))
     return found
 
 
-def _index_by_host(listener: Listener) -> dict[HostPattern, list[VirtualHost]]:
+def index_by_host(listener: Listener) -> dict[HostPattern, list[VirtualHost]]:
     index = defaultdict(list)
     for each in listener.virtual_hosts:
         index[each.host].append(each)

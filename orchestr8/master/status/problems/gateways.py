@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from orchestr8.master.ingress.gateway import CONTROLLER, objects
+from orchestr8.master.ingress.gateway.hosts import survey
 from orchestr8.master.ingress.gateway.objects import Parsed
 from orchestr8.master.ingress.gateway.status import HOST_CONFLICT
-from orchestr8.master.ingress.gateway.survey import survey
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 

@@ -17,8 +17,8 @@ from orchestr8.api.network.ingress import IngressClass
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.ingress.classic import CONTROLLER, controller, routing
 from orchestr8.master.ingress.classic.summaries import full_name
-from orchestr8.master.ingress.gateway import addresses, hosts
-from orchestr8.master.ingress.gateway.survey import survey
+from orchestr8.master.ingress.gateway import addresses
+from orchestr8.master.ingress.gateway.hosts import survey
 from orchestr8.master.ingress.proxy import pods, secret
 from orchestr8.master.state import cluster_settings
 from orchestr8.master.state.node_absence import is_silent
@@ -32,7 +32,7 @@ _REFUSAL_CHARS_MAX = 300
 _SUPERVISOR_LINE = re.compile(rb"proxy: (?:serves \w+|refuses \w+ since (\d{1,10}): (.*))")
 _NO_SIGNALS_LINE = re.compile(rb"proxy: cannot signal its processes since (\d{1,10})")
 _ENABLE_PATCH = '{"spec":{"ingress":{"enabled":true}}}'
-_KINDS = routing.KINDS | hosts.KINDS
+_KINDS = routing.KINDS
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):

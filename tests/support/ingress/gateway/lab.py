@@ -41,6 +41,7 @@ _SERVICES = "127.0.0.0/8"
 _RUNNING = (
     *("definition-controller", "gateway-installation-controller", "gateway-controller", "ingress-controller"),
     *("service-controller", "load-balancer-controller", "garbage-collector", "role-controller"),
+    "host-name-controller",
 )
 _PREFIXES = {
     **dict.fromkeys(("ConfigMap", "Namespace", "Pod", "ResourceQuota", "Secret", "Service"), "/api/v1"),
@@ -48,6 +49,7 @@ _PREFIXES = {
     "CustomResourceDefinition": "/apis/apiextensions.k8s.io/v1",
     "EndpointSlice": "/apis/discovery.k8s.io/v1",
     "Ingress": "/apis/networking.k8s.io/v1",
+    "RoleBinding": "/apis/rbac.authorization.k8s.io/v1",
 }
 _OF_CLUSTER = ("ClusterSettings", "CustomResourceDefinition", "GatewayClass", "Namespace")
 
@@ -97,8 +99,15 @@ class Lab:
     def exists(self, kind, name):
         return self.run(self.api.call, "GET", path(kind, name)).status == 200
 
-    def apply(self, *objects):
-        """Create or replace the objects, one second apart."""
+    def apply(self, *objects, user=""):
+        """Create or replace the objects, one second apart, and return the warnings. The default user is an admin."""
+        warnings = self.write(*objects, user=user)
+        self.settle()
+        return warnings
+
+    def write(self, *objects, user=""):
+        """Like ``apply``, but no controller runs."""
+        warnings, how = [], {"impersonate_user": user} if user else {}
         for each in objects:
             self._clock.jump(1)
             kind, meta = each["kind"], each["metadata"]
@@ -106,11 +115,13 @@ class Lab:
             old = self.run(self.api.call, "GET", path(kind, name))
             if old.status == 200:
                 newer = {**each, "metadata": {**meta, "resourceVersion": old.value["metadata"]["resourceVersion"]}}
-                self.run(self.api.request, "PUT", f"{path(kind, name)}?fieldValidation=Strict", newer)
+                answer = self.run(self.api.call, "PUT", f"{path(kind, name)}?fieldValidation=Strict", newer, **how)
             else:
                 collection = path(kind, name).rpartition("/")[0]
-                self.run(self.api.request, "POST", f"{collection}?fieldValidation=Strict", each)
-        self.settle()
+                answer = self.run(self.api.call, "POST", f"{collection}?fieldValidation=Strict", each, **how)
+            assert answer.status < 300, answer.body
+            warnings += answer.warnings
+        return warnings
 
     def patch(self, kind, name, body, part=""):
         self._clock.jump(1)
@@ -152,7 +163,7 @@ class Lab:
         """Return whether a full reconcile, an hour later, writes nothing."""
         self._clock.jump(3600)
         before = self.api.store.revision
-        self.run(self._look_at_everything, ("gateway", "ingress"))
+        self.run(self._look_at_everything, ("gateway", "host", "ingress"))
         return self.api.store.revision == before
 
     def _look_at_everything(self, names):

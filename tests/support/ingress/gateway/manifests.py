@@ -117,6 +117,15 @@ def authorities(name, pem):
     return core("ConfigMap", name, data={"ca.crt": pem})
 
 
+def editor(user, namespace, role="edit"):
+    """Return the binding of a role to a user."""
+    group = "rbac.authorization.k8s.io"
+    subjects, reference = [{"kind": "User", "name": user}], {"apiGroup": group, "kind": "ClusterRole", "name": role}
+    return core("RoleBinding", f"{namespace}/{user}", subjects=subjects, roleRef=reference) | {
+        "apiVersion": f"{group}/v1"
+    }
+
+
 def ingress(name, host, service="v3", secret=""):
     paths = [{"path": "/", "pathType": "Prefix", "backend": {"service": {"name": service, "port": {"number": 8080}}}}]
     spec = {"rules": [{"http": {"paths": paths}, **({"host": host} if host else {})}]}

@@ -53,7 +53,7 @@ def test_host_serves_only_certificates_from_its_own_namespace(serve) -> None:
     assert shown("thief.example.com") == "system:master:a-all"
     assert shown("bare.example.com") == "", "another namespace's certificate must not be served"
     problems = routing.ingress_routes(view).problems["thief/web-3"]
-    assert "shop.example.com belongs to an older Ingress in another namespace" in problems
+    assert problems[-1].startswith("shop.example.com belongs to namespace shop, which supplies its certificate")
 
 
 KEYS = {

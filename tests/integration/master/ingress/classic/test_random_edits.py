@@ -11,6 +11,7 @@ import pytest
 
 from orchestr8.master.ingress.classic import controller
 from orchestr8.master.ingress.classic.annotation_reader import PREFIX
+from orchestr8.master.policy.host_names import records
 from tests.support.ingress.classic.annotated import endpoints, secret
 from tests.support.ingress.classic.objects import ingress, service, tls
 from tests.support.ingress.gateway.lab import running_lab
@@ -85,8 +86,12 @@ def test_edited_cluster_equals_a_fresh_one(proxy, seed):
                 edited.apply(obj)
             assert edited.is_converged(), "the controller missed a change"
         with running_lab() as fresh:
-            fresh.apply(*objects.values())
             fresh.configure(ingress=settings)
+            fresh.write(*objects.values())
+            for key, stored in edited.stored().items():  # who named a host first is part of the state
+                if records.is_record(key):
+                    fresh.api.store.put(stored.obj)
+            fresh.settle()
             assert outcome(edited) == outcome(fresh)
         for (kind, name), obj in objects.items():
             assert edited.get(kind, name).get("data") == obj.get("data")

@@ -11,6 +11,7 @@ from orchestr8.master.ingress.acme.certificate_orders import due_orders
 from tests.support.ingress.gateway.manifests import (
     ALL,
     core,
+    editor,
     filter_of,
     gateway,
     https,
@@ -70,8 +71,10 @@ def test_no_certificate_is_ordered_for_a_host_of_another_namespace(lab):
         ingress("a", "a.test"), gateway(listener(hostname="*.b.test"), listener("any")), route(hostnames=["c.test"])
     )
     hosts = ("a.test", "x.b.test", "c.test", "free.test")
-    lab.apply(gateway(*(https(f"l{n}", host, secret=f"s{n}") for n, host in enumerate(hosts)), name="other/main"))
-    lab.apply(*(ingress(f"third/i{n}", host, secret=f"s{n}") for n, host in enumerate(hosts)))
+    lab.apply(editor("ot", "other", "admin"), editor("th", "third"))
+    listeners = (https(f"l{n}", host, secret=f"s{n}") for n, host in enumerate(hosts))
+    lab.apply(gateway(*listeners, name="other/main"), user="ot")
+    lab.apply(*(ingress(f"third/i{n}", host, secret=f"s{n}") for n, host in enumerate(hosts)), user="th")
     assert orders(lab) == {"other/s3": ("free.test",)}
 
 

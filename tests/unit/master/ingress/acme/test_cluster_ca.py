@@ -106,7 +106,7 @@ async def test_another_namespace_gets_no_key_that_the_trusted_ca_accepts(autojum
     world = World()
     root = (await world.lead(site(), site(namespace="other", minute=1))).data["ca.crt"]
     assert world.secret("other") is None and world.report("other").taken and not world.report().taken
-    for host in (f"admin.{HOST}", "bank.example.com", HOST):  # with an older Ingress, it even owns the host
+    for host in (f"admin.{HOST}", "bank.example.com", HOST):  # without records, an older Ingress owns the host
         await world.lead(site(host, "other", minute=-1))
         data = world.secret("other").data
         assert is_trusted(data["tls.crt"], data["ca.crt"], host) and not is_trusted(data["tls.crt"], root, host)
