@@ -56,10 +56,10 @@ def test_editor_cannot_take_a_neighbours_host(ingress_on: Cluster, kubectl: Prog
     hosts = "bank.lab", "www.bank.lab", "api.lab", "mine.lab"
     edited = with_certificate(ingress("old", *((host, "/", "thief") for host in hosts)), *hosts)
     default = {"service": {"name": "thief", "port": {"name": "http"}}}
-    newer = ingress("new", ("bank.lab", WHO, "thief"), ("*.lab", "/", "thief"), defaultBackend=default)
+    newer = ingress("new", ("bank.lab", WHO, "thief"), ("*.thief.lab", "/", "thief"), defaultBackend=default)
     warnings = apply_as("ed", edited, newer)
     assert f"bank.lab{WHO} is not served, because the host belongs to namespace {NEIGHBOUR}" in warnings
-    assert wait_for_response(address, "free.lab", WHO).startswith("thief-"), "the proxy has the last write"
+    assert wait_for_response(address, "free.thief.lab", WHO).startswith("thief-"), "the proxy has the last write"
     answers = [
         ask(address, "bank.lab", WHO, trust=trust),
         ask(address, "bank.lab", WHO),

@@ -87,6 +87,10 @@ def requested_orders(view: View, allows_wildcard: WildcardFilter) -> list[Certif
     return one_per_secret((*for_ingresses, *_listener_orders(view, allows_wildcard)))
 
 
+def is_permitted(view: View, order: CertificateOrder) -> bool:
+    return all(hosts(view).ownership.may_order_certificate(host, order.namespace) for host in order.hosts)
+
+
 def one_per_secret(requested: Iterable[CertificateOrder]) -> list[CertificateOrder]:
     orders: dict[str, CertificateOrder] = {}
     for order in requested:

@@ -156,7 +156,10 @@ class _Issuer:
             with_dns = {order.name for order in orders if order.dns_solvers(settings.acme)}
             await self._dns.keep_failures(with_dns)
             for order in sorted(orders, key=lambda order: order.name in with_dns):  # propagation can take minutes
-                if self._settings().acme == settings.acme:  # otherwise the namespace may have lost its permission
+                # The namespace may have lost its permission or a host while it waited for the earlier orders.
+                if self._settings().acme == settings.acme and certificate_orders.is_permitted(
+                    self._store.view(), order
+                ):
                     await self._process(order, settings.acme)
             await self._refresh_renewal_windows(settings.acme)
 

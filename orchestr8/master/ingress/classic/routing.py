@@ -119,11 +119,16 @@ def _merge_ingresses(view: View) -> IngressRoutes:
 
 
 def _covering_rules(host: str, by_host: Mapping[str, HostRules], owners: Hosts) -> HostRules:
-    """Return the rules for a host that appears only under spec.tls."""
-    for name in (wildcard_of(host), ""):
-        if name in by_host and owners.ownership.may_fall_through(host, owners.of_ingresses[name], WIDER_RULES):
-            return by_host[name]
-    return _NO_RULES
+    """Return the rules for a host that appears only under spec.tls, without those that its owner does not allow."""
+
+    def if_allowed(rule: Rule | None) -> Rule | None:
+        return (
+            rule if rule is not None and owners.ownership.may_fall_through(host, rule.namespace, WIDER_RULES) else None
+        )
+
+    site = by_host.get(wildcard_of(host)) or by_host.get("") or _NO_RULES
+    rules = tuple(filter(if_allowed, site.rules))
+    return replace(site, rules=rules, default=if_allowed(site.default), passthrough=if_allowed(site.passthrough))
 
 
 def _merged_groups(view: View, served: Sequence[IngressSummary], owners: Hosts, https: int) -> list[MergedGroup]:

@@ -34,7 +34,6 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.validation import syntax
 from orchestr8.master.controllers.network.endpoint_slices import MANAGED_BY
 from orchestr8.master.ingress.gateway import GROUP, udp
-from orchestr8.master.ingress.gateway.claims import gateway_key
 from orchestr8.master.ingress.gateway.conditions import Fault
 from orchestr8.master.ingress.gateway.config_full_events import config_full_events
 from orchestr8.master.ingress.gateway.hosts import hosts, survey
@@ -184,7 +183,7 @@ def _inner_ports(view: View, gateways: Sequence[SurveyedGateway]) -> dict[Survey
 
 def _listeners(view: View, gateway: SurveyedGateway, ports: Mapping[int, int]) -> list[model.Listener]:
     owners = hosts(view)
-    names, operator = owners.of_gateway(gateway_key(gateway)), gateway.resource.namespace
+    names, operator = owners.of_gateway(gateway), gateway.resource.namespace
     listeners = isolated(list(gateway.served()), names, operator, owners.ownership)
     served = [replace(each, port=ports[each.port], public_port=each.port) for each in listeners]
     if HTTP_PORT in ports and all(each.spec.is_udp or each.spec.port != HTTP_PORT for each in gateway.accepted):

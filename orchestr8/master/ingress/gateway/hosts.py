@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.gateway import claims, objects
-from orchestr8.master.ingress.gateway.survey import READ_KINDS, Survey, survey_without
+from orchestr8.master.ingress.gateway.survey import READ_KINDS, Survey, SurveyedGateway, survey_without
 from orchestr8.master.policy.host_names import records
 from orchestr8.master.policy.host_names.claims import Claim
 from orchestr8.master.policy.host_names.ownership import Ownership
@@ -51,9 +51,9 @@ class Hosts:
                 found[each.host] = each.namespace
         return found
 
-    def of_gateway(self, key: str) -> dict[str, None]:
-        """Return the hosts that the Gateway with this namespace/name serves."""
-        return self._by_gateway.get(key, {})
+    def of_gateway(self, gateway: SurveyedGateway) -> dict[str, None]:
+        """Return the owned hosts whose requests reach the Gateway, even if their routes are not accepted."""
+        return self._by_gateway.get(claims.gateway_key(gateway), {})
 
     @cached_property
     def won(self) -> dict[str, Claim]:
@@ -68,15 +68,20 @@ class Hosts:
 
     @cached_property
     def _by_gateway(self) -> dict[str, dict[str, None]]:
+        named = [(each.gateway, each.host) for each in self._of_gateways]
+        for route in self.survey.routes:  # a neighbour can get a route rejected by using up the Gateway's matches
+            own = [
+                each for each in route.resource.spec.hostnames if self.ownership.owner(each) == route.resource.namespace
+            ]
+            named += [(claims.gateway_key(parent.gateway), host) for parent in route.parents.values() for host in own]
         found: dict[str, dict[str, None]] = {}
-        for each in self._of_gateways:
-            found.setdefault(each.gateway, {})[each.host] = None
+        for key, host in named:
+            found.setdefault(key, {})[host] = None
         return found
 
     @cached_property
     def _contested(self) -> set[str]:
-        shared = self.survey.shared
-        return self.of_gateway(claims.gateway_key(shared)).keys() & self.of_ingresses.keys() if shared else set()
+        return {each.host for each in self._of_gateways} & self.of_ingresses.keys() if self.survey.shared else set()
 
     def _first_on_node_ports(self, host: str) -> Claim:
         owner = self.ownership.owner(host)

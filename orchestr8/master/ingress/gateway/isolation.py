@@ -8,7 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from orchestr8.master.ingress.routes import order
-from orchestr8.master.ingress.routes.model import HostPattern, Listener, Rule, VirtualHost
+from orchestr8.master.ingress.routes.model import HostPattern, Listener, ListenerProtocol, Rule, VirtualHost
 from orchestr8.master.policy.host_names.ownership import WIDER_RULES, Ownership
 
 
@@ -47,7 +47,7 @@ def _dedicated_listeners(
             continue
         usable = (each for each in covering if each.host == host or host in indexes[each.host] or is_trusted(each))
         if (chosen := next(usable, None)) is None:
-            protocol = "HTTP" if covering[0].protocol == "HTTP" else "HTTPS"
+            protocol: ListenerProtocol = "HTTP" if covering[0].protocol == "HTTP" else "HTTPS"
             dedicated.add(host)
             yield Listener(port=covering[0].port, protocol=protocol, host=host, namespace=owners.owner(name))
             continue

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.gateway.addresses import NO_PROXY, GatewayPlacement, requested_gateway_addresses
-from orchestr8.master.ingress.gateway.claims import gateway_key
 from orchestr8.master.ingress.gateway.conditions import Fault
 from orchestr8.master.ingress.gateway.hosts import hosts, survey
 from orchestr8.master.ingress.gateway.isolation import isolated
@@ -40,7 +39,7 @@ def merge_listeners(view: View, ingress_listeners: Sequence[Listener]) -> Sequen
         *(each for each in served if each.host.name not in ingress_hosts),
         *_shadowed_listeners(served, ingress_hosts),
     ]
-    names = [each for each in owners.of_gateway(gateway_key(gateway)) if each not in ingress_hosts]
+    names = [each for each in owners.of_gateway(gateway) if each not in ingress_hosts]
     return [*isolated(merged, names, gateway.resource.namespace, owners.ownership), Listener(port=ready_port)]
 
 

@@ -17,13 +17,14 @@ from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.well_known import HOST_APPROVALS
 from orchestr8.manifests.application import USE_CLUSTER_CA
 from orchestr8.master.ingress.acme import certificate_orders, cluster_ca
-from orchestr8.master.ingress.classic import routing
+from orchestr8.master.ingress.classic import controller, routing
 from orchestr8.master.ingress.classic.annotation_reader import PREFIX
 from orchestr8.master.ingress.host_route import host_report
 from orchestr8.master.policy.host_names import records
 from orchestr8.master.policy.host_names.claims import SHARE_HOSTS
 from orchestr8.master.status.problems.listing import state_problems
-from orchestr8.store.command import Delete, Txn
+from orchestr8.store.command import Delete, Key, Txn
+from orchestr8.store.plan import UpdateStatus
 from tests.support.ingress.gateway.lab import POOL
 from tests.support.ingress.gateway.manifests import (
     ALL,
@@ -288,6 +289,25 @@ def test_route_cannot_use_the_host_of_another_route_on_a_shared_gateway(lab):
     assert lab.reaches(*urls, port=HTTP, gateway="third/main") == "v1 404 far far"
     annotate(lab, "web", "other", "HTTPRoute")
     assert lab.reaches(*urls, port=HTTP, gateway="third/main") == "far far far far"
+
+
+def test_host_of_a_rejected_route_stays_protected(lab):
+    lab.apply(gateway(PLAIN, name="third/main"))
+    lab.apply(route(parents=["third/main"], hostnames=[BANK]), user="ann")
+    lab.apply(route(parents=["third/main#missing"], hostnames=[BANK]), user="ann")
+    lab.apply(
+        route(rule("far"), name="other/all", parents=["third/main"], hostnames=[BANK, "*.example.com"]), user="ed"
+    )
+    assert (owner(lab), reaches(lab, BANK, "free.example.com")) == ("default", "404 far")
+
+
+def test_no_status_or_certificate_precedes_the_record(lab):
+    """A status write changes the revision that decides a race, and the next leader must reach the same decision."""
+    lab.write(site("bank", BANK, secret="new"), user="ann")
+    plan = controller.decide(lab.view, Key("Ingress", "", ""), lab.now)
+    assert not [each for each in plan.writes if isinstance(each, UpdateStatus)] and not ordered(lab)
+    lab.settle()
+    assert lab.get("Ingress", "bank")["status"]["loadBalancer"]["ingress"] and ordered(lab)
 
 
 def test_gateway_gets_a_certificate_for_the_host_of_an_attached_route(lab):
