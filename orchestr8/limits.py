@@ -172,10 +172,14 @@ USAGE_KEPT_SECONDS = 60.0  # a master discards older samples
 USAGE_HISTORY_MINUTES = 1_440  # how long a worker keeps the usage history of its node and pods
 USAGE_HISTORY_POINTS = 200_000  # across all nodes or pods in one response: about 4 MB
 
+# -- volumes --------------------------------------------------------------------------------------------
+VOLUME_COPY_SECONDS = 48 * 3_600  # one run of restic, tar or cp
+
 # -- image builds ---------------------------------------------------------------------------------------
 DOCKERFILE_BYTES = 128 * KIB  # also the limit of an ignore file
 BUILD_CONTEXT_BYTES = 1_024 * MIB  # before compression; a larger directory usually lacks an ignore file
 BUILD_CONTEXT_FILES = 200_000
+BUILD_CONTEXT_DEPTH = 200
 BUILD_SECONDS = 3_600  # including the wait for other builds on the node
 BUILD_PROCESSES = 2_048  # processes and threads
 BUILD_HEARTBEAT_SECONDS = 10  # lets the client tell a quiet build from a dead master

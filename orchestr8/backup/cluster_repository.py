@@ -62,4 +62,4 @@ async def upload_state(keeper: BackupManager, restic: Restic) -> None:
     """Upload the current state. An older archive is never uploaded, so the latest upload is also the newest state."""
     async with keeper.temporary_backup() as file:
         await trio.to_thread.run_sync(Path.rename, file, file.with_name(STATE_FILE))
-        await restic.back_up(file.parent, volume_uid=keeper.clusters[0])
+        await restic.back_up(file.parent, volume_uid=keeper.clusters[0], is_trusted=True)

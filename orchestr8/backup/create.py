@@ -22,6 +22,7 @@ from orchestr8.pki import authorities
 from orchestr8.pki.authorities import Authorities
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.state import State
+from orchestr8.util.trees import list_tree
 
 _SECOND = dt.timedelta(seconds=1)
 
@@ -115,6 +116,6 @@ def program_build() -> str:
     """Return an id that changes whenever any module changes. The first call blocks for tens of milliseconds."""
     package = Path(orchestr8.__file__).parent
     digest = hashlib.blake2b(digest_size=8)
-    for file in sorted(package.rglob("*.py")):
+    for file in sorted(each for each in list_tree(package) if each.suffix == ".py"):
         digest.update(b"%s\0%s\0" % (str(file.relative_to(package)).encode(), file.read_bytes()))
     return digest.hexdigest()

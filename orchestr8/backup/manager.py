@@ -12,7 +12,6 @@ import dataclasses
 import datetime as dt
 import functools
 import random
-import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -38,6 +37,7 @@ from orchestr8.problems import Problem
 from orchestr8.store.snapshot import StateDump
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.trees import remove_tree
 
 
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -196,7 +196,7 @@ class BackupManager:
     async def temporary_backup(self) -> AsyncIterator[Path]:
         """Yield a backup, alone in its directory, that does not count among this master's backups."""
         location = dataclasses.replace(self._location, directory=self._location.directory / ".for-target")
-        remove = functools.partial(trio.to_thread.run_sync, shutil.rmtree, location.directory, True)
+        remove = functools.partial(trio.to_thread.run_sync, lambda: remove_tree(location.directory, ignore_errors=True))
         async with self._one_temporary:
             await remove()  # a crash may have left one
             try:

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import datetime as dt
 import random
-import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -29,6 +28,7 @@ from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import INVITED, Member
 from orchestr8.store.state import State
+from orchestr8.util.trees import remove_tree
 
 # The log starts at an index that an empty master cannot have. A joining master therefore receives a snapshot instead of
 # assuming that it is up to date.
@@ -89,7 +89,7 @@ async def restore_into_new_cluster(
             _swap_directories, directory, new, directory / f"aside-{now:%Y%m%dT%H%M%SZ}"
         )
     finally:
-        await trio.to_thread.run_sync(shutil.rmtree, new, True)
+        await trio.to_thread.run_sync(lambda: remove_tree(new, ignore_errors=True))
     return NewCluster(verified, members, aside)
 
 
@@ -116,7 +116,7 @@ def _founding(verified: Verified, name: str, members: dict[str, str], now: dt.da
 
 
 def _prepare(new: Path, verified: Verified, keys: Sequence[RecoveryKey], rng: random.Random) -> EncryptionKeys:
-    shutil.rmtree(new, ignore_errors=True)
+    remove_tree(new, ignore_errors=True)
     sealing = [each for each in keys if each.id == verified.header.key_id]
     files.save_authority(new / _PKI, ca.load(verified.contents.ca_pem, verified.contents.ca_key_pem))
     if verified.contents.authorities:

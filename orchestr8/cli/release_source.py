@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import tempfile
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -15,6 +14,7 @@ from orchestr8.cli.failures import NOT_FOUND, UNREACHABLE, Failure
 from orchestr8.outbound.blocking_http import REQUEST_ERRORS
 from orchestr8.release import file, tree
 from orchestr8.release.manifest import VERSION_PATTERN, BadRelease
+from orchestr8.util.trees import temporary_directory
 
 _LATEST = "latest"
 _SCHEMES = ("http://", "https://", "file://")
@@ -42,8 +42,8 @@ def release_file(source: str, releases_url: Callable[[], str]) -> Iterator[Path]
             message = f"{source} is not a file, and the cluster settings have no release URL"
             raise Failure(message, f"specify a file or a URL, or set the release URL: {_SET_URL}", NOT_FOUND)
         url = f"{base.rstrip('/')}/{quote(version)}/{tree.FILE}"
-    with tempfile.TemporaryDirectory(prefix="orchestr8-") as directory:
-        path = Path(directory, tree.FILE)
+    with temporary_directory(prefix="orchestr8-") as directory:
+        path = directory / tree.FILE
         _download(url, path)
         if is_version and source != _LATEST:
             found = file.read_manifest(path).version

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from orchestr8.errors import ConfigError, Unauthenticated
+from orchestr8.util.programs import ProgramTimeout, run_program
 
 V1BETA1 = "client.authentication.k8s.io/v1beta1"
 _API_VERSIONS = ("client.authentication.k8s.io/v1", V1BETA1)
@@ -63,18 +64,18 @@ class ExecPlugin:
             spec["cluster"] = self._cluster
         request = {"apiVersion": self._entry["apiVersion"], "kind": "ExecCredential", "spec": spec}
         try:
-            result = subprocess.run(
+            result = run_program(
                 [self._command, *self.arguments],
                 env={**os.environ, **self._environment, "KUBERNETES_EXEC_INFO": json.dumps(request)},
                 stdin=None if is_interactive else subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                timeout=_TIMEOUT_SECONDS,
+                stderr=None,
+                seconds=_TIMEOUT_SECONDS,
             )
+        except ProgramTimeout:
+            raise Unauthenticated(f"the credential plugin {self._command} timed out") from None
         except (OSError, ValueError) as error:
             fix = self._entry.get("installHint") or "install it, or correct user.exec.command in the kubeconfig"
             raise ConfigError(f"cannot run the credential plugin {self._command} ({error}): {fix}") from error
-        except subprocess.TimeoutExpired:
-            raise Unauthenticated(f"the credential plugin {self._command} timed out") from None
         if result.returncode:
             raise Unauthenticated(f"the credential plugin {self._command} failed with exit code {result.returncode}")
         return result.stdout

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from orchestr8.manifests.manifest_text import FILE_BYTES, SUFFIXES, Manifest, ManifestError, parse, value
+from orchestr8.util.trees import list_tree
 
 __all__ = ["FILE_BYTES", "Manifest", "ManifestError", "parse", "read", "value"]
 
@@ -49,7 +50,7 @@ def _files(source: str, recursive: bool) -> list[Path]:
     path = Path(source)
     if not path.is_dir():
         return [path]
-    inside = path.rglob("*") if recursive else path.iterdir()
+    inside = list_tree(path, skip_unreadable=True) if recursive else path.iterdir()
     return sorted(file for file in inside if file.suffix.lower() in SUFFIXES and file.is_file())
 
 

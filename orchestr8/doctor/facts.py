@@ -10,7 +10,6 @@ import os
 import re
 import shutil
 import socket
-import subprocess
 import tempfile
 import time
 from pathlib import Path
@@ -27,6 +26,7 @@ from orchestr8.doctor.model import (
     PodmanApi,
     WorkerFacts,
 )
+from orchestr8.util.programs import Finished, run_program
 
 CGROUPS = Path("/sys/fs/cgroup")
 _SYSTEMD_PODMAN = "/run/podman/podman.sock"  # as in the worker's unit
@@ -155,7 +155,7 @@ def _ping(path: str) -> PodmanApi:
 def _nft_error() -> str:
     """Return the error from listing the nftables tables, or ""."""
     done = _run("nft", "list", "tables")
-    return done.stderr.strip().partition("\n")[0] if done is not None and done.returncode else ""
+    return done.error_text.partition("\n")[0] if done is not None and done.returncode else ""
 
 
 def _synchronised() -> bool | None:
@@ -198,22 +198,14 @@ def _sync_seconds(directory: Path) -> tuple[float, ...]:
 
 def _output(*argv: str, seconds: float = _TIMEOUT_SECONDS) -> str:
     done = _run(*argv, seconds=seconds)
-    return done.stdout.strip() if done is not None else ""
+    return done.text.strip() if done is not None else ""
 
 
-def _run(*argv: str, seconds: float = _TIMEOUT_SECONDS) -> subprocess.CompletedProcess[str] | None:
+def _run(*argv: str, seconds: float = _TIMEOUT_SECONDS) -> Finished | None:
     """Run a command. Return None if it is not installed or times out."""
     try:
-        return subprocess.run(
-            argv,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            errors="replace",
-            env={"PATH": _SBIN, "LC_ALL": "C"},
-            timeout=seconds,
-            check=False,
-        )
-    except (OSError, subprocess.TimeoutExpired):
+        return run_program(argv, seconds=seconds, env={"PATH": _SBIN, "LC_ALL": "C"})
+    except OSError:
         return None
 
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-import subprocess
 from functools import cache
 from pathlib import Path
 
+from orchestr8.util.programs import run_program
 from orchestr8.version import COMMIT
 
 _GIT_SECONDS = 5
@@ -21,8 +21,8 @@ def commit() -> str:
         return COMMIT
     command = ["git", "-C", str(clone), "rev-parse", "HEAD"]
     try:
-        return subprocess.run(command, check=True, capture_output=True, text=True, timeout=_GIT_SECONDS).stdout.strip()
-    except (OSError, subprocess.SubprocessError):
+        return run_program(command, seconds=_GIT_SECONDS).check().text.strip()
+    except OSError:
         return ""
 
 

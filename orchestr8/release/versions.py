@@ -24,6 +24,7 @@ from orchestr8.errors import Conflict, NotFound, StorageFull
 from orchestr8.release import tree
 from orchestr8.release.file import Release
 from orchestr8.release.manifest import VERSION_PATTERN, check_architecture, own_architecture, version_order
+from orchestr8.util.trees import remove_tree
 
 DIRECTORY = Path("/usr/local/lib/orchestr8")
 COMMAND = Path("/usr/local/bin/orchestr8")
@@ -85,7 +86,7 @@ class Versions:
                 self._unpack(release, new, unpacked)
                 new.rename(target)
             finally:
-                shutil.rmtree(new, ignore_errors=True)
+                remove_tree(new, ignore_errors=True)
             sync(self.directory)
         return target
 
@@ -144,7 +145,7 @@ class Versions:
             raise
 
     def _remove(self, version: str) -> None:
-        shutil.rmtree((self.directory / version).rename(self.directory / _UNFINISHED))
+        remove_tree((self.directory / version).rename(self.directory / _UNFINISHED))
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
@@ -158,7 +159,7 @@ class Versions:
                 raise Conflict(
                     f"another install or upgrade is changing {self.directory}: wait for it to finish"
                 ) from error
-            shutil.rmtree(self.directory / _UNFINISHED, ignore_errors=True)
+            remove_tree(self.directory / _UNFINISHED, ignore_errors=True)
             yield
         finally:
             os.close(lock)

@@ -13,7 +13,6 @@ from __future__ import annotations
 import contextlib
 import io
 import os
-import shutil
 import stat
 import time
 from collections.abc import Callable, Sequence
@@ -29,6 +28,7 @@ from orchestr8.release.versions import create_readable_directory, sync
 from orchestr8.upgrade.compatibility import path_obstacle
 from orchestr8.upgrade.messages import MASTER, TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, WORKER, Outcome, RootRequest
 from orchestr8.upgrade.paths import UpgradePaths
+from orchestr8.util.trees import remove_tree
 
 # The worker restarts first, because it needs a running master to announce its restart to.
 _ROLES = (WORKER, MASTER)
@@ -215,7 +215,7 @@ def _remove(path: Path) -> None:
     try:
         path.unlink(missing_ok=True)
     except IsADirectoryError:
-        shutil.rmtree(path, ignore_errors=True)  # rmtree does not follow symlinks, even ones that appear concurrently
+        remove_tree(path, ignore_errors=True)
 
 
 def _write(path: Path, value: msgspec.Struct) -> None:

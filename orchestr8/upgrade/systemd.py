@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import subprocess
-
 from orchestr8.errors import Conflict
 from orchestr8.release import versions
+from orchestr8.util.programs import ProgramTimeout, run_program
 
 _COMMAND_SECONDS = 90.0
 _LINE_CHARACTERS = 300
@@ -58,12 +57,12 @@ def _last_log_line(role: str) -> str:
 
 def _run(*command: str, seconds: float = _COMMAND_SECONDS) -> str:
     try:
-        process = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=seconds, check=False)
-    except subprocess.TimeoutExpired as error:
+        process = run_program(command, seconds=seconds)
+    except ProgramTimeout as error:
         raise Conflict(f"`{' '.join(command)}` did not finish within {seconds:.0f} s") from error
     except OSError as error:
         raise Conflict(f"cannot run {command[0]}: {error.strerror}") from error
     if process.returncode:
-        error_output = process.stderr.decode(errors="replace").strip()[-_LINE_CHARACTERS:]
+        error_output = process.error_text[-_LINE_CHARACTERS:]
         raise Conflict(f"`{' '.join(command)}` failed: {error_output}")
-    return process.stdout.decode(errors="replace").strip()
+    return process.text.strip()

@@ -14,8 +14,10 @@ from orchestr8 import config
 from orchestr8.errors import Conflict
 from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.util.async_programs import run_program
+from orchestr8.util.programs import ProgramFailed
+from orchestr8.util.trees import remove_tree
 from orchestr8.worker import lifecycle
-from orchestr8.worker.disk import remove_tree
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _COMMAND_SECONDS = 120
@@ -49,13 +51,12 @@ async def run_with_systemd(command: Sequence[str], stdin: str) -> None:
     """Run a systemd command. If it fails, raise Conflict with the end of its output."""
     if not await trio.Path(config.SYSTEMD_DIR).is_dir():
         raise Conflict("systemd is not running on this host")
-    with trio.move_on_after(_COMMAND_SECONDS):
-        options: dict[str, Any] = {"capture_stdout": True, "stderr": subprocess.STDOUT, "check": False}
-        done = await trio.run_process(command, stdin=stdin.encode(), **options)
-        if done.returncode:
-            raise Conflict(done.stdout.decode(errors="replace").strip()[-_OUTPUT_CHARACTERS:])
-        return
-    raise Conflict(f"{command[0]} timed out after {_COMMAND_SECONDS} s")
+    try:
+        done = await run_program(command, seconds=_COMMAND_SECONDS, stdin=stdin.encode(), stderr=subprocess.STDOUT)
+    except ProgramFailed as error:
+        raise Conflict(str(error)) from error
+    if done.returncode:
+        raise Conflict(done.text.strip()[-_OUTPUT_CHARACTERS:])
 
 
 def host_control_service(worker: config.WorkerSection, run: RunCommand = run_with_systemd) -> RpcService:

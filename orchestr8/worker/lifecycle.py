@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -19,6 +18,7 @@ import trio
 from orchestr8.config import SYSTEMD_DIR
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
+from orchestr8.util.async_programs import run_program
 
 _PID, _MARK = "pid", "shutdown"
 SYSTEMD_QUERY_SECONDS = 60.0  # systemd responds slowly while it is stopping everything else
@@ -64,14 +64,11 @@ async def is_host_shutting_down(run_dir: Path, systemd: Path = SYSTEMD_DIR) -> b
     if not await trio.Path(systemd).is_dir():
         return False
     try:
-        with trio.fail_after(SYSTEMD_QUERY_SECONDS):
-            done = await trio.run_process(
-                ["systemctl", "is-system-running"], check=False, capture_stdout=True, stderr=subprocess.DEVNULL
-            )
-    except (OSError, trio.TooSlowError) as error:
+        done = await run_program(["systemctl", "is-system-running"], seconds=SYSTEMD_QUERY_SECONDS)
+    except OSError as error:
         get_logger().warning("cannot query systemd for a host shutdown; leaving pods running", why=str(error))
         return False
-    return bool(done.stdout.strip() == b"stopping")
+    return done.text.strip() == "stopping"
 
 
 def _lock(descriptor: int) -> bool:

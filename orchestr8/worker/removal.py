@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import json
 import random
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -23,6 +22,7 @@ from orchestr8.pki import certificates, files, tls_contexts
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.network import TlsNetwork
+from orchestr8.util.programs import run_program
 from orchestr8.worker.agent import assignments
 from orchestr8.worker.agent.assignments import ASSIGNMENTS_FILE
 from orchestr8.worker.agent.host.files import HostFiles
@@ -42,6 +42,7 @@ from orchestr8.worker.runtime.log_directories import LogDirectories
 from orchestr8.worker.runtime.registry_files import RegistryFiles
 
 _CALL_SECONDS = 5.0
+_PODMAN_SECONDS = 1_800  # removing pods waits for their containers to stop
 _MACHINE_ID = trio.Path("/etc/machine-id")  # the same file that the agent reads
 _OWN_IMAGES = "localhost/orchestr8-"  # images that the worker builds itself
 
@@ -134,7 +135,7 @@ def remove_confinement() -> None:
     """Remove the pods' cgroups and AppArmor profile, unless remaining pods still depend on them."""
     listing = ["podman", "pod", "ls", "--quiet", "--filter", f"label={LABEL_POD_UID}"]
     with contextlib.suppress(FileNotFoundError):
-        pods = subprocess.run(listing, capture_output=True, check=False)
+        pods = run_program(listing, seconds=_PODMAN_SECONDS)
         if pods.returncode or pods.stdout.strip():
             return
     pod_cgroups.remove_all()
@@ -192,6 +193,6 @@ def _podman_json(*arguments: str) -> list[dict[str, Any]]:
 
 def _podman(*arguments: str) -> str:
     try:
-        return subprocess.run(["podman", *arguments], capture_output=True, text=True, check=False).stdout
+        return run_program(["podman", *arguments], seconds=_PODMAN_SECONDS).text
     except FileNotFoundError:
         return ""

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import shutil
 import statistics
 import tempfile
 import threading
@@ -22,6 +21,7 @@ from typing import Any
 
 from orchestr8 import limits
 from orchestr8.store.state import State
+from orchestr8.util.trees import remove_tree
 from tests.bench import machine
 from tests.bench.figures import Figure, Series, as_json, table
 from tests.cluster.api import until
@@ -247,7 +247,7 @@ def measure(objects: int = OBJECTS, kinds: tuple[str, ...] = ("ConfigMap", "Pod"
         for kind in kinds:
             directory = Path(top) / kind
             made += figures(of_kind(kind, objects, directory), empty_mb)
-            shutil.rmtree(directory)
+            remove_tree(directory)
         made.append(small_store(Path(top) / "small"))
     return made + whole_master(objects)
 

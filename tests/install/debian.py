@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import fcntl
 import hashlib
-import shutil
 import subprocess
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -16,6 +15,7 @@ from functools import cache
 from pathlib import Path
 
 from distribution.downloads import debian_sources, own_release
+from orchestr8.util.trees import remove_tree
 from tests.install import readme
 
 RELEASES = ("bookworm", "trixie")
@@ -77,7 +77,7 @@ def kept(name: str, recipe: Sequence[str], make: Callable[[Path], None]) -> Path
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not done.exists():
             for outdated in _ROOTS.glob(f"{name}-*"):
-                shutil.rmtree(outdated)
+                remove_tree(outdated)
             unfinished = done.with_name(f"{name}-unfinished")
             make(unfinished)
             unfinished.rename(done)

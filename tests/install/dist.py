@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import atexit
 import shlex
-import shutil
 import tempfile
 from collections.abc import Sequence
 from functools import cache
@@ -15,6 +14,7 @@ from distribution.build_support import SOURCE, Cache
 from orchestr8.release import tree
 from orchestr8.release.keys import SigningKey
 from orchestr8.release.manifest import own_architecture, version_order
+from orchestr8.util.trees import remove_tree
 
 _DIRECTORY = SOURCE / ".tmp" / "dist"
 _OWN = own_architecture()
@@ -84,5 +84,5 @@ def _built(architecture: str) -> tuple[binary.Parts, str, str]:
 
 def _new_directory() -> Path:
     directory = Path(tempfile.mkdtemp(prefix="orchestr8-dist-"))
-    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    atexit.register(remove_tree, directory, ignore_errors=True)
     return directory

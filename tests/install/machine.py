@@ -8,7 +8,6 @@ name, and root can ssh between all of them. A reboot keeps the disk and resets t
 from __future__ import annotations
 
 import ipaddress
-import shutil
 import subprocess
 import threading
 import time
@@ -18,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+from orchestr8.util.trees import remove_tree
 from tests.cluster.lab import CommandFailed, Host, HostProcess, Lab, LabFailed, cgroups, traces
 
 _MOUNTED = "/run/system"  # mount point of the system's disk on its lab host
@@ -169,7 +169,7 @@ class Machine:
         if not disk.exists():
             self._make_disk()
         # Mount as volatile, or a sync would flush this machine's whole disk. Simulated power cuts lose no data anyway.
-        shutil.rmtree(disk / "work/work", ignore_errors=True)  # remove the marker left by the previous volatile mount
+        remove_tree(disk / "work/work", ignore_errors=True)  # remove the marker left by the previous volatile mount
         layers = f"volatile,lowerdir={self._roots[self.name]},upperdir={disk}/upper,workdir={disk}/work"
         # Keep the MAC address fixed. Otherwise stale ARP entries make it unreachable for half a minute after a boot.
         script = f"ip link set eth0 address 02:00:{ipaddress.ip_address(self.address).packed.hex(':')}\n"

@@ -6,7 +6,6 @@ The tests run in order, and each starts from the state that the previous one lef
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,6 +15,7 @@ import pytest
 
 from orchestr8.release import file
 from orchestr8.release.versions import DIRECTORY, Versions
+from orchestr8.util.trees import remove_tree
 from tests.install import debian, dist
 from tests.install.looks import wait_for_leader
 from tests.install.machine import Machine, machines
@@ -116,7 +116,7 @@ def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFac
         unpacked.place(file.load(dist.built(), [dist.key().public_key()]))
         for host in hosts.values():
             host.put(unpacked.directory, str(DIRECTORY))
-        shutil.rmtree(unpacked.directory)
+        remove_tree(unpacked.directory)
         created, command = Cluster(hosts), f"{DIRECTORY}/{dist.version()}/bin/orchestr8"
         created.m1.run(command, "master", "init", "--no-tokens", f"--address={created.m1.address}")
         for name, role in (("m2", "master"), ("m3", "master"), ("m2", "worker"), ("w1", "worker"), ("w2", "worker")):

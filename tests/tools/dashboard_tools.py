@@ -11,7 +11,6 @@ import base64
 import hashlib
 import io
 import platform
-import shutil
 import sys
 import tarfile
 import urllib.request
@@ -19,6 +18,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
+
+from orchestr8.util.trees import remove_tree
 
 _NPM_ARCHITECTURES = {"x86_64": "x64", "aarch64": "arm64"}
 
@@ -75,9 +76,9 @@ def unpack_package(package: str, version: str, sha512: str, directory: Path) -> 
 def replacing_directory(directory: Path) -> Iterator[Path]:
     """Yield a path next to the target, so that make never mistakes an interrupted run for a complete one."""
     staging = directory.with_name(f"{directory.name}.new")
-    shutil.rmtree(staging, ignore_errors=True)
+    remove_tree(staging, ignore_errors=True)
     yield staging
-    shutil.rmtree(directory, ignore_errors=True)
+    remove_tree(directory, ignore_errors=True)
     staging.rename(directory)
 
 

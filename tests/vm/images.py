@@ -18,6 +18,7 @@ from pathlib import Path
 from distribution.build_support import run
 from distribution.downloads import DEBIAN_ARCHITECTURES, debian_sources
 from orchestr8.doctor.model import PACKAGES
+from orchestr8.util.trees import remove_tree
 from tests.install import debian
 
 _SYSTEM = (
@@ -106,7 +107,7 @@ def _pack(root: Path, directory: Path) -> None:
     shutil.copy(directory / "key.pub", root / "root/.ssh/authorized_keys")
     shutil.copy(max(root.glob("boot/vmlinuz-*")), directory / "kernel")
     run("mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-d", root, directory / "disk", "12G")
-    shutil.rmtree(root)
+    remove_tree(root)
 
 
 @contextlib.contextmanager

@@ -40,6 +40,7 @@ class ResticMessage(msgspec.Struct, frozen=True):
     item: str = ""
     total_bytes: int = 0
     bytes_done: int = 0
+    files_done: int = 0
     bytes_restored: int = 0
     total_bytes_processed: int = 0
     snapshot_id: str = ""

@@ -5,18 +5,23 @@ from __future__ import annotations
 import contextlib
 import math
 import os
-import signal
 import subprocess
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
 import trio
 
+from orchestr8 import limits
 from orchestr8.backup.restic.output import Diagnostics, ResticFailed
 from orchestr8.backup.restic.program import Invocation
+from orchestr8.util.async_programs import RunningProgram, open_program
+from orchestr8.util.confinement import (
+    ConfinedView,
+)
+from orchestr8.util.programs import ProgramTimeout
 
 RETRY_SECONDS = 60.0  # restic itself would retry each request for 15 minutes
-_RUN_SECONDS_MAX = 48 * 3_600.0
 _STOP_SECONDS = 5.0
 _LINE_BYTES_MAX = 16 << 20  # the list of snapshots is a single line
 # The background job kills the process group when the parent's end of a pipe closes. PR_SET_PDEATHSIG cannot do that:
@@ -36,9 +41,9 @@ async def run_restic(
     on_line: Callable[[bytes], None] = lambda line: None,
     output_fd: int | None = None,
     read_input: Callable[[], Awaitable[bytes]] | None = None,
-    directory: Path | None = None,
+    directory: ConfinedView | Path = Path("/"),
     is_live_copy: bool = False,
-    timeout_seconds: float = _RUN_SECONDS_MAX,
+    timeout_seconds: float = limits.VOLUME_COPY_SECONDS,
 ) -> Diagnostics:
     """Run a restic command to its end. Raises ResticFailed.
 
@@ -57,16 +62,27 @@ async def run_restic(
         else:
             retrying.deadline = math.inf
 
-    async with _started(invocation, arguments, directory, output_fd) as process:
-        with trio.move_on_after(timeout_seconds), retrying:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(_read_lines, process.stdout, on_line)
-                nursery.start_soon(_read_lines, process.stderr, on_error_line)
-                async with trio.open_nursery() as feeding:
-                    feeding.start_soon(_feed, process, read_input)
-                    await process.wait()
-                    feeding.cancel_scope.cancel()
-        exit_code = process.returncode
+    output, errors, exit_code = _Lines(on_line), _Lines(on_error_line), None
+    with _open_lifeline() as watched, contextlib.suppress(ProgramTimeout), retrying:
+        async with open_program(
+            ["/bin/sh", "-c", _WRAPPER, str(watched), *invocation.argv, *arguments],
+            seconds=timeout_seconds,
+            stop_seconds=_STOP_SECONDS,  # restic removes its lock when it is interrupted
+            on_stderr=errors.add,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE if output_fd is None else output_fd,
+            pass_fds=(watched,),
+            start_new_session=True,
+            **_location_options(directory, invocation.environment),
+        ) as restic:
+            async with trio.open_nursery() as feeding:
+                feeding.start_soon(_feed, restic, read_input)
+                while chunk := await restic.receive():
+                    output.add(chunk)
+                exit_code = (await restic.finish()).returncode
+                feeding.cancel_scope.cancel()
+    output.flush()
+    errors.flush()
     if exit_code is None and not diagnostics.has_unreadable_files:
         raise ResticFailed(f"restic {command} timed out: {diagnostics.details}. Check that the backup target is up")
     if failure := diagnostics.failure(command, exit_code or 0):
@@ -74,62 +90,43 @@ async def run_restic(
     return diagnostics
 
 
-@contextlib.asynccontextmanager
-async def _started(
-    invocation: Invocation, arguments: Sequence[str], directory: Path | None, output_fd: int | None
-) -> AsyncIterator[trio.Process]:
+def _location_options(directory: ConfinedView | Path, environment: dict[str, str]) -> dict[str, Any]:
+    if isinstance(directory, ConfinedView):
+        return directory.program_options(environment)
+    return {"cwd": directory, "env": environment}
+
+
+@contextlib.contextmanager
+def _open_lifeline() -> Iterator[int]:
+    """Yield the end of a pipe that the wrapper watches."""
     watched, lifeline = os.pipe()
     try:
-        process = await trio.lowlevel.open_process(
-            ["/bin/sh", "-c", _WRAPPER, str(watched), *invocation.argv, *arguments],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE if output_fd is None else output_fd,
-            stderr=subprocess.PIPE,
-            env=invocation.environment,
-            cwd=directory or "/",
-            pass_fds=(watched,),
-            start_new_session=True,
-        )
-        try:
-            yield process
-        finally:
-            with trio.CancelScope(shield=True):
-                await _stop(process)
+        yield watched
     finally:
         os.close(watched)
         os.close(lifeline)
 
 
-async def _stop(process: trio.Process) -> None:
-    """Interrupt restic, so that it removes its lock, and kill it if that takes too long."""
-    process.send_signal(signal.SIGTERM)
-    if process.stdin is not None:
-        await process.stdin.aclose()
-    with trio.move_on_after(_STOP_SECONDS):
-        await process.wait()
-    process.kill()
-    await process.wait()
-    for stream in (process.stdout, process.stderr):
-        if stream is not None:
-            await stream.aclose()
+async def _feed(restic: RunningProgram, read_input: Callable[[], Awaitable[bytes]] | None) -> None:
+    if read_input is not None:
+        await restic.send(await read_input())
+    await restic.close_input()
 
 
-async def _feed(process: trio.Process, read_input: Callable[[], Awaitable[bytes]] | None) -> None:
-    if process.stdin is not None:
-        if read_input is not None:
-            with contextlib.suppress(trio.BrokenResourceError):  # the exit code gives the reason
-                await process.stdin.send_all(await read_input())
-        await process.stdin.aclose()
+class _Lines:
+    """Splits output into lines, and truncates each to a limit."""
 
+    def __init__(self, on_line: Callable[[bytes], None]) -> None:
+        self._on_line = on_line
+        self._pending = bytearray()
 
-async def _read_lines(stream: trio.abc.ReceiveStream | None, on_line: Callable[[bytes], None]) -> None:
-    """Pass on each line, truncated to a limit."""
-    pending = bytearray()
-    while stream is not None and (chunk := await stream.receive_some()):
-        *ends, rest = bytes(chunk).split(b"\n")
+    def add(self, chunk: bytes) -> None:
+        *ends, rest = chunk.split(b"\n")
         for end in ends:
-            on_line(bytes(pending + end))
-            pending.clear()
-        pending += rest[: _LINE_BYTES_MAX - len(pending)]
-    if pending:
-        on_line(bytes(pending))
+            self._on_line(bytes(self._pending + end))
+            self._pending.clear()
+        self._pending += rest[: _LINE_BYTES_MAX - len(self._pending)]
+
+    def flush(self) -> None:
+        if self._pending:
+            self.add(b"\n")

@@ -7,14 +7,11 @@ import os
 import re
 import shlex
 import shutil
-import subprocess
-import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
-import trio
 
 from orchestr8.backup.restic import address as keys
 from orchestr8.backup.restic.address import TargetAddress, parse_address
@@ -22,6 +19,8 @@ from orchestr8.backup.restic.messages import Repository
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.config import proxy_environment
 from orchestr8.release import tree
+from orchestr8.util.async_programs import run_program
+from orchestr8.util.trees import list_tree, remove_tree, temporary_directory
 
 _VERSION_MIN = (0, 18)  # older versions report a file that is deleted during a backup as an error
 _VERSION_SECONDS = 30.0
@@ -58,9 +57,8 @@ async def find_restic() -> str:
     if program is None:
         raise ResticFailed(f"restic is not installed, and a pip installation does not include it. {_HOW_TO_INSTALL}")
     printed = b""
-    with trio.move_on_after(_VERSION_SECONDS), contextlib.suppress(OSError):
-        done = await trio.run_process([program, "version"], capture_stdout=True, stderr=subprocess.DEVNULL, check=False)
-        printed = done.stdout
+    with contextlib.suppress(OSError):
+        printed = (await run_program([program, "version"], seconds=_VERSION_SECONDS)).stdout
     version = re.match(rb"restic (\d+)\.(\d+)", printed)
     if version is None:
         raise ResticFailed(f"`{program} version` failed. {_HOW_TO_INSTALL}")
@@ -72,7 +70,7 @@ async def find_restic() -> str:
 
 def remove_abandoned_files(work_directory: Path) -> None:
     """Remove the key files that a killed process left behind. No run may be using ``work_directory``."""
-    shutil.rmtree(work_directory / "runs", ignore_errors=True)
+    remove_tree(work_directory / "runs", ignore_errors=True)
 
 
 def trim_cache(work_directory: Path) -> None:
@@ -81,9 +79,9 @@ def trim_cache(work_directory: Path) -> None:
         total_bytes = 0
         caches = [each for each in (work_directory / "cache").iterdir() if each.is_dir()]
         for cache in sorted(caches, key=lambda each: each.stat().st_mtime, reverse=True):
-            total_bytes += sum(each.stat().st_size for each in cache.rglob("*"))
+            total_bytes += sum(each.stat().st_size for each in list_tree(cache))
             if total_bytes > _CACHE_BYTES_MAX:
-                shutil.rmtree(cache)
+                remove_tree(cache)
 
 
 @contextlib.contextmanager
@@ -95,13 +93,13 @@ def prepare_invocation(program: str, repository: Repository, work_directory: Pat
     if missing := [key for key in keys.REQUIRED_KEYS[target.scheme] if not credentials.get(key, "").strip()]:
         raise ResticFailed(f"the backup target's Secret has no {' and no '.join(missing)}: add the missing keys to it")
     (work_directory / "runs").mkdir(mode=0o700, parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=work_directory.absolute() / "runs") as private:
+    with temporary_directory(parent=work_directory.absolute() / "runs") as private:
         proxies = msgspec.structs.asdict(proxy_environment())
         environment = {
             **{name.upper(): value for name, value in proxies.items() if value},
             "PATH": os.environ.get("PATH", os.defpath),
-            "HOME": private,
-            "TMPDIR": private,
+            "HOME": str(private),
+            "TMPDIR": str(private),
             "TZ": "UTC",
             "GOMAXPROCS": str(min(len(os.sched_getaffinity(0)), _CORES_MAX)),
             "GOMEMLIMIT": "512MiB",
@@ -114,7 +112,7 @@ def prepare_invocation(program: str, repository: Repository, work_directory: Pat
         }
         secret_keys = (keys.ACCESS_KEY, keys.SECRET_KEY, keys.SESSION_TOKEN)
         s3_keys = {key: value for key in secret_keys if (value := credentials.get(key, "").strip())}
-        options = _backend_options(target, credentials, Path(private))
+        options = _backend_options(target, credentials, private)
         secrets = (repository.password, *s3_keys.values(), proxies["http_proxy"], proxies["https_proxy"])
         yield Invocation((program, "--json", *options), environment | s3_keys, tuple(filter(None, secrets)))
 

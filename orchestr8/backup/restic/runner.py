@@ -27,11 +27,14 @@ from orchestr8.backup.restic.output import RepositoryLocked, RepositoryMissing, 
 from orchestr8.backup.restic.process import run_restic
 from orchestr8.backup.restic.program import Invocation, find_restic, prepare_invocation
 from orchestr8.backup.restic.snapshots import Snapshot, Summary, complete_backups, expired_snapshots
+from orchestr8.util.async_programs import open_confined_view
+from orchestr8.util.confinement import VIEW_ROOT, ConfinedDirectory, ConfinedView
 
 T = TypeVar("T")
 OnProgress = Callable[[int, int], None]  # receives the bytes that are done and the total
 
 _QUICK_SECONDS = 300.0
+_STALLED_SECONDS = 1_800.0  # long enough to upload the pending packs over a slow link
 _FORGET_MAX = 2_000  # keeps the command line short; the next prune forgets the rest
 _LOCKS_MAX = 32
 _LOCK_LIFETIME = dt.timedelta(minutes=30)
@@ -98,17 +101,22 @@ class Restic:
         volume_uid: str,
         is_live_copy: bool = False,
         is_manual: bool = False,
+        is_trusted: bool = False,
         on_progress: OnProgress = _ignore_progress,
     ) -> BackupRecord:
-        """Back up the contents of a directory, creating the repository if necessary."""
+        """Back up the contents of a directory, creating the repository if necessary.
+
+        restic is confined to the directory, which needs root, unless its files are our own and so ``is_trusted``.
+        """
         flags = [tag for tag, is_set in ((tags.LIVE_COPY, is_live_copy), (tags.MANUAL, is_manual)) if is_set]
-        attempt = functools.partial(self._back_up_once, directory, volume_uid, flags, on_progress)
         with _os_failures():
-            try:
-                return await self._past_stale_locks(attempt)
-            except RepositoryMissing:
-                await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
-                return await attempt()
+            async with contextlib.nullcontext(directory) if is_trusted else open_confined_view(directory) as files:
+                attempt = functools.partial(self._back_up_once, directory, files, volume_uid, flags, on_progress)
+                try:
+                    return await self._past_stale_locks(attempt)
+                except RepositoryMissing:
+                    await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
+                    return await attempt()
 
     async def list_backups(self) -> list[BackupRecord]:
         """Return the complete backups, oldest first. A missing repository has none."""
@@ -120,7 +128,10 @@ class Restic:
     async def restore(
         self, backup_id: str, directory: Path, *, verify: bool = False, on_progress: OnProgress = _ignore_progress
     ) -> None:
-        """Restore a backup into an empty directory. With ``verify``, read the files back and compare their hashes."""
+        """Restore a backup into an empty directory. With ``verify``, read the files back and compare their hashes.
+
+        restic cannot restore into the root of a confined view, so it is confined to the directory's parent.
+        """
 
         def on_line(line: bytes) -> None:
             message = parse_message(line)
@@ -130,11 +141,12 @@ class Restic:
         snapshot = await self._find(backup_id)
         with _os_failures():
             if tags.EMPTY not in snapshot.tags:
-                options = ["--no-lock", "--sparse", "--target", ".", *(["--verify"] if verify else [])]
-                await self._run(["restore", snapshot.id, *options], on_line=on_line, directory=directory)
+                target = f"{VIEW_ROOT}/{directory.name}"
+                options = ["--no-lock", "--sparse", "--target", target, *(["--verify"] if verify else [])]
+                async with open_confined_view(directory.parent, writable=True) as view:
+                    await self._run(["restore", snapshot.id, *options], on_line=on_line, directory=view)
             uid, gid, mode = snapshot.tag(tags.ROOT).split(":")
-            await trio.to_thread.run_sync(os.chown, directory, int(uid), int(gid))
-            await trio.Path(directory).chmod(int(mode, 8))
+            await trio.to_thread.run_sync(_set_permissions, directory, int(uid), int(gid), int(mode, 8))
 
     async def dump(self, backup_id: str, name: str, destination: Path) -> None:
         """Write the file ``name`` of a backup to ``destination``, which is incomplete if this fails."""
@@ -157,32 +169,47 @@ class Restic:
         await self._run(["check", "--no-lock"])
 
     async def _back_up_once(
-        self, directory: Path, volume_uid: str, flags: Sequence[str], on_progress: OnProgress
+        self,
+        directory: Path,
+        source: ConfinedView | Path,
+        volume_uid: str,
+        flags: Sequence[str],
+        on_progress: OnProgress,
     ) -> BackupRecord:
         now = dt.datetime.now(dt.UTC)
         root = await trio.Path(directory).stat()
         shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
         labels = [*shared, *flags, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]
-        source = directory
         if await trio.to_thread.run_sync(_is_empty, directory):  # restic refuses to save an empty snapshot
             source, labels = self._private / tags.EMPTY, [*labels, tags.EMPTY]
             source.mkdir(exist_ok=True)
             (source / ".orchestr8-empty-volume").touch()
         snapshot_id, size_bytes, is_complete = "", 0, trio.Event()
         failures: list[ResticFailed | OSError] = []
+        # A pod can block restic forever, by replacing a file with a named pipe just before restic opens it.
+        stalled, progress = trio.move_on_after(_STALLED_SECONDS), (0, 0)
 
         def on_line(line: bytes) -> None:
-            nonlocal snapshot_id, size_bytes
+            nonlocal snapshot_id, size_bytes, progress
             message = parse_message(line)
             if message.message_type == "summary":
                 snapshot_id, size_bytes = message.snapshot_id, message.total_bytes_processed
             elif message.message_type == "status":
                 on_progress(message.bytes_done, message.total_bytes)
+                if progress != (message.files_done, message.bytes_done):
+                    progress = (message.files_done, message.bytes_done)
+                    stalled.deadline = trio.current_time() + _STALLED_SECONDS
 
         async def save_files() -> None:
             # The path differs between generations and btrfs snapshots, so restic must find the parent by host alone.
             arguments = [*_backup_arguments(tags.FILES_HOST, now, labels), "--group-by", "host", "."]
-            await self._run(arguments, on_line=on_line, directory=source, is_live_copy=tags.LIVE_COPY in flags)
+            with stalled:
+                await self._run(arguments, on_line=on_line, directory=source, is_live_copy=tags.LIVE_COPY in flags)
+            if stalled.cancelled_caught:
+                raise ResticFailed(
+                    f"restic backup made no progress for {_STALLED_SECONDS / 60:g} minutes: check that the volume's "
+                    "files can be read, and that the backup target is up"
+                )
             if not snapshot_id:
                 raise ResticFailed("restic backup saved no snapshot: try again")
             # restic skips deleted files silently, even if the whole volume was deleted.
@@ -275,6 +302,12 @@ class _Printed:
 
 def _backup_arguments(host: str, time: dt.datetime, labels: Sequence[str]) -> list[str]:
     return ["backup", "--host", host, "--time", f"{time:%F %T.%f}", *(f"--tag={each}" for each in labels)]
+
+
+def _set_permissions(directory: Path, uid: int, gid: int, mode: int) -> None:
+    with ConfinedDirectory(directory.parent) as parent, parent.subdirectory(directory.name) as restored:
+        os.fchown(restored.descriptor, uid, gid)
+        os.fchmod(restored.descriptor, mode)
 
 
 def _is_empty(directory: Path) -> bool:

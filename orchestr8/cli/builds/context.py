@@ -43,7 +43,7 @@ class BuildContext:
         self._rules = IgnoreRules(_read_text(ignore_file), self._ignore_name) if ignore_file else IgnoreRules()
         self.entries: list[tarfile.TarInfo] = []
         total_bytes = 0
-        for entry in self._walk(""):
+        for entry in self._walk():
             self.entries.append(entry)
             total_bytes += entry.size
             if total_bytes > limits.BUILD_CONTEXT_BYTES or len(self.entries) > limits.BUILD_CONTEXT_FILES:
@@ -80,18 +80,33 @@ class BuildContext:
                     hint = f"run the command again, or add the file to {self._ignore_name}"
                     raise Failure(f"{entry.name} changed while it was being read", hint)
 
-    def _walk(self, prefix: str) -> Iterator[tarfile.TarInfo]:
-        for path in sorted((self.directory / prefix).iterdir()):
-            name = prefix + path.name
+    def _walk(self) -> Iterator[tarfile.TarInfo]:
+        """Yield the entries in sorted order. An ignored directory is included only if something in it is."""
+        unvisited = self._list_reversed("")
+        ignored_parents: list[tarfile.TarInfo] = []
+        while unvisited:
+            name = unvisited.pop()
             is_excluded = self._rules.excludes(name)
-            if (is_excluded and not self._rules.may_restore_below(name)) or not (entry := _describe_file(path, name)):
+            if is_excluded and not self._rules.may_restore_below(name):
                 continue
-            children = self._walk(f"{name}/") if entry.isdir() else iter(())
-            if first := next(children, None):
-                yield from (entry, first)
-                yield from children
-            elif not is_excluded:
-                yield entry
+            if not (entry := _describe_file(self.directory / name, name)):
+                continue
+            if name.count("/") >= limits.BUILD_CONTEXT_DEPTH:
+                raise Failure(
+                    f"cannot build {self.directory}: it has over {limits.BUILD_CONTEXT_DEPTH} levels of directories",
+                    f"add {name.partition('/')[0]} to {self._ignore_name}",
+                )
+            ignored_parents = [each for each in ignored_parents if name.startswith(f"{each.name}/")]
+            if not is_excluded:
+                yield from (*ignored_parents, entry)
+                ignored_parents = []
+            elif entry.isdir():
+                ignored_parents.append(entry)
+            if entry.isdir():
+                unvisited += self._list_reversed(f"{name}/")
+
+    def _list_reversed(self, prefix: str) -> list[str]:
+        return sorted((prefix + path.name for path in (self.directory / prefix).iterdir()), reverse=True)
 
     def _size_failure(self, *, by_bytes: bool) -> Failure:
         sizes: collections.Counter[str] = collections.Counter()

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+import math
 import shutil
-import subprocess
-import tempfile
 from pathlib import Path
 
 from orchestr8.api.images.builds import BuildResult, read_details
@@ -15,6 +14,8 @@ from orchestr8.cli.builds.request import BuildRequest
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.failures import Failure
 from orchestr8.client.image_archive import Archive
+from orchestr8.util.programs import ProgramFailed, run_program
+from orchestr8.util.trees import temporary_directory
 
 _STDERR = 2
 _VERSION_SECONDS = 30
@@ -26,14 +27,13 @@ def build_locally(
     """Return the image and the node that has its blobs. Raises Failure."""
     engine = _choose_engine()
     tag = f"localhost/{cluster.namespace}/{request.name}:local-build"
-    with tempfile.TemporaryDirectory() as name:
-        directory = Path(name)
+    with temporary_directory() as directory:
         _copy_context(context, directory / "context")
         (directory / "Dockerfile").write_text(context.dockerfile, encoding="utf-8")
         (directory / "Dockerfile.dockerignore").write_text("# The ignore file has already been applied.\n")
         options = [
             *(f"--platform=linux/{architecture}", f"--tag={tag}", f"--file={directory}/Dockerfile"),
-            *(["--format=docker", f"--ignorefile={name}/Dockerfile.dockerignore"] if engine == "podman" else []),
+            *(["--format=docker", f"--ignorefile={directory}/Dockerfile.dockerignore"] if engine == "podman" else []),
             *(f"--build-arg={key}={value}" for key, value in request.args.items()),
             *([f"--target={request.target}"] if request.target else []),
             *(["--no-cache", "--pull"] if request.no_cache else []),
@@ -53,22 +53,27 @@ def _choose_engine() -> str:
     if not installed:
         raise Failure("--local needs Docker or Podman on this machine", "install one of them, or omit --local")
     try:
-        subprocess.run([installed[0], "version"], capture_output=True, timeout=_VERSION_SECONDS, check=True)
-    except subprocess.SubprocessError:
+        run_program([installed[0], "version"], seconds=_VERSION_SECONDS).check()
+    except ProgramFailed:
         return installed[-1]
     return installed[0]
 
 
 def _copy_context(context: BuildContext, target: Path) -> None:
     """Copy the selected files, because Docker would not read a .containerignore file."""
-    selected = {context.directory / each.name for each in context.entries}
-
-    def ignored(parent: str, names: list[str]) -> list[str]:
-        return [name for name in names if Path(parent, name) not in selected]
-
-    shutil.copytree(context.directory, target, symlinks=True, ignore=ignored)
+    target.mkdir()
+    for entry in context.entries:
+        if entry.isdir():
+            (target / entry.name).mkdir()
+        else:
+            shutil.copy2(context.directory / entry.name, target / entry.name, follow_symlinks=False)
+    for entry in reversed(context.entries):  # last, because a directory may be read-only
+        if entry.isdir():
+            shutil.copystat(context.directory / entry.name, target / entry.name)
 
 
 def _run_engine(engine: str, verb: str, *arguments: str) -> None:
-    if code := subprocess.run([engine, verb, *arguments], stdout=_STDERR, check=False).returncode:
+    if code := run_program(
+        [engine, verb, *arguments], seconds=math.inf, stdin=None, stdout=_STDERR, stderr=None
+    ).returncode:
         raise Failure(f"`{engine} {verb}` exited with code {code}; the output above shows why")

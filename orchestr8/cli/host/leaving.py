@@ -28,9 +28,9 @@ from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.state.lock import exclusive_state
 from orchestr8.pki import files, kubeconfig_file
 from orchestr8.util.settings_sources import read_file
+from orchestr8.util.trees import remove_tree
 from orchestr8.worker import lifecycle, removal
 from orchestr8.worker.agent.images import garbage_collection
-from orchestr8.worker.disk import remove_tree
 
 _CLAIMS = "volumes"
 _KEPT = (_CLAIMS, "seccomp", garbage_collection.FILE)  # user data, and the list of images that `uninstall` may remove

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import shutil
-import subprocess
 import time
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
@@ -13,6 +12,7 @@ from orchestr8.cli.display import output, suggested_commands
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import file_failure
 from orchestr8.doctor.model import PACKAGES
+from orchestr8.util.programs import Finished, ProgramTimeout, run_program
 
 # Debian enables and starts a new service unless a preset disables it. Only the ingress proxy's pod should run HAProxy.
 PRESET_FILE, PRESET = "systemd/system-preset/80-orchestr8.preset", "disable haproxy.service\n"
@@ -35,7 +35,7 @@ def install_packages(wanted: Sequence[str]) -> bool:
     """Install those of the packages that are missing, and return whether that succeeded."""
     if shutil.which("apt-get") is None:
         return False
-    listed = _run("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package}\n", *wanted).stdout.splitlines()
+    listed = _run("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package}\n", *wanted).text.splitlines()
     states = {name: state for state, _, name in (line.partition(" ") for line in listed)}
     # Keep a Podman that the user built, but complete any package whose installation was interrupted. The ingress proxy
     # can only use Debian's HAProxy.
@@ -53,12 +53,12 @@ def install_packages(wanted: Sequence[str]) -> bool:
     install = (*_APT, "install", "--yes", "--no-install-recommends", "--no-remove", *missing)
     with _haproxy_service_disabled():
         result = run_when_unlocked(deadline, *install)
-        if _INTERRUPTED in result.stderr:
+        if _INTERRUPTED in result.error_text:
             echo("completing an interrupted package installation: dpkg --configure -a")
             run_when_unlocked(deadline, *_ENVIRONMENT, "dpkg", "--force-confold", "--configure", "-a")
             result = run_when_unlocked(deadline, *install)
     if result.returncode != 0:
-        reason = "; ".join(result.stderr.strip().splitlines()[-3:])
+        reason = "; ".join(result.error_text.splitlines()[-3:])
         command = suggested_commands.as_root(f"apt install --no-install-recommends {' '.join(missing)}")
         output.print_warnings([f"could not install the packages ({reason}); to retry: {command}"])
     return result.returncode == 0
@@ -79,7 +79,7 @@ def _haproxy_service_disabled() -> Iterator[None]:
         path.unlink(missing_ok=True)
 
 
-def run_when_unlocked(deadline: float, *words: str) -> subprocess.CompletedProcess[str]:
+def run_when_unlocked(deadline: float, *words: str) -> Finished:
     """Run apt or dpkg, retrying until the deadline while another process holds a lock (common after first boot).
 
     apt's own DPkg::Lock::Timeout does not cover the locks on the package lists and the download cache.
@@ -87,7 +87,11 @@ def run_when_unlocked(deadline: float, *words: str) -> subprocess.CompletedProce
     is_announced = False
     while True:
         result = _run(*words)
-        if not result.returncode or not any(text in result.stderr for text in _LOCKED) or time.monotonic() >= deadline:
+        if (
+            not result.returncode
+            or not any(text in result.error_text for text in _LOCKED)
+            or time.monotonic() >= deadline
+        ):
             return result
         if not is_announced:
             echo(f"waiting for another apt to finish, for up to {_LOCK_SECONDS // 60} minutes")
@@ -95,16 +99,8 @@ def run_when_unlocked(deadline: float, *words: str) -> subprocess.CompletedProce
         time.sleep(_RETRY_SECONDS)
 
 
-def _run(*words: str) -> subprocess.CompletedProcess[str]:
+def _run(*words: str) -> Finished:
     try:
-        return subprocess.run(
-            words,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=_APT_SECONDS,
-            check=False,
-        )
-    except subprocess.TimeoutExpired:
-        return subprocess.CompletedProcess(words, 1, "", f"apt did not finish within {_APT_SECONDS} s")
+        return run_program(words, seconds=_APT_SECONDS)
+    except ProgramTimeout:
+        return Finished(words, 1, stderr=f"apt did not finish within {_APT_SECONDS} s".encode())

@@ -5,7 +5,6 @@ from __future__ import annotations
 import datetime as dt
 import os
 import random
-import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -25,6 +24,7 @@ from orchestr8.master.backups import recovery
 from orchestr8.master.state.backup_target import read_target
 from orchestr8.store.state import State
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.trees import temporary_directory
 
 _VARIABLES = (addresses.ACCESS_KEY, addresses.SECRET_KEY, addresses.SESSION_TOKEN)
 _FILES = (*_VARIABLES, addresses.CA_CERTIFICATE, addresses.SSH_KEY, addresses.KNOWN_HOSTS)
@@ -56,8 +56,8 @@ class RestoreSource:
             yield Path(self._source)
             return
         repository, now = cluster_repository(self._source, self._credentials, keys[0]), dt.datetime.now(dt.UTC)
-        with tempfile.TemporaryDirectory() as directory:
-            file = trio.run(recovery.fetch_newest, repository, keys, Path(directory), now, _warn)
+        with temporary_directory() as directory:
+            file = trio.run(recovery.fetch_newest, repository, keys, directory, now, _warn)
             echo("fetched the cluster state from the target")
             yield file
 

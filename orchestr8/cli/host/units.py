@@ -9,21 +9,23 @@ import contextlib
 import os
 import re
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import click
 
-from orchestr8.cli.failures import Failure, file_failure, root_hint
+from orchestr8.cli.failures import TIMED_OUT, Failure, file_failure, root_hint
 from orchestr8.config import SYSTEMD_DIR
 from orchestr8.release import tree, versions
 from orchestr8.upgrade.systemd import unit_of
+from orchestr8.util.programs import Finished, ProgramTimeout, run_program
+from orchestr8.util.trees import list_tree
 
 ROLES = ("master", "worker")
 UNIT_DIR = Path("/etc/systemd/system")
 USER = "orchestr8"
 
+_COMMAND_SECONDS = 3_600  # a unit may extend its start timeout for half an hour
 _PACKAGE = Path(__file__).resolve().parents[2]
 _HOMES = (Path("/home"), Path("/root"), Path("/run/user"))
 
@@ -42,7 +44,7 @@ def active_roles() -> list[str]:
     if not is_systemd_running():
         return []
     command = ["systemctl", "is-active", *map(unit_of, ROLES)]
-    states = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
+    states = _run(*command).text.split()
     return [role for role, state in zip(ROLES, states, strict=False) if state in ("active", "reloading")]
 
 
@@ -120,18 +122,25 @@ def quote_for_unit(word: str) -> str:
 
 
 def has_user() -> bool:
-    return subprocess.run(["getent", "passwd", USER], stdout=subprocess.DEVNULL, check=False).returncode == 0
+    return _run("getent", "passwd", USER).returncode == 0
 
 
 def call(*words: str) -> str:
+    done = _run(*words)
+    if done.returncode:
+        raise Failure(f"{' '.join(words)}: {done.error_text}", root_hint())
+    return done.text
+
+
+def _run(*words: str) -> Finished:
     try:
-        return subprocess.run(words, check=True, stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout
+        return run_program(words, seconds=_COMMAND_SECONDS)
     except FileNotFoundError as error:
         raise Failure(
             f"{words[0]} is not installed on this host", "installation requires systemd and passwd"
         ) from error
-    except subprocess.CalledProcessError as error:
-        raise Failure(f"{' '.join(words)}: {error.stderr.strip()}", root_hint()) from error
+    except ProgramTimeout as error:
+        raise Failure(str(error), "see what systemd is waiting for: systemctl list-jobs", TIMED_OUT) from error
 
 
 def _source() -> Path:
@@ -144,7 +153,7 @@ def _source() -> Path:
 
 def _unit_files() -> list[Path]:
     source = _source()
-    return sorted(path.relative_to(source) for path in source.rglob("*") if path.is_file())
+    return sorted(path.relative_to(source) for path in list_tree(source) if path.is_file())
 
 
 def _program() -> list[str]:

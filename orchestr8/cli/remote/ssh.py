@@ -17,14 +17,13 @@ import shutil
 import socket
 import subprocess
 import sys
-import tempfile
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import BinaryIO
+from typing import Any, BinaryIO
 
 import click
 
@@ -32,11 +31,14 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import DENIED, FAILED, TIMED_OUT, UNREACHABLE, Failure
 from orchestr8.cli.remote.cluster_file import Login, SshSection
 from orchestr8.util.names import host_name
+from orchestr8.util.programs import Finished, ProgramTimeout, run_program
 from orchestr8.util.terminal_text import sanitized
+from orchestr8.util.trees import temporary_directory
 
 _SSH_FAILED = 255
 _NO_SUDO = 254
 _CAPTURE_SECONDS = 300
+_CLOSE_SECONDS = 10
 _RUN_SECONDS = 3600
 _LINE_BYTES = 4096
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/orchestr8/bin"
@@ -80,7 +82,7 @@ class Ssh:
         if result.returncode == _NO_SUDO and _NEEDS_PASSWORD.search(_error_text(result)) and can_prompt():
             self._prompt_for_password(login)
             result = _capture(login, self.command(login, script, arguments), self._password_input(login) + stdin)
-        printed = result.stdout.decode(errors="replace")
+        printed = result.text
         if other := _OTHER_USER.search(printed):
             user = other[1] or other[2]
             hint = f"log in as {user}: specify the host as {replace(login, user=user)}, or add --ssh-user {user}"
@@ -94,19 +96,22 @@ class Ssh:
     ) -> None:
         """Run a script and pass each line of its output to ``on_line``."""
         command, last_lines = self.command(login, script, arguments), deque[str](maxlen=1)
-        with _input_pipe(self._password_input(login), stdin) as source:
-            process = subprocess.Popen(command, stdin=source, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        limit = threading.Timer(_RUN_SECONDS, process.kill)
-        limit.daemon = True
-        limit.start()
-        with process:
-            assert process.stdout is not None
-            while line := process.stdout.readline(_LINE_BYTES):
-                text = line.decode(errors="replace").rstrip()
+        pending = bytearray()
+
+        def on_stdout(chunk: bytes) -> None:
+            pending.extend(chunk)
+            while end := pending.find(b"\n", 0, _LINE_BYTES) + 1 or (_LINE_BYTES if len(pending) > _LINE_BYTES else 0):
+                text = pending[:end].decode(errors="replace").rstrip()
+                del pending[:end]
                 if text and not text.startswith("Next"):  # the host's next-step hints do not apply here
                     last_lines.append(text)
                     on_line(text)
-        limit.cancel()
+
+        with _input_pipe(self._password_input(login), stdin) as source:
+            process = _run_ssh(
+                login, command, _RUN_SECONDS, stdin=source, on_stdout=on_stdout, stderr=subprocess.STDOUT
+            )
+        on_stdout(b"\n")  # the last line may lack one
         if process.returncode != 0:
             is_ours = process.returncode in (_SSH_FAILED, _NO_SUDO)
             raise _failure(
@@ -149,7 +154,8 @@ class Ssh:
     def close(self) -> None:
         for login in self._used:
             closing = [*self._ssh(login), "-Oexit", "--", login.host]
-            subprocess.run(closing, stdin=subprocess.DEVNULL, capture_output=True, check=False)
+            with suppress(ProgramTimeout):  # the connection also closes by itself when it is idle
+                run_program(closing, seconds=_CLOSE_SECONDS)
 
     def _ssh(self, login: Login) -> list[str]:
         user, port = ["-l", login.user] if login.user else [], ["-p", str(login.port)] if login.port else []
@@ -158,8 +164,8 @@ class Ssh:
 
 @contextmanager
 def opened(settings: SshSection) -> Iterator[Ssh]:
-    with tempfile.TemporaryDirectory(prefix="o8-", dir="/tmp") as directory:  # socket paths must be short
-        ssh = Ssh(settings, Path(directory))
+    with temporary_directory("o8-", "/tmp") as directory:  # socket paths must be short
+        ssh = Ssh(settings, directory)
         try:
             yield ssh
         finally:
@@ -186,14 +192,18 @@ def is_this_host(login: Login) -> bool:
         return probe.connect_ex((address[0], 22)) == 0 and probe.getsockname()[0] == address[0]
 
 
-def _capture(login: Login, command: Sequence[str], stdin: bytes) -> subprocess.CompletedProcess[bytes]:
+def _capture(login: Login, command: Sequence[str], stdin: bytes) -> Finished:
+    return _run_ssh(login, command, _CAPTURE_SECONDS, stdin=stdin)
+
+
+def _run_ssh(login: Login, command: Sequence[str], seconds: int, **options: Any) -> Finished:
     try:
-        return subprocess.run(command, input=stdin, capture_output=True, timeout=_CAPTURE_SECONDS, check=False)
-    except subprocess.TimeoutExpired as error:
-        raise Failure(f"{login}: no response within {_CAPTURE_SECONDS} s", "", TIMED_OUT) from error
+        return run_program(command, seconds=seconds, **options)
+    except ProgramTimeout as error:
+        raise Failure(f"{login}: no response within {seconds} s", "", TIMED_OUT) from error
 
 
-def _error_text(result: subprocess.CompletedProcess[bytes]) -> str:
+def _error_text(result: Finished) -> str:
     """Return why a command failed. A forced command or a login shell such as nologin explains that on stdout."""
     text = (result.stderr.strip() or result.stdout.strip()).decode(errors="replace")[-_LINE_BYTES:]
     return sanitized(text) or f"the command exited with code {result.returncode} and printed nothing"

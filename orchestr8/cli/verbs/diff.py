@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import os
 import shlex
-import subprocess
-import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +22,8 @@ from orchestr8.client import manifests
 from orchestr8.errors import NotFound, Orchestr8Error
 from orchestr8.manifests import diff as differences
 from orchestr8.manifests import yaml_values
+from orchestr8.util.programs import run_program
+from orchestr8.util.trees import temporary_directory
 
 Document = dict[str, Any]
 _DIFFERENT, _NOT_COMPARED = 1, 2  # the exit codes of diff(1)
@@ -65,8 +66,8 @@ def diff(
     """Show what `apply` would change, or what a past revision changed."""
     if bool(what) == bool(sources) or (sources and revision):
         raise click.UsageError("specify either -f FILE, or KIND/NAME with an optional --revision")
-    with tempfile.TemporaryDirectory(prefix="orchestr8-diff-") as directory:
-        old, new = (Path(directory, name) for name in (("LIVE", "MERGED") if sources else ("BEFORE", "AFTER")))
+    with temporary_directory("orchestr8-diff-") as directory:
+        old, new = (directory / name for name in (("LIVE", "MERGED") if sources else ("BEFORE", "AFTER")))
         for subdirectory in (old, new):
             subdirectory.mkdir()
         try:
@@ -79,7 +80,9 @@ def diff(
             raise Failure(reported.message, reported.hint, max(reported.exit_code, _NOT_COMPARED)) from error
         command = shlex.split(os.environ.get("KUBECTL_EXTERNAL_DIFF") or "diff -u -N")
         try:
-            result = subprocess.run([*command, old.name, new.name], cwd=directory, stdout=subprocess.PIPE, check=False)
+            result = run_program(
+                [*command, old.name, new.name], seconds=math.inf, cwd=directory, stdin=None, stderr=None
+            )
         except OSError as error:
             raise Failure(f"{command[0]}: {error.strerror}", "install diffutils", _NOT_COMPARED) from error
     click.echo(result.stdout, nl=False)

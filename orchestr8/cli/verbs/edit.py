@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import re
 import shlex
 import shutil
-import subprocess
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -28,6 +28,7 @@ from orchestr8.client.manifests import Manifest
 from orchestr8.client.resources import Resource
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error
 from orchestr8.manifests import yaml_values
+from orchestr8.util.programs import run_program
 
 Document = dict[str, Any]
 Found = dict[tuple[str, str, str, str], tuple[ResourceRef, Document]]
@@ -200,7 +201,7 @@ def edit_text(text: str, suffix: str) -> tuple[str, Path]:
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(text)
     try:
-        returncode = subprocess.run([*command, name], check=False).returncode
+        returncode = run_program([*command, name], seconds=math.inf, stdin=None, stdout=None, stderr=None).returncode
     except OSError as error:
         path.unlink()
         raise Failure(

@@ -6,7 +6,6 @@ import datetime as dt
 import ipaddress
 import json
 import random
-import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,6 +29,7 @@ from orchestr8.cli.verbs.join import (
 )
 from orchestr8.release.tree import running_tree
 from orchestr8.util.names import host_name, host_port
+from orchestr8.util.trees import temporary_directory
 
 if TYPE_CHECKING:
     from orchestr8.backup.new_cluster import NewCluster
@@ -326,8 +326,8 @@ def _master_toml(name: str, address: str, members: dict[str, str], data_dir: Pat
 def _check_settings(file: Path, text: str) -> None:
     from orchestr8 import config
 
-    with tempfile.TemporaryDirectory() as directory:
-        trial = Path(directory) / file.name
+    with temporary_directory() as directory:
+        trial = directory / file.name
         trial.write_text(text, encoding="utf-8")
         config.load_master(trial)
 

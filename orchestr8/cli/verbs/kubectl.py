@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import subprocess
 
 import click
 from click.core import ParameterSource
@@ -13,8 +12,10 @@ from click.shell_completion import CompletionItem
 
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.release import tree
+from orchestr8.util.programs import ProgramTimeout, run_program
 
 _OPTIONS = {"namespace": "--namespace", "context": "--context", "kubeconfig": "--kubeconfig", "user": "--as"}
+_COMPLETION_SECONDS = 30
 _NO_FILES = 4  # cobra's ShellCompDirectiveNoFileComp
 
 
@@ -35,8 +36,11 @@ class _PassthroughCommand(click.Command):
         if program is None:
             return []
         request = [program, "__complete", *ctx.params.get("words", ()), incomplete]
-        done = subprocess.run(request, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        *lines, directive = done.stdout.splitlines() or [""]
+        try:
+            done = run_program(request, seconds=_COMPLETION_SECONDS)
+        except ProgramTimeout:
+            return []
+        *lines, directive = done.text.splitlines() or [""]
         if not lines and directive[1:].isdigit() and not int(directive[1:]) & _NO_FILES:
             return [CompletionItem(incomplete, type="file")]
         return [CompletionItem(line.partition("\t")[0]) for line in lines if line.startswith(incomplete)]

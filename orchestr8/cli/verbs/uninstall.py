@@ -207,7 +207,7 @@ def _print_leftovers(leftovers: PodmanLeftovers) -> None:
 
 
 def _remove(path: Path) -> None:
-    from orchestr8.worker.disk import remove_tree
+    from orchestr8.util.trees import remove_tree
 
     try:
         remove_tree(path)

@@ -19,6 +19,7 @@ from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.messages import TEXT, Headers, HttpError, Request, Response
 from orchestr8.master.ingress import gateway
 from orchestr8.util.dashboard_urls import DASHBOARD_PATH
+from orchestr8.util.trees import list_tree
 
 STATIC_DIR = Path(__file__).parents[2] / "dashboard"
 _KINDS_MODULE = "lib/kinds.js"  # generated from api/kinds.py
@@ -76,7 +77,7 @@ def answer(request: Request) -> Response:
 @functools.cache
 def _names() -> frozenset[str]:
     """Return the names of all servable files. Request paths are checked against them before any file access."""
-    found = (file.relative_to(STATIC_DIR).as_posix() for file in STATIC_DIR.rglob("*") if file.suffix in _TYPES)
+    found = (file.relative_to(STATIC_DIR).as_posix() for file in list_tree(STATIC_DIR) if file.suffix in _TYPES)
     return frozenset({_KINDS_MODULE, *found})
 
 

@@ -11,16 +11,18 @@ import json
 import shlex
 import socket
 import struct
-import subprocess
 from typing import Any
 
 import trio
 
+from orchestr8.util.async_programs import run_program
+from orchestr8.util.programs import ProgramFailed
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.network.routing_changes import RoutingChanges
 
 MAX_CONCURRENT_COMMANDS = 4  # a command takes a few ms of CPU; more would only contend for the kernel's lock
+_COMMAND_SECONDS = 300.0
 _LISTING_SECONDS = 300.0  # maximum cache age: the kernel does not notify of everything, such as lifetimes
 
 # The tools are in sbin, which is not in the PATH of every root shell.
@@ -50,16 +52,16 @@ class CommandRunner:
         """Return the command's standard output. Raises NetworkFailed if the tool fails or is missing."""
         async with self._limiter:
             try:
-                done: subprocess.CompletedProcess[bytes] = await trio.run_process(
-                    argv, stdin=stdin.encode(), capture_stdout=True, capture_stderr=True, check=False, env=_ENVIRONMENT
-                )
+                done = await run_program(argv, seconds=_COMMAND_SECONDS, stdin=stdin.encode(), env=_ENVIRONMENT)
+            except ProgramFailed as error:
+                raise NetworkFailed(str(error)) from error
             except (FileNotFoundError, PermissionError) as error:
                 package = _PACKAGES.get(argv[0], argv[0])
                 raise NetworkFailed(f"{argv[0]} is not installed on this node: apt-get install {package}") from error
             except OSError as error:  # no process can be started right now
                 raise NetworkFailed(f"cannot start {argv[0]}: {error.strerror}") from error
         if done.returncode != 0:
-            message = done.stderr.decode(errors="replace").strip()[:2000]
+            message = done.error_text[:2000]
             raise NetworkFailed(f"`{shlex.join(argv)}` exited with code {done.returncode}: {message}")
         self.rule_changes += argv[0] == "nft" and "-f" in argv
         return done.stdout.decode()

@@ -9,7 +9,6 @@ operations as Podman's, and also recognises its stacked names. Source: apparmor.
 from __future__ import annotations
 
 import contextlib
-import subprocess
 from pathlib import Path
 
 import trio
@@ -17,6 +16,7 @@ import trio
 from orchestr8.doctor import facts
 from orchestr8.doctor.model import APPARMOR_PROFILE
 from orchestr8.logs import get_logger
+from orchestr8.util.programs import run_program
 
 _REMOVE = Path("/sys/kernel/security/apparmor/.remove")
 _LOAD_SECONDS = 120
@@ -70,7 +70,7 @@ class DefaultProfile:
             if not (self._is_current and state == "loaded") and trio.current_time() >= self._retry_at:
                 try:
                     await trio.to_thread.run_sync(_load, abandon_on_cancel=True)
-                except (OSError, subprocess.SubprocessError) as error:
+                except OSError as error:
                     get_logger().error("cannot load the AppArmor profile", profile=APPARMOR_PROFILE, why=str(error))
                     self._retry_at = trio.current_time() + _RETRY_SECONDS
                 else:
@@ -86,6 +86,4 @@ def unload() -> None:
 
 def _load() -> None:
     command = [facts.apparmor_parser() or "apparmor_parser", "--replace", "--skip-cache"]
-    done = subprocess.run(command, input=_PROFILE, capture_output=True, text=True, timeout=_LOAD_SECONDS, check=False)
-    if done.returncode:
-        raise subprocess.SubprocessError(done.stderr.strip())
+    run_program(command, seconds=_LOAD_SECONDS, stdin=_PROFILE.encode()).check()

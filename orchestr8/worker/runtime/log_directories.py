@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 from collections.abc import Collection
 from pathlib import Path
 
+from orchestr8.util.trees import remove_tree
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, ContainerSpec, Sandbox
 
 _MARKER = ".orchestr8"
@@ -63,7 +63,7 @@ class LogDirectories:
                 if log.parent.parent == directory:
                     with contextlib.suppress(OSError):
                         link.unlink()
-            shutil.rmtree(directory, ignore_errors=True)
+            remove_tree(directory, ignore_errors=True)
 
     def _own_directories(self, uids: Collection[str] | None = None) -> list[Path]:
         names = (name for name in _list_names(self._pods) if uids is None or _uid(name) in uids)

@@ -11,13 +11,13 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
-import subprocess
 from pathlib import Path
 
 import msgspec
 import trio
 
+from orchestr8.util.programs import run_program
+from orchestr8.util.trees import list_tree, remove_tree
 from orchestr8.worker.cgroups import ROOT, ControlGroup, is_unified
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient
@@ -66,7 +66,7 @@ class PodGroups:
         weight = max(cpu_weight(limits.cpu_shares), _DEFAULT_WEIGHT if pod_uid is None else 1)
         try:
             await trio.to_thread.run_sync(_set_limits, group, limits, weight)
-        except (OSError, subprocess.SubprocessError) as error:
+        except OSError as error:
             raise RuntimeFailed(f"cannot set the limits of cgroup {group.name}: {error}") from error
 
     async def remove(self, pod_uid: str) -> None:
@@ -166,9 +166,9 @@ def _remove(groups: list[_Group]) -> None:
         if group.is_slice:
             if not (settings := _SLICE_SETTINGS / f"{group.name}.d").exists():
                 continue
-            with contextlib.suppress(OSError, subprocess.SubprocessError):  # an empty group does no harm
+            with contextlib.suppress(OSError):  # an empty group does no harm
                 _systemctl("stop", group.name)
-                shutil.rmtree(settings)
+                remove_tree(settings)
         # Needed for slices too, because systemd does not manage all cgroup v1 hierarchies.
         for directory in (each for hierarchy in hierarchies for each in _deepest_first(hierarchy / group.path)):
             with contextlib.suppress(OSError):
@@ -177,12 +177,8 @@ def _remove(groups: list[_Group]) -> None:
 
 def _deepest_first(directory: Path) -> list[Path]:
     """Return the groups inside ``directory`` and then the directory itself, or nothing if it is missing."""
-    return [Path(path) for path, _, _ in os.walk(directory, topdown=False)]
+    return list(filter(os.path.isdir, [*list_tree(directory, skip_unreadable=True), directory]))
 
 
 def _systemctl(*arguments: str) -> None:
-    done = subprocess.run(
-        ["systemctl", *arguments], capture_output=True, text=True, timeout=_SYSTEMCTL_SECONDS, check=False
-    )
-    if done.returncode:
-        raise subprocess.SubprocessError(done.stderr.strip())
+    run_program(["systemctl", *arguments], seconds=_SYSTEMCTL_SECONDS).check()

@@ -13,7 +13,6 @@ import io
 import os
 import re
 import shutil
-import subprocess
 import tarfile
 import time
 from collections.abc import AsyncIterable, Mapping
@@ -26,6 +25,7 @@ import trio
 from orchestr8.api.images.builds import PAUSE_IMAGE
 from orchestr8.api.images.names import parse
 from orchestr8.logs import get_logger
+from orchestr8.util.programs import run_program
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient, error_message, open_podman_response
@@ -232,7 +232,7 @@ class PodmanImages:
         # The image is usable without this. A sync cannot be interrupted, so a slow one finishes in the background.
         with trio.move_on_after(_SYNC_SECONDS), contextlib.suppress(RuntimeFailed, OSError):
             command = ["sync", "--file-system", await self.directory()]
-            await trio.to_thread.run_sync(subprocess.call, command, abandon_on_cancel=True)
+            await trio.to_thread.run_sync(lambda: run_program(command, seconds=_SYNC_SECONDS), abandon_on_cancel=True)
 
     async def _list_raw(self) -> Any:
         """Return Podman's image list, which fails while any image is partly written.

@@ -8,6 +8,7 @@ Podman creates the cgroups itself (``cgroupfs``). conmon then stays in our unit'
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import shutil
 import signal
@@ -21,6 +22,7 @@ import trio
 
 from orchestr8.doctor.host_checks import INSTALL
 from orchestr8.logs import get_logger
+from orchestr8.util.async_programs import open_program
 from orchestr8.worker.runtime.base import RuntimeUnavailable
 from orchestr8.worker.runtime.client import ping
 
@@ -140,18 +142,14 @@ async def _keep_running(socket_path: str) -> None:
 
 async def _run(command: list[str], environment: Mapping[str, str], directory: Path) -> int:
     """Run the service and return its exit code. Raises OSError if it cannot be started."""
-    process = await trio.lowlevel.open_process(
+    async with open_program(
         command,
+        seconds=math.inf,
+        stop_seconds=_STOP_SECONDS,
         env=environment,
-        cwd=str(directory),  # conmon creates a file named ``oom`` in its working directory
-        stdin=subprocess.DEVNULL,
+        cwd=directory,  # conmon creates a file named ``oom`` in its working directory
         stdout=subprocess.DEVNULL,
+        stderr=None,
         start_new_session=True,
-    )
-    try:
-        return await process.wait()
-    finally:
-        if process.returncode is None:
-            process.terminate()
-            with trio.CancelScope(shield=True), trio.move_on_after(_STOP_SECONDS):
-                await process.wait()
+    ) as service:
+        return await service.process.wait()

@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 import trio
 
+from orchestr8.util.trees import BLOCK_BYTES, disk_bytes
 from orchestr8.worker.cgroups import ControlGroup
-from orchestr8.worker.disk import BLOCK_BYTES, disk_bytes
 from orchestr8.worker.runtime.base import (
     ContainerNotFound,
     ContainerPhase,

@@ -10,7 +10,6 @@ import argparse
 import multiprocessing
 import os
 import re
-import shutil
 import statistics
 import subprocess
 import tempfile
@@ -20,6 +19,7 @@ from pathlib import Path
 import trio
 
 from orchestr8.backup.restic.messages import Repository
+from orchestr8.util.trees import remove_tree
 from tests.support.backup.node import BackupNode
 from tests.support.backup.servers import RESTIC
 
@@ -51,7 +51,7 @@ def _measure_ours(directory: Path) -> tuple[float, float, float]:
 
     (directory / "target" / "cluster").mkdir(parents=True)
     first, unchanged = trio.run(back_up_twice)
-    shutil.rmtree(directory / "target")
+    remove_tree(directory / "target")
     (peak_kib,) = re.findall(r"VmHWM:\s+(\d+)", Path("/proc/self/status").read_text())
     return first, unchanged, int(peak_kib) / 1024
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 import time
@@ -24,6 +23,7 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.util.trees import remove_tree
 from tests.cluster.api import NODES, Api, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import verdicts
@@ -278,7 +278,7 @@ def working(cluster: Cluster, row: str, here: Space) -> Iterator[Load]:
         process.wait()
         for stream in (process.stdin, process.stdout):
             stream.close()
-    shutil.rmtree(directory)
+    remove_tree(directory)
 
 
 def _create_register(here: Space, number: int) -> Op:

@@ -9,13 +9,13 @@ from __future__ import annotations
 import json
 import os
 import secrets
-import shutil
 import subprocess
 import tempfile
 import time
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
+from orchestr8.util.trees import remove_tree
 from tests.cluster.lab import cgroups
 
 # Must be on a real disk, and outside the directories that are private to each host (/etc, /root, /var/lib, /run).
@@ -109,7 +109,7 @@ def take_down(lab_id: str) -> None:
     directory = BASE / f"{_PREFIX}{lab_id}"
     deadline = time.monotonic() + 5
     while directory.exists():
-        shutil.rmtree(directory, ignore_errors=time.monotonic() < deadline)
+        remove_tree(directory, ignore_errors=time.monotonic() < deadline)
 
 
 def sweep(*, kept_too: bool = False) -> list[str]:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import json
-import shutil
 import sys
 import threading
 from pathlib import Path
 
+from orchestr8.util.trees import remove_tree
 from tests import ROOT
 from tests.cluster.api import Refused, Unreachable, until
 from tests.cluster.manifests import container, pod
@@ -49,7 +49,7 @@ class Driver:
         self._module = module
 
     def __enter__(self):
-        shutil.rmtree(self.directory, ignore_errors=True)
+        remove_tree(self.directory, ignore_errors=True)
         self.directory.mkdir()
         (self.directory / "calls").touch()
         self.start()

@@ -20,6 +20,7 @@ from orchestr8.raft.files import journal, snapshot
 from orchestr8.raft.files.disk import DirectoryDisk
 from orchestr8.raft.files.recovery import IDENTITY, RecoveredMaster, recover
 from orchestr8.raft.membership import members
+from orchestr8.util.trees import remove_tree
 from tests.cluster.raft.masters import Masters, masters, wait_for
 
 _CUT = "truncated an interrupted write at the end of the journal"
@@ -221,7 +222,7 @@ DAMAGES: list[tuple[str, int, Callable[[Path], None]]] = [
     ),
     ("journal gone", 1, lambda directory: _last_segment(directory).unlink()),
     ("name gone", 1, lambda directory: (directory / IDENTITY).unlink()),
-    ("all gone", 2, lambda directory: shutil.rmtree(directory)),
+    ("all gone", 2, lambda directory: remove_tree(directory)),
 ]
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import signal
 import sys
-import tempfile
 from pathlib import Path
 from weakref import WeakValueDictionary
 
@@ -21,6 +20,7 @@ from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.fairness.budget import account_of
 from orchestr8.master.dashboard.deploy.messages import ComposeRequest, DeployPlan
 from orchestr8.master.sources.processes import ChildLimits, DiskLimitExceeded, run_limited
+from orchestr8.util.trees import temporary_directory
 
 CPU_SECONDS = 3.0
 _MAX_OBJECTS = 250  # each one is validated with a dry run, and a service has about five
@@ -35,9 +35,9 @@ async def plan_in_child(request: ComposeRequest, user: str) -> DeployPlan:
     command = (sys.executable, "-P", "-B", "-m", f"{__package__}.compose_plan", str(CPU_SECONDS))
     environment = {"HOME": "/", "PYTHONPATH": str(Path(orchestr8.__file__).parents[1])}
     async with _TURNS.setdefault(account_of(user), trio.Lock()), _SLOT:
-        with tempfile.TemporaryDirectory(prefix="orchestr8-compose-") as directory:
+        with temporary_directory("orchestr8-compose-") as directory:
             try:
-                child = await run_limited(command, Path(directory), environment, _LIMITS, msgspec.json.encode(request))
+                child = await run_limited(command, directory, environment, _LIMITS, msgspec.json.encode(request))
             except DiskLimitExceeded as error:
                 raise BadRequest(_TOO_LARGE) from error
     if child.status in (-signal.SIGPROF, -signal.SIGKILL) or "MemoryError" in child.errors:

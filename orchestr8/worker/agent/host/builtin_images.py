@@ -15,7 +15,6 @@ import io
 import json
 import platform
 import shutil
-import subprocess
 import sys
 import tarfile
 from collections.abc import Iterable, Mapping
@@ -24,6 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from orchestr8.release import tree
+from orchestr8.util.programs import run_program
 
 _OCI_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
@@ -107,8 +107,8 @@ def linked_libraries(program: str | Path) -> list[Path]:
     Lines have the form ``libc.so.6 => /lib/... (0x...)`` or ``/lib64/ld-linux... (0x...)``.
     """
     command = ["ldd", str(program)]
-    output = subprocess.run(command, capture_output=True, text=True, timeout=_LINKER_SECONDS, check=False)
-    paths = [path for line in output.stdout.splitlines() for path in line.split() if path.startswith("/")]
+    output = run_program(command, seconds=_LINKER_SECONDS)
+    paths = [path for line in output.text.splitlines() for path in line.split() if path.startswith("/")]
     return [Path(path) for path in dict.fromkeys(paths) if not path.endswith(":")]
 
 
@@ -156,12 +156,10 @@ def proxy_image(reference: str, program: str = HAPROXY) -> bytes | None:
 
 
 def example_image(reference: str) -> bytes:
-    """Build the example image. Raises OSError and subprocess.SubprocessError."""
+    """Build the example image. Raises OSError."""
     python = Path(getattr(sys, "_base_executable", sys.executable)).resolve()
     script = _SERVER.partition("if __name__")[0] + _FILES
-    output = subprocess.run(
-        [python, "-I", "-S", "-c", script], capture_output=True, text=True, timeout=_PYTHON_SECONDS, check=True
-    )
+    output = run_program([python, "-I", "-S", "-c", script], seconds=_PYTHON_SECONDS).check()
     home, *modules = json.loads(output.stdout)
     tools = [Path(path) for name in _TOOLS if (path := shutil.which(name, path=_PATH))]
     files = [python, Path("/bin/sh"), *tools, *(Path(module) for module in modules)]

@@ -13,20 +13,20 @@ from __future__ import annotations
 
 import hashlib
 import os
-import shutil
-import subprocess
 from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 
 from orchestr8.pki.encryption_keys import EncryptionKeys
+from orchestr8.util.programs import run_program
+from orchestr8.util.trees import disk_bytes, make_directories, remove_tree
 from orchestr8.worker.agent.host.base import VolumeFile
 from orchestr8.worker.agent.host.volumes import kernel
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.disk import disk_bytes, remove_tree
+from orchestr8.worker.agent.host.volumes.base import volume_failures
 
 # Shared by all generated files except ConfigMaps. The kernel's default is half of the RAM.
 MEMORY_TMPFS_BYTES = 256 * 1024 * 1024
 _DATA = "..data"
+_MOUNT_SECONDS = 60
 
 
 class HostFiles:
@@ -81,10 +81,10 @@ class HostFiles:
         name = f"..{_digest(files)}"
         if not (directory / name).is_dir():
             temporary = directory / f"{name}.new"
-            shutil.rmtree(temporary, ignore_errors=True)
+            remove_tree(temporary, ignore_errors=True)
             for path, file in files.items():
                 target = temporary / path
-                target.parent.mkdir(parents=True, exist_ok=True)
+                make_directories(target.parent)
                 target.write_bytes(file.data)
                 os.chown(target, file.uid, -1 if file.gid is None else file.gid)
                 target.chmod(file.mode)
@@ -94,7 +94,7 @@ class HostFiles:
         self._link_visible_names(directory, {PurePosixPath(path).parts[0] for path in files})
         for old in directory.iterdir():
             if old.name.startswith("..") and old.name not in (_DATA, name):
-                shutil.rmtree(old, ignore_errors=True)
+                remove_tree(old, ignore_errors=True)
         return str(directory)
 
     def write_pod_file(self, pod_uid: str, name: str, data: bytes) -> str:
@@ -129,11 +129,10 @@ class HostFiles:
             return b""
 
     def remove_pod(self, pod_uid: str) -> None:
-        directories = (self._pods / pod_uid, self._memory / pod_uid)
-        for directory in directories:
+        for directory in (self._memory / pod_uid, self._pods / pod_uid):
             for mounted in reversed(kernel.mounted_below(directory)):
                 kernel.detach(mounted)
-        remove_tree(*directories)
+            remove_tree(directory)
 
     def pod_bytes(self, pod_uid: str) -> int:
         return disk_bytes(str(self._pods / pod_uid))
@@ -197,7 +196,10 @@ def _digest(files: Mapping[str, VolumeFile]) -> str:
 
 def _mount_tmpfs(directory: Path, size_bytes: int) -> None:
     options = ["nosuid,nodev,mode=0755"] + ([f"size={size_bytes}"] if size_bytes else [])
-    _run(["mount", "-t", "tmpfs", "-o", ",".join(options), "orchestr8", str(directory)])
+    with volume_failures():
+        run_program(
+            ["mount", "-t", "tmpfs", "-o", ",".join(options), "orchestr8", directory], seconds=_MOUNT_SECONDS
+        ).check()
 
 
 def _is_tmpfs(directory: Path) -> bool:
@@ -206,9 +208,3 @@ def _is_tmpfs(directory: Path) -> bool:
     kinds = {os.fsdecode(mount[1]): mount[2] for mount in mounts}
     above = (str(path) for path in (directory.resolve(), *directory.resolve().parents))
     return next(kinds[path] for path in above if path in kinds) == b"tmpfs"
-
-
-def _run(command: list[str]) -> None:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise VolumeFailed(f"`{' '.join(command)}` failed: {done.stderr.strip()}")

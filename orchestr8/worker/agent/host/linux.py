@@ -11,7 +11,6 @@ import platform
 import re
 import shutil
 import socket
-import subprocess
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from random import Random
@@ -89,7 +88,7 @@ class LinuxHost:
             return None
         try:
             archive = await self._in_thread(build, reference)
-        except (OSError, subprocess.SubprocessError) as error:
+        except OSError as error:
             raise VolumeFailed(f"cannot build {reference} from this node's files: {error}") from error
         if archive is None:
             raise VolumeFailed("the ingress proxy needs the Debian package haproxy: run orchestr8 install on this node")

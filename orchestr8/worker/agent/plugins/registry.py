@@ -7,7 +7,6 @@ kubelet's pluginregistration/v1 API.
 from __future__ import annotations
 
 import contextlib
-import os
 import stat
 from collections.abc import Mapping
 from pathlib import Path
@@ -17,6 +16,7 @@ import trio
 
 from orchestr8.errors import Invalid, Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.util.trees import list_tree
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.grpc.client import ConnectFailed, call
 from orchestr8.worker.grpc.messages import Message
@@ -128,9 +128,8 @@ async def _notify(path: str, status: RegistrationStatus) -> None:
 def _find_sockets(directory: Path) -> set[_Socket]:
     """Return the newest sockets in the directory and its subdirectories, except hidden ones."""
     sockets = []
-    for parent, _, names in os.walk(directory):
-        for path in (Path(parent, name) for name in names if not name.startswith(".")):
-            with contextlib.suppress(OSError):
-                if stat.S_ISSOCK((status := path.stat()).st_mode):
-                    sockets.append(_Socket(str(path), status.st_ino, status.st_mtime_ns))
+    for path in (each for each in list_tree(directory, skip_unreadable=True) if not each.name.startswith(".")):
+        with contextlib.suppress(OSError):
+            if stat.S_ISSOCK((status := path.stat()).st_mode):
+                sockets.append(_Socket(str(path), status.st_ino, status.st_mtime_ns))
     return set(sorted(sockets, key=lambda each: each.created_ns)[-_SOCKETS_MAX:])

@@ -30,6 +30,7 @@ from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.program import remove_abandoned_files, trim_cache
 from orchestr8.backup.restic.runner import OnProgress, Restic, open_restic
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.volumes.csi_data import mounted_files, replacing_files
@@ -113,13 +114,15 @@ class VolumeBackupService:
         async def work(on_progress: OnProgress) -> None:
             async with self._turn(self._background, request.repository) as restic:
                 try:
-                    await trio.to_thread.run_sync(_create_trial_directory, self._trial, request.backup.size_bytes)
+                    files = await trio.to_thread.run_sync(
+                        _create_trial_directory, self._trial, request.backup.size_bytes
+                    )
                 except ResticFailed:
                     if not request.may_stream:
                         raise
                     await restic.dump(request.backup.id, "", Path(os.devnull))  # also checks every hash
                 else:
-                    await restic.restore(request.backup.id, self._trial, verify=True, on_progress=on_progress)
+                    await restic.restore(request.backup.id, files, verify=True, on_progress=on_progress)
                 finally:
                     await self._remove_trial()
                 await restic.check()
@@ -163,10 +166,10 @@ class VolumeBackupService:
 
     async def _remove_trial(self) -> None:
         with trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(shutil.rmtree, self._trial, True)
+            await trio.to_thread.run_sync(lambda: remove_tree(self._trial, ignore_errors=True))
 
 
-def _create_trial_directory(directory: Path, size_bytes: int) -> None:
+def _create_trial_directory(directory: Path, size_bytes: int) -> Path:
     with volume_failures():
         usage = shutil.disk_usage(directory.parent)
         spare_bytes = max(usage.free - int(usage.total * _FREE_FRACTION_MIN), 0)
@@ -176,6 +179,9 @@ def _create_trial_directory(directory: Path, size_bytes: int) -> None:
                 f"only {spare_bytes >> 20} MiB. Free some space on the node"
             )
         directory.mkdir(mode=0o700)
+        files = directory / "files"  # restic is confined to its target's parent
+        files.mkdir()
+        return files
 
 
 async def _with_progress(stream: MessageStream, work: Callable[[OnProgress], Awaitable[T]]) -> T:

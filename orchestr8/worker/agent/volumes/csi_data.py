@@ -6,17 +6,18 @@ import contextlib
 import datetime as dt
 import math
 import os
-import shutil
-from collections.abc import AsyncIterator
+import stat
+from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 
 import trio
 
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
+from orchestr8.util.confinement import ConfinedDirectory
+from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes.durable import sync_file_system
 from orchestr8.worker.agent.host.volumes.isolation import run_isolated
 from orchestr8.worker.agent.plugins.manager import PluginManager
-from orchestr8.worker.disk import remove_tree
 
 _INCOMING = ".orchestr8-incoming"
 _STAYING = ("lost+found", _INCOMING, REPLACED_PREFIX)
@@ -46,7 +47,7 @@ async def replacing_files(root: Path) -> AsyncIterator[Path]:
         await run_isolated(str(root), math.inf, remove_tree, incoming)
         raise
     with trio.CancelScope(shield=True):
-        await run_isolated(str(root), _RESPONSE_SECONDS * 10, _exchange_files, root, incoming)
+        await run_isolated(str(root), _RESPONSE_SECONDS * 10, _exchange_files, root)
 
 
 def _create_empty(directory: Path) -> None:
@@ -54,23 +55,28 @@ def _create_empty(directory: Path) -> None:
     directory.mkdir(mode=0o700)
 
 
-def _exchange_files(root: Path, incoming: Path) -> None:
+def _exchange_files(root: Path) -> None:
+    """A pod may be changing the volume, so every step is relative to an open directory."""
     sync_file_system(root)
-    if old := [each for each in root.iterdir() if not each.name.startswith(_STAYING)]:
-        kept = root / f"{REPLACED_PREFIX}{dt.datetime.now(dt.UTC):%Y%m%d-%H%M%S}"
-        kept.mkdir()
-        _copy_permissions(root, kept)
-        for each in old:
-            each.rename(kept / each.name)
-    for each in list(incoming.iterdir()):
-        if not os.path.lexists(root / each.name):
-            each.rename(root / each.name)
-    _copy_permissions(incoming, root)
-    remove_tree(incoming)
+    with ConfinedDirectory(root) as volume, volume.subdirectory(_INCOMING) as incoming:
+        if old := [name for name in volume.names() if not name.startswith(_STAYING)]:
+            kept_name = f"{REPLACED_PREFIX}{dt.datetime.now(dt.UTC):%Y%m%d-%H%M%S}"
+            os.mkdir(kept_name, dir_fd=volume.descriptor)
+            with volume.subdirectory(kept_name) as kept:
+                _copy_permissions(volume, kept)
+                _move(old, volume, kept)
+        _move(set(incoming.names()) - set(volume.names()), incoming, volume)
+        _copy_permissions(incoming, volume)
+    remove_tree(root / _INCOMING)
     sync_file_system(root)
 
 
-def _copy_permissions(source: Path, destination: Path) -> None:
-    status = source.lstat()
-    os.chown(destination, status.st_uid, status.st_gid, follow_symlinks=False)
-    shutil.copymode(source, destination)
+def _move(names: Iterable[str], source: ConfinedDirectory, destination: ConfinedDirectory) -> None:
+    for name in names:
+        os.rename(name, name, src_dir_fd=source.descriptor, dst_dir_fd=destination.descriptor)
+
+
+def _copy_permissions(source: ConfinedDirectory, destination: ConfinedDirectory) -> None:
+    status = os.fstat(source.descriptor)
+    os.fchown(destination.descriptor, status.st_uid, status.st_gid)
+    os.fchmod(destination.descriptor, stat.S_IMODE(status.st_mode))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 from pathlib import Path
 
 import msgspec
@@ -13,6 +12,7 @@ import pytest
 from orchestr8.backup.restic.messages import Repository, Retention
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.runner import open_restic
+from orchestr8.util.trees import remove_tree
 from tests.support.backup.servers import Garage, Server, Sshd
 
 
@@ -74,7 +74,7 @@ async def test_sftp_checks_the_host_key_and_retention_spares_an_earlier_volume(t
         repository = repository_on(sshd)
         async with open_restic(repository, tmp_path / "work") as restic:
             earlier = await restic.back_up(data, volume_uid="earlier")
-            shutil.rmtree(data)
+            remove_tree(data)
             data.mkdir()
             await restic.back_up(data, volume_uid="new")
             empty = await restic.back_up(data, volume_uid="new")

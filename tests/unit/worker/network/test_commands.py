@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import subprocess
 from typing import Any
 
 import pytest
 import trio
 from trio.testing import MockClock
 
+from orchestr8.util.programs import Finished
 from orchestr8.worker.network.commands import CommandRunner
 
 
@@ -17,13 +17,13 @@ async def test_own_transaction_in_progress_does_not_hide_a_later_foreign_change(
 ) -> None:
     commands, generation = CommandRunner(), 0
 
-    async def commit_then_exit_late(argv: tuple[str, ...], **options: Any) -> subprocess.CompletedProcess[bytes]:
+    async def commit_then_exit_late(argv: tuple[str, ...], **options: Any) -> Finished:
         nonlocal generation
         generation += 1
         await trio.sleep(2)
-        return subprocess.CompletedProcess(argv, 0, b"", b"")
+        return Finished(argv, 0)
 
-    monkeypatch.setattr(trio, "run_process", commit_then_exit_late)
+    monkeypatch.setattr("orchestr8.worker.network.commands.run_program", commit_then_exit_late)
     monkeypatch.setattr(commands, "read_generation", lambda: generation)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(commands.nft, "table ip o8")

@@ -9,11 +9,12 @@ import sys
 from pathlib import Path
 
 import msgspec
-import trio
 
 import orchestr8
 from orchestr8.config import proxy_environment
 from orchestr8.master.ingress.acme.dns01.messages import DnsChallengeError, DnsTask, TxtRecord
+from orchestr8.util.async_programs import run_program
+from orchestr8.util.programs import ProgramTimeout
 
 _COMMAND = (sys.executable, "-P", "-B", "-m", f"{__package__}.child")
 
@@ -22,19 +23,19 @@ async def run_task(task: DnsTask, timeout_seconds: float) -> list[TxtRecord]:
     """Return the task's records. Raises DnsChallengeError."""
     failed = f"cannot {task.action} the TXT records of {task.solver.domain}"
     try:
-        with trio.fail_after(timeout_seconds):
-            child = await trio.run_process(
-                _COMMAND,
-                stdin=msgspec.json.encode(task),
-                capture_stdout=True,
-                stderr=subprocess.DEVNULL,  # the libraries' own logs are not redacted
-                env=_environment(),
-            )
-    except trio.TooSlowError:
+        child = await run_program(
+            _COMMAND,
+            seconds=timeout_seconds,
+            stdin=msgspec.json.encode(task),
+            stderr=subprocess.DEVNULL,  # the libraries' own logs are not redacted
+            env=_environment(),
+        )
+        child.check()
+    except ProgramTimeout:
         raise DnsChallengeError(
             f"{failed} within {timeout_seconds:g} s: check that the masters can reach the provider and the resolvers"
         ) from None
-    except (OSError, subprocess.CalledProcessError) as error:
+    except OSError as error:
         raise DnsChallengeError(f"{failed}: {error}") from error
     result: list[TxtRecord] | str = msgspec.json.decode(child.stdout, type=list[TxtRecord] | str)
     if isinstance(result, str):

@@ -15,15 +15,15 @@ import hashlib
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 
-import trio
-
+from orchestr8 import limits
 from orchestr8.api.storage.trash_entry import TrashOrigin
-from orchestr8.worker.agent.host.volumes.base import Staging, VolumeFailed
+from orchestr8.util.async_programs import RunningProgram, open_confined_view, open_program
+from orchestr8.worker.agent.host.volumes.base import Staging, VolumeFailed, volume_failures
 
 END_BYTES = 512
 _MARK = b"orchestr8 volume 1\n"
-_CHUNK_BYTES = 256 * 1024
 _TAR = ["tar", "--numeric-owner", "--xattrs", "--xattrs-include=*", "--acls", "--sparse", "--format=posix"]
 _CHANGED_WHILE_READ = 1  # tar's exit code if files change while being read, which is normal for a running pod
 
@@ -65,84 +65,68 @@ async def read(directory: str) -> AsyncIterator[AsyncIterator[bytes]]:
 
     Raises VolumeFailed. If tar could not read a file, the error is raised at the end of the stream.
     """
-    command = [*_TAR, "--create", "--file=-", f"--directory={directory}", "."]
-    process = await trio.lowlevel.open_process(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    async with _kill_on_exit(process):
-        yield _read_chunks(process)
+    async with _run_tar(directory, ["--create", "--file=-", "."], writable=False) as tar:
+        yield _read_chunks(tar)
 
 
 @asynccontextmanager
-async def _kill_on_exit(process: trio.Process) -> AsyncIterator[None]:
-    """Kill the process when the block exits for any reason."""
-    try:
-        yield
-    finally:
-        with trio.CancelScope(shield=True):
-            if process.returncode is None:
-                process.kill()
-            await process.wait()
-            for pipe in (process.stdin, process.stdout, process.stderr):
-                if pipe is not None:
-                    await pipe.aclose()
+async def _run_tar(directory: str, arguments: list[str], *, writable: bool) -> AsyncIterator[RunningProgram]:
+    with volume_failures():
+        async with (
+            open_confined_view(Path(directory), writable=writable) as view,
+            open_program(
+                [*_TAR, *arguments],
+                seconds=limits.VOLUME_COPY_SECONDS,
+                stdin=subprocess.PIPE if writable else subprocess.DEVNULL,
+                **view.program_options(),
+            ) as tar,
+        ):
+            yield tar
 
 
-async def _read_chunks(process: trio.Process) -> AsyncIterator[bytes]:
-    assert process.stdout is not None and process.stderr is not None
+async def _read_chunks(tar: RunningProgram) -> AsyncIterator[bytes]:
     digest, length_bytes = hashlib.sha256(), 0
-    while chunk := bytes(await process.stdout.receive_some(_CHUNK_BYTES)):
+    while chunk := await tar.receive():
         digest.update(chunk)
         length_bytes += len(chunk)
         yield chunk
-    stderr = bytes(await process.stderr.receive_some(_CHUNK_BYTES))
-    code = await process.wait()
-    if code not in (0, _CHANGED_WHILE_READ):
-        raise VolumeFailed(f"tar failed with exit code {code}: {stderr.decode(errors='replace').strip()[:500]}")
+    with volume_failures():
+        (await tar.finish()).check(also_ok=_CHANGED_WHILE_READ)
     yield archive_end(digest.hexdigest(), length_bytes)
 
 
 class ArchiveWriter:
     """Extracts an archive into a volume. Implements ``ArchiveReceiver``."""
 
-    def __init__(self, staging: Staging, process: trio.Process) -> None:
+    def __init__(self, staging: Staging, tar: RunningProgram) -> None:
         self._staging = staging
-        self._process = process
+        self._tar = tar
         self._check = ArchiveCheck()
         self._bytes = 0
 
     async def send(self, chunk: bytes) -> None:
         data = self._check.feed(chunk)
         self._bytes += len(data)
-        if data:
-            await self._write_to_tar(data)
+        if data and not await self._tar.send(data):
+            await self._wait_for_tar()
+            raise VolumeFailed("tar stopped reading the archive")
 
     async def finish(self, replaced: TrashOrigin) -> int:
         if problem := self._check.problem():
             raise VolumeFailed(f"cannot restore the archive: {problem}")
-        assert self._process.stdin is not None
-        await self._process.stdin.aclose()
+        await self._tar.close_input()
         await self._wait_for_tar()
         await self._staging.publish(replaced)
         return self._bytes
 
-    async def _write_to_tar(self, chunk: bytes) -> None:
-        assert self._process.stdin is not None
-        try:
-            await self._process.stdin.send_all(chunk)
-        except trio.BrokenResourceError:
-            await self._wait_for_tar()
-            raise VolumeFailed("tar stopped reading the archive") from None
-
     async def _wait_for_tar(self) -> None:
-        assert self._process.stderr is not None
-        stderr = bytes(await self._process.stderr.receive_some(_CHUNK_BYTES))
-        if code := await self._process.wait():
-            raise VolumeFailed(f"tar failed with exit code {code}: {stderr.decode(errors='replace').strip()[:500]}")
+        with volume_failures():
+            (await self._tar.finish()).check()
 
 
 @asynccontextmanager
 async def write(staging: Staging) -> AsyncIterator[ArchiveWriter]:
     """Extract into a staging directory that replaces the volume's files on ``finish``. Raises VolumeFailed."""
-    options = ["--extract", "--file=-", "--preserve-permissions", "--same-owner", f"--directory={staging.path}"]
-    process = await trio.lowlevel.open_process([*_TAR, *options], stdin=subprocess.PIPE, stderr=subprocess.PIPE)
-    async with _kill_on_exit(process):
-        yield ArchiveWriter(staging, process)
+    arguments = ["--extract", "--file=-", "--preserve-permissions", "--same-owner"]
+    async with _run_tar(staging.path, arguments, writable=True) as tar:
+        yield ArchiveWriter(staging, tar)

@@ -45,12 +45,12 @@ class VolumePending(Orchestr8Error):
 
 @contextlib.contextmanager
 def volume_failures() -> Iterator[None]:
-    """Convert OS errors, and Python's own errors for invalid names, numbers and nesting depth, to VolumeFailed."""
+    """Convert OS errors, and Python's own errors for invalid names and numbers, to VolumeFailed."""
     try:
         yield
     except OSError as error:
-        raise VolumeFailed(f"{error.strerror}: {error.filename}") from error
-    except (ValueError, OverflowError, RecursionError) as error:
+        raise VolumeFailed(f"{error.strerror}: {error.filename}" if error.filename else f"{error.strerror}") from error
+    except (ValueError, OverflowError) as error:
         raise VolumeFailed(str(error)) from error
 
 

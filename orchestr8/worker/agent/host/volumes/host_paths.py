@@ -1,7 +1,7 @@
 """Checks or creates the path of a hostPath volume, optionally confined to an allowed directory. Blocking.
 
 ``open_inside`` is for clusters that restrict hostPath volumes to certain directories. Anyone with write access there
-can add symlinks at any time, so the kernel resolves the path (kernel.py) and the resulting descriptor is mounted.
+can add symlinks at any time, so the kernel resolves the path (confinement.py) and the resulting descriptor is mounted.
 Source: Kubernetes, "Volumes" (hostPath).
 """
 
@@ -11,7 +11,11 @@ import contextlib
 import os
 from pathlib import Path, PurePosixPath
 
-from orchestr8.worker.agent.host.volumes import kernel
+from orchestr8.util.confinement import (
+    ConfinedDirectory,
+    leads_outside,
+)
+from orchestr8.util.trees import make_directories
 from orchestr8.worker.agent.host.volumes.base import DEVICE, VolumeFailed
 
 _KINDS = {
@@ -33,7 +37,7 @@ def ensure(path: str, kind: str) -> None:
     target = Path(path)
     if not target.exists():
         if kind in ("", "DirectoryOrCreate"):
-            target.mkdir(parents=True, exist_ok=True, mode=_DIRECTORY_MODE)
+            make_directories(target, _DIRECTORY_MODE)
         elif kind == "FileOrCreate":
             target.touch(mode=_FILE_MODE)
     _check_type(target, kind, path)
@@ -45,17 +49,16 @@ def open_inside(prefix: str, path: str, kind: str) -> int:
     Both paths must be normalised.
     """
     try:
-        directory = os.open(prefix, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+        directory = ConfinedDirectory(prefix)
     except OSError as error:
         raise VolumeFailed(f"hostPath {path}: {prefix} is not a directory on this node") from error
     try:
-        descriptor = _open_path(directory, str(PurePosixPath(path).relative_to(prefix)), kind)
+        with directory:
+            descriptor = _open_path(directory, str(PurePosixPath(path).relative_to(prefix)), kind)
     except OSError as error:
-        if kernel.leads_outside(error):
+        if leads_outside(error):
             raise VolumeFailed(f"hostPath {path} resolves outside the allowed directory {prefix}") from error
         raise VolumeFailed(f"hostPath type check failed: {path}: {error.strerror}") from error
-    finally:
-        os.close(directory)
     try:
         _check_type(Path(f"/proc/self/fd/{descriptor}"), kind, path)
     except VolumeFailed:
@@ -64,13 +67,13 @@ def open_inside(prefix: str, path: str, kind: str) -> int:
     return descriptor
 
 
-def _open_path(directory: int, path: str, kind: str) -> int:
+def _open_path(directory: ConfinedDirectory, path: str, kind: str) -> int:
     if kind in ("", "DirectoryOrCreate"):
-        return kernel.open_or_create(directory, path, _DIRECTORY_MODE)
+        return directory.open_or_create(path, _DIRECTORY_MODE)
     if kind == "FileOrCreate":
         with contextlib.suppress(FileExistsError):
-            kernel.create_file(directory, path, _FILE_MODE)
-    return kernel.open_beneath(directory, path)
+            directory.create_file(path, _FILE_MODE)
+    return directory.open(path)
 
 
 def _check_type(target: Path, kind: str, path: str) -> None:

@@ -11,12 +11,15 @@ import errno
 import fcntl
 import os
 import stat
-import subprocess
 from pathlib import Path
 
+from orchestr8.util.confinement import (
+    ConfinedDirectory,
+)
+from orchestr8.util.programs import ProgramFailed, run_program
+from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.disk import remove_tree
 
 _COPY = "incoming-image"  # after a crash, startup removes everything named "incoming-*"
 _COPY_SECONDS = 600
@@ -33,9 +36,9 @@ def is_empty(directory: str) -> bool:
 def read_text(image_root: str, path: str) -> str:
     """Return the first MiB of an image's file, or "" if it is missing or is not a regular file."""
     with contextlib.ExitStack() as stack:
-        stack.callback(os.close, root := os.open(image_root, _DIRECTORY))
+        image = stack.enter_context(ConfinedDirectory(image_root))
         try:
-            stack.callback(os.close, found := kernel.open_in_root(root, path))
+            stack.callback(os.close, found := image.open(path, as_root=True))
         except OSError as error:
             if error.errno in _MISSING:
                 return ""
@@ -55,18 +58,20 @@ def fill(volume: str, image_root: str, path: str) -> None:
             return descriptor
 
         try:
-            source = close_later(kernel.open_directory_in_root(close_later(os.open(image_root, _DIRECTORY)), path))
+            source = close_later(stack.enter_context(ConfinedDirectory(image_root)).open(path, as_root=True))
         except OSError as error:
             if error.errno in _MISSING:
                 return
             raise
+        if not stat.S_ISDIR(os.fstat(source).st_mode):
+            return
         copy = Path(volume).with_name(_COPY)
         # pods that share it may start concurrently
         fcntl.flock(close_later(os.open(copy.parent, _DIRECTORY)), fcntl.LOCK_EX)
         if not is_empty(volume):
             return
-        _remove(copy)
-        stack.callback(_remove, copy)
+        remove_tree(copy)
+        stack.callback(remove_tree, copy)
         _copy(source, copy)
         target = close_later(os.open(volume, _DIRECTORY))
         kernel.sync(target)  # sync first: a non-empty volume is never populated again
@@ -79,16 +84,8 @@ def fill(volume: str, image_root: str, path: str) -> None:
 
 
 def _copy(source: int, target: Path) -> None:
-    command = ["cp", "-a", f"/proc/self/fd/{source}/.", str(target)]
+    """Copy from an image. No container can change either directory, so cp needs no confined view."""
     try:
-        done = subprocess.run(command, capture_output=True, check=False, timeout=_COPY_SECONDS, pass_fds=[source])
-    except subprocess.TimeoutExpired as error:
-        raise VolumeFailed(f"timed out after {_COPY_SECONDS} s copying the image's files into the volume") from error
-    if done.returncode:
-        problem = done.stderr.decode(errors="replace").partition("\n")[0]
-        raise VolumeFailed(f"cannot copy the image's files into the volume: {problem}")
-
-
-def _remove(directory: Path) -> None:
-    if directory.exists():
-        remove_tree(directory)
+        run_program(["cp", "-a", f"/proc/self/fd/{source}/.", target], seconds=_COPY_SECONDS, pass_fds=[source]).check()
+    except ProgramFailed as error:
+        raise VolumeFailed(f"cannot copy the image's files into the volume: {error}") from error

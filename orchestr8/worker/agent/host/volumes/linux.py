@@ -20,6 +20,7 @@ from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, Nf
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.program import installed_restic
+from orchestr8.util.trees import disk_bytes
 from orchestr8.worker.agent.host.volumes import archive, image_files, kernel
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
@@ -42,7 +43,6 @@ from orchestr8.worker.agent.host.volumes.nfs import NfsMonitor, check_root_acces
 from orchestr8.worker.agent.host.volumes.ownership import apply_fs_group
 from orchestr8.worker.agent.host.volumes.pod_mounts import PodMounts
 from orchestr8.worker.agent.host.volumes.trash import LinuxTrash
-from orchestr8.worker.disk import disk_bytes
 
 T = TypeVar("T")
 _THREADS = 8

@@ -5,9 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
-import signal
-import subprocess
-import tempfile
 import threading
 from pathlib import Path
 
@@ -15,6 +12,8 @@ import msgspec
 import trio
 
 from orchestr8.api.storage.nas import NfsExport, server_label
+from orchestr8.util.async_programs import run_program
+from orchestr8.util.trees import temporary_directory
 from orchestr8.worker.agent.host.volumes.base import NfsShare, VolumeFailed, volume_failures
 
 MOUNT_SECONDS = 30
@@ -54,21 +53,9 @@ async def _mount_without_helper(share: NfsShare, target: str) -> str:
 
 async def _run_mount(share: NfsShare, target: str) -> str:
     """Return why mounting failed, or ""."""
-
-    async def kill_with_helper(process: trio.Process) -> None:
-        with contextlib.suppress(ProcessLookupError):  # otherwise the helper keeps trying, and mounts minutes later
-            os.killpg(process.pid, signal.SIGKILL)
-
-    command = mount_command(share, target)
-    done = await trio.run_process(
-        command,
-        stdout=subprocess.DEVNULL,
-        capture_stderr=True,
-        check=False,
-        start_new_session=True,
-        deliver_cancel=kill_with_helper,
-    )
-    output = done.stderr.decode(errors="replace").replace(f"{target}: ", "").strip().partition("\n")[0]
+    # If only mount were killed, its helper would keep trying, and mount the share minutes later.
+    done = await run_program(mount_command(share, target), seconds=MOUNT_SECONDS, kill_group=True)
+    output = done.error_text.replace(f"{target}: ", "").strip().partition("\n")[0]
     return (output or f"mount exited with code {done.returncode}") if done.returncode else ""
 
 
@@ -116,5 +103,5 @@ def _probe(target: str) -> None:
 
 def check_root_access(directory: Path) -> bool:
     """Return whether the server lets root own files. Blocking; raises OSError if it cannot write at all."""
-    with tempfile.TemporaryDirectory(prefix=".check-", dir=directory) as created:
-        return Path(created).stat().st_uid == 0
+    with temporary_directory(".check-", directory) as created:
+        return created.stat().st_uid == 0

@@ -13,6 +13,10 @@ import os
 import stat
 from pathlib import Path
 
+from orchestr8.util.confinement import (
+    ConfinedDirectory,
+    TreeEntry,
+)
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership
 
 _READ_WRITE, _READ, _ENTER = 0o660, 0o440, 0o110
@@ -20,25 +24,21 @@ _READ_WRITE, _READ, _ENTER = 0o660, 0o440, 0o110
 
 def apply_fs_group(root: str, ownership: FsGroupOwnership) -> None:
     """Apply fsGroup ownership to the files under ``root``. Raises OSError."""
-    directory = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        if ownership.on_root_mismatch and _has_ownership(os.fstat(directory), ownership):
+    with ConfinedDirectory(root) as volume:
+        if ownership.on_root_mismatch and _has_ownership(os.fstat(volume.descriptor), ownership):
             return
-        for _, directories, files, parent in os.fwalk(".", dir_fd=directory, follow_symlinks=False):
-            for name in (*directories, *files):
-                with contextlib.suppress(FileNotFoundError):  # removed during the walk
-                    _change_owner(parent, name, ownership)
-        _set_group_and_mode(f"/proc/self/fd/{directory}", os.fstat(directory), ownership)
-    finally:
-        os.close(directory)
+        for entry in volume.walk(one_file_system=False):
+            with contextlib.suppress(FileNotFoundError):  # removed during the walk
+                _change_owner(entry, ownership)
+        _set_group_and_mode(f"/proc/self/fd/{volume.descriptor}", os.fstat(volume.descriptor), ownership)
 
 
-def _change_owner(directory: int, name: str, ownership: FsGroupOwnership) -> None:
-    descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)
+def _change_owner(entry: TreeEntry, ownership: FsGroupOwnership) -> None:
+    descriptor = os.open(entry.name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=entry.parent)
     try:
         status = os.fstat(descriptor)
         if stat.S_ISLNK(status.st_mode):
-            os.chown(name, -1, ownership.gid, dir_fd=directory, follow_symlinks=False)
+            os.chown(entry.name, -1, ownership.gid, dir_fd=entry.parent, follow_symlinks=False)
         else:
             _set_group_and_mode(f"/proc/self/fd/{descriptor}", status, ownership)
     finally:

@@ -2,9 +2,9 @@
 
     MOUNTS/UID/PLACE      on a tmpfs, so it is re-created after a reboot
 
-A container can add symlinks to its volume at any time. A subPath is therefore resolved by the kernel (kernel.py) and
-mounted from its descriptor; Podman receives the mount, never a path through the volume. This module never deletes
-recursively. Cleanup fails if anything is still mounted, so that no volume is emptied by mistake.
+A container can add symlinks to its volume at any time. A subPath is therefore resolved by the kernel (confinement.py)
+and mounted from its descriptor; Podman receives the mount, never a path through the volume. This module never
+deletes recursively. Cleanup fails if anything is still mounted, so that no volume is emptied by mistake.
 """
 
 from __future__ import annotations
@@ -14,6 +14,10 @@ import os
 import stat
 from pathlib import Path
 
+from orchestr8.util.confinement import (
+    ConfinedDirectory,
+    leads_outside,
+)
 from orchestr8.worker.agent.host.volumes import host_paths, kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
@@ -28,25 +32,21 @@ class PodMounts:
         self._mounts.mkdir(parents=True, exist_ok=True, mode=0o700)
 
     def sub_path(self, pod_uid: str, place: str, root: str, path: str, make: bool = True) -> str:
-        directory = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            if make:
-                descriptor = kernel.open_or_create(directory, path, stat.S_IMODE(os.fstat(directory).st_mode))
-            else:
-                descriptor = kernel.open_beneath(directory, path)
+        with ConfinedDirectory(root) as volume:
             try:
-                target = self._reset_mount_point(pod_uid, place, _is_directory(descriptor))
-                kernel.bind(f"/proc/self/fd/{descriptor}", str(target))
-            finally:
-                os.close(descriptor)
-        except FileNotFoundError as error:
-            raise VolumeFailed(f"subPath {path!r} does not exist in its volume") from error
-        except OSError as error:
-            if kernel.leads_outside(error):
-                raise VolumeFailed(f"subPath {path!r} resolves outside its volume") from error
-            raise
-        finally:
-            os.close(directory)
+                mode = stat.S_IMODE(os.fstat(volume.descriptor).st_mode)
+                descriptor = volume.open_or_create(path, mode) if make else volume.open(path)
+                try:
+                    target = self._reset_mount_point(pod_uid, place, _is_directory(descriptor))
+                    kernel.bind(f"/proc/self/fd/{descriptor}", str(target))
+                finally:
+                    os.close(descriptor)
+            except FileNotFoundError as error:
+                raise VolumeFailed(f"subPath {path!r} does not exist in its volume") from error
+            except OSError as error:
+                if leads_outside(error):
+                    raise VolumeFailed(f"subPath {path!r} resolves outside its volume") from error
+                raise
         return str(target)
 
     def host_path(self, pod_uid: str, volume: str, prefix: str, path: str, kind: str) -> str:

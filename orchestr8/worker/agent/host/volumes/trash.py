@@ -24,11 +24,11 @@ import trio
 
 from orchestr8.api.storage.snapshot_messages import SnapshotInfo
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
+from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.disks.disk import is_disk, remove_generation, unmount_below
 from orchestr8.worker.agent.host.volumes.drbd.copy import retire
 from orchestr8.worker.agent.host.volumes.durable import sync_directory
-from orchestr8.worker.disk import disk_bytes, remove_tree
 
 T = TypeVar("T")
 _DESCRIPTION, _PURGING, _AGE = "entry.json", "purging-", "age"

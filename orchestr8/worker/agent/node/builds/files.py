@@ -17,11 +17,12 @@ from orchestr8 import limits
 from orchestr8.api.images.builds import BuildResult, read_details
 from orchestr8.api.images.loaded_image import ImageBlob
 from orchestr8.errors import BadRequest
+from orchestr8.util.confinement import ConfinedDirectory
+from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.builder import BUILD_CACHES, BuildJob
 
-_DEPTH_MAX = 200
 _DELETED = ".deleted"
 
 
@@ -65,27 +66,26 @@ class BuildFiles:
         return BuildResult(blobs=blobs, details=read_details(configuration))
 
     def remove_workspace(self) -> None:
-        if self.workspace.exists():
-            shutil.rmtree(self.workspace)
+        remove_tree(self.workspace)
 
     def prune(self, keep_bytes: int) -> int:
         """Remove stale caches, and the least recently used ones above ``keep_bytes``. Return the bytes freed."""
         self.remove_workspace()
         for leftover in self._caches.glob(f"*{_DELETED}"):
-            shutil.rmtree(leftover)
+            remove_tree(leftover)
         freed = 0
         for cache in sorted(self._caches.glob("*"), key=lambda each: each.stat().st_mtime, reverse=True):
-            size = _disk_usage(cache)
+            size = disk_bytes(cache, files_max=None)
             if size <= keep_bytes and time.time() - cache.stat().st_mtime < limits.BUILD_CACHE_SECONDS:
                 keep_bytes -= size
                 continue
-            shutil.rmtree(cache.rename(cache.with_suffix(_DELETED)))  # a crash must not leave half a cache in use
+            remove_tree(cache.rename(cache.with_suffix(_DELETED)))  # a crash must not leave half a cache in use
             freed += size
         return freed
 
     def remove_caches(self) -> None:
         if self._caches.exists():
-            shutil.rmtree(self._caches.resolve())
+            remove_tree(self._caches.resolve())
 
     def _docker_configuration(self, job: BuildJob) -> bytes:
         """Return the configuration as it was built. The export converts it, which drops HEALTHCHECK and SHELL."""
@@ -114,17 +114,21 @@ def unpack_context(archive: Path, directory: Path) -> None:
     directory.mkdir()
     directories, total_bytes = {PurePosixPath()}, 0
     try:
-        with tarfile.open(archive, "r:gz") as tar:
+        with tarfile.open(archive, "r:gz") as tar, ConfinedDirectory(directory) as context:
             for count, member in enumerate(tar, start=1):
                 name = PurePosixPath(member.name)
                 total_bytes += member.size
                 if total_bytes > limits.BUILD_CONTEXT_BYTES or count > limits.BUILD_CONTEXT_FILES:
                     raise ValueError("it is too large")
-                if len(name.parts) > _DEPTH_MAX:
-                    raise ValueError(f"it has more than {_DEPTH_MAX} levels of directories")
+                if len(name.parts) > limits.BUILD_CONTEXT_DEPTH:
+                    raise ValueError(f"it has more than {limits.BUILD_CONTEXT_DEPTH} levels of directories")
                 if name.parent not in directories or os.path.lexists(directory / name):
                     raise ValueError(f"{member.name!r} is outside the context or appears twice")
-                _extract_member(tar, member, directory / name)
+                parent = context.open(str(name.parent))
+                try:
+                    _extract_member(tar, member, Path(f"/proc/self/fd/{parent}", name.name))
+                finally:
+                    os.close(parent)
                 if member.isdir():
                     directories.add(name)
     except (tarfile.TarError, EOFError, zlib.error, ValueError, OverflowError) as error:
@@ -144,8 +148,3 @@ def _extract_member(tar: tarfile.TarFile, member: tarfile.TarInfo, path: Path) -
     else:
         raise ValueError(f"{member.name!r} is not a file, directory or symbolic link")
     path.chmod(member.mode & 0o1777)
-
-
-def _disk_usage(directory: Path) -> int:
-    entries = (Path(parent, name) for parent, names, files in os.walk(directory) for name in (*names, *files))
-    return sum(each.lstat().st_blocks for each in entries) * 512

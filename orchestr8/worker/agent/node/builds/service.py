@@ -27,7 +27,6 @@ from orchestr8.worker.agent.pods.sandbox_spec import HOSTS, RESOLV_CONF
 from orchestr8.worker.runtime.base import Mount
 from orchestr8.worker.runtime.builder import KILLED, BuildJob, PodmanBuilder
 
-_FILE_ERRORS = (OSError, RecursionError)  # Python walks directories recursively
 _POLL_SECONDS = 0.02
 _PRUNE_SECONDS = 3600.0
 
@@ -78,7 +77,7 @@ class BuildService:
                 if await trio.Path(self._files.workspace).exists():  # the worker was killed during a build
                     await self._builder.remove_container()
                 return await trio.to_thread.run_sync(self._files.prune, keep_bytes)
-            except (*_FILE_ERRORS, Orchestr8Error) as error:
+            except (OSError, Orchestr8Error) as error:
                 get_logger().warning("failed to prune the build caches", why=str(error))
                 return 0
 
@@ -89,7 +88,7 @@ class BuildService:
             event = BuildEvent(result=await self._build_in_turn(request, stream))
         except Orchestr8Error as error:
             event = BuildEvent(error=error.message)
-        except _FILE_ERRORS as error:
+        except OSError as error:
             event = BuildEvent(error=f"cannot access the build's files: {error}")
         finally:
             self._contexts.remove(request.context)

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import ctypes
-import errno
 import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 import trio
@@ -20,11 +17,10 @@ from orchestr8.worker.agent.host import linux
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed, VolumeFile
 from orchestr8.worker.agent.host.files import HostFiles
 from orchestr8.worker.agent.host.linux import LinuxHost
-from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, VolumeFailed
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
+from tests.support.volumes.deep_trees import DEPTH, nest_directories
 
-DEEPER_THAN_PYTHON_CALLS = 1500
 SERVED = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 
@@ -41,36 +37,33 @@ def host(tmp_path: Path) -> Iterator[LinuxHost]:
     subprocess.run(["rm", "-rf", str(tmp_path)], check=True)
 
 
-def dig(directory: str) -> None:
-    """Create deeply nested directories, as any process in a pod can."""
-    here = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    for _ in range(DEEPER_THAN_PYTHON_CALLS):
-        os.mkdir("d", dir_fd=here)
-        below = os.open("d", os.O_RDONLY | os.O_DIRECTORY, dir_fd=here)
-        os.close(here)
-        here = below
-    os.close(here)
-
-
 async def test_pod_with_deeply_nested_directories_is_removed(host: LinuxHost) -> None:
-    dig(await host.empty_dir("uid", "scratch", False, 0))
+    nest_directories(await host.empty_dir("uid", "scratch", False, 0))
     await host.remove_pod("uid")
     assert await host.pods_with_files() == frozenset()
 
 
 async def test_volume_with_deeply_nested_directories_is_removed(host: LinuxHost) -> None:
-    dig(await host.volumes.ensure_directory("data", make=True))
-    with pytest.raises(VolumeFailed):
-        await host.volumes.apply_fs_group(
-            "uid", "data", await host.volumes.ensure_directory("data", make=False), FsGroupOwnership(gid=1000)
-        )
+    nest_directories(await host.volumes.ensure_directory("data", make=True))
+    files = await host.volumes.ensure_directory("data", make=False)
+    await host.volumes.apply_fs_group("uid", "data", files, FsGroupOwnership(gid=os.getgid()))
+    assert Path(files, "d/" * DEPTH, "file").stat().st_mode & 0o777 == 0o664
     await host.volumes.remove(TrashOrigin(volume="data", reason=DELETED))
     assert await host.volumes.directories() == frozenset()
+    (entry,) = await host.volumes.trash.entries()
+    await host.volumes.trash.purge(entry.id)
+    assert await host.volumes.trash.entries() == []
 
 
-@pytest.mark.parametrize(
-    "path", ["a\0b", "d/" * DEEPER_THAN_PYTHON_CALLS + "file", "n" * 300], ids=["nul", "deep", "long"]
-)
+async def test_deeply_nested_file_of_a_config_map_is_written_and_replaced(host: LinuxHost) -> None:
+    path = "d/" * DEPTH + "file"
+    for content in (b"first", b"second"):
+        file = VolumeFile(content, 0o644, uid=os.getuid())
+        assert Path(await host.write_files("uid", "conf", {path: file}, False), path).read_bytes() == content
+    await host.remove_pod("uid")
+
+
+@pytest.mark.parametrize("path", ["a\0b", "d/" * 3_000 + "file", "n" * 300], ids=["nul", "deep", "long"])
 async def test_invalid_file_path_fails_the_volume(host: LinuxHost, path: str) -> None:
     with pytest.raises(VolumeFailed):
         await host.write_files("uid", "conf", {path: VolumeFile(b"", 0o644)}, False)
@@ -154,14 +147,3 @@ async def test_pod_that_is_removed_during_a_measurement_has_no_volumes(
     with monkeypatch.context() as patch:
         patch.setattr(Path, "is_dir", lambda path: True)  # the directory existed a moment before it was listed
         assert await host.volume_bytes("uid") == {}
-
-
-def test_path_is_resolved_again_after_a_concurrent_mount(monkeypatch: pytest.MonkeyPatch) -> None:
-    results = iter([-1, -1, 7])
-
-    def openat2(*arguments: object) -> int:
-        ctypes.set_errno(errno.EAGAIN)
-        return next(results)
-
-    monkeypatch.setattr(kernel, "_libc", SimpleNamespace(syscall=openat2))
-    assert kernel.open_beneath(3, "link-to-a-sibling") == 7

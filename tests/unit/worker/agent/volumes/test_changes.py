@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 
+from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.volumes.changes import ChangeSummary, summarize_changes
 
 
@@ -14,7 +15,7 @@ def test_changes_are_counted_without_following_symlinks(tmp_path):
         (before / name).write_text("old")
     shutil.copytree(before, after)
     (after / "grown").write_text("longer")
-    shutil.rmtree(after / "sub")
+    remove_tree(after / "sub")
     (after / "sub").symlink_to(before / "sub")
     examples = [("modified", "grown"), ("added", "sub"), ("deleted", "sub/file")]
     expected = ChangeSummary(added=1, modified=1, deleted=1, examples=examples)

@@ -8,10 +8,10 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from orchestr8.util.trees import BLOCK_BYTES
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import loop
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
-from orchestr8.worker.disk import BLOCK_BYTES
 
 
 class ImageFile:

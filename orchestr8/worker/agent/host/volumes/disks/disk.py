@@ -24,13 +24,13 @@ from pathlib import Path
 import msgspec
 
 from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, VolumeLayout
+from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import loop
 from orchestr8.worker.agent.host.volumes.disks.backing import ImageFile, LogicalVolume
 from orchestr8.worker.agent.host.volumes.disks.programs import find_program, run_program
 from orchestr8.worker.agent.host.volumes.durable import sync_file_system, write_durably
-from orchestr8.worker.disk import remove_tree
 
 DISK_PREFIX = "disk-"
 FILES = "mnt/data/files"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import subprocess
+import weakref
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.storage.layout import BTRFS
 from orchestr8.api.storage.snapshot_messages import (
     CloneRequest,
@@ -18,6 +19,7 @@ from orchestr8.api.storage.snapshot_messages import (
     SnapshotReference,
     SnapshotRequest,
 )
+from orchestr8.util.async_programs import open_confined_view, run_program
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
@@ -32,7 +34,9 @@ class LinuxDisks:
     def __init__(self, directories: VolumeDirectories) -> None:
         self._directories = directories
         self._limiter = trio.CapacityLimiter(_THREADS)
-        self._clone_lock = trio.Lock()  # a repeated request waits for the first, and then finds the volume
+        # A repeated request waits for the first, and then finds the volume. Other volumes must not wait, because a pod
+        # can stall the copy of its files.
+        self._clone_locks: weakref.WeakValueDictionary[str, trio.Lock] = weakref.WeakValueDictionary()
 
     async def grow(self, request: GrowRequest) -> None:
         await self._in_thread(self._grow, request)
@@ -54,13 +58,13 @@ class LinuxDisks:
 
     async def clone(self, request: CloneRequest) -> None:
         directories = self._directories
-        async with self._clone_lock:
+        async with self._clone_locks.setdefault(request.name, trio.Lock()):
             if await self._in_thread(directories.exists, request.name):
                 return
             async with self.frozen(request.source, request.snapshot) as source:
                 staging = await self._in_thread(directories.new_files, request.name, request.layout)
                 try:
-                    await _copy_files(source.path, files_in(staging))
+                    await _copy_files(Path(source.path), files_in(staging))
                     await self._in_thread(directories.publish_new, request.name, staging)
                 except BaseException:
                     with trio.CancelScope(shield=True):
@@ -182,9 +186,13 @@ class LinuxDisks:
             return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
 
 
-async def _copy_files(source: str, target: Path) -> None:
-    command = ["cp", "--archive", "--no-target-directory", "--", source, str(target)]
-    done = await trio.run_process(command, stdin=subprocess.DEVNULL, capture_stderr=True, check=False)
+async def _copy_files(source: Path, target: Path) -> None:
+    with volume_failures():
+        async with open_confined_view(source) as files, open_confined_view(target, writable=True) as copy:
+            command = ["cp", "--archive", "--no-target-directory", ".", f"{copy.path}/."]
+            done = await run_program(
+                command, seconds=limits.VOLUME_COPY_SECONDS, pass_fds=[copy.descriptor], **files.program_options()
+            )
     if done.returncode:
-        reason = done.stderr.decode(errors="replace").partition("\n")[0][:500]
+        reason = done.error_text.partition("\n")[0][:500]
         raise VolumeFailed(f"cannot copy the source's files into the volume: {reason}")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.util import programs
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 
 _SECONDS = 600  # a snapshot first flushes the volume's dirty data
 
@@ -22,13 +22,5 @@ def run_program(name: str, *arguments: str | Path, also_ok: int = 0) -> str:
     program = find_program(name)
     if program is None:
         raise VolumeFailed(f"{name} is not installed on this node; `orchestr8 doctor` names the missing package")
-    try:
-        done = subprocess.run(
-            [program, *arguments], stdin=subprocess.DEVNULL, capture_output=True, check=False, timeout=_SECONDS
-        )
-    except subprocess.TimeoutExpired as error:
-        raise VolumeFailed(f"{name} timed out after {_SECONDS} s") from error
-    if done.returncode not in (0, also_ok):
-        reason = " ".join(done.stderr.decode(errors="replace").split())[:500]
-        raise VolumeFailed(f"{name} failed with exit code {done.returncode}: {reason}")
-    return done.stdout.decode(errors="replace")
+    with volume_failures():
+        return programs.run_program([program, *arguments], seconds=_SECONDS).check(also_ok).text

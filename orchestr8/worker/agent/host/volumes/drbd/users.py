@@ -9,6 +9,9 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from orchestr8.util.confinement import (
+    viewed_directory,
+)
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
@@ -45,7 +48,8 @@ def unmount(device: str) -> None:
     for process in _processes() if targets else ():
         with contextlib.suppress(OSError):  # the process has exited
             is_child = int((process / "stat").read_bytes().rpartition(b")")[2].split()[1]) == os.getpid()
-            if is_child and any((process / "cwd").readlink().is_relative_to(target) for target in targets):
+            directory = viewed_directory(process) if is_child else None
+            if directory is not None and any(directory.is_relative_to(target) for target in targets):
                 os.kill(int(process.name), signal.SIGINT)
     for target in reversed(targets):
         kernel.detach(target)

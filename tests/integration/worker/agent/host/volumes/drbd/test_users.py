@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestr8.util.confinement import ConfinedView
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.drbd import users
 
@@ -92,12 +93,15 @@ def test_a_process_in_a_chroot_is_found_through_its_container(device, start, tmp
 
 def test_unmounting_interrupts_a_backup(device, tmp_path):
     assert kernel.device_at(tmp_path / "mnt") == device
-    with subprocess.Popen(
-        ["env", "--default-signal=INT", "sh", "-c", WAIT],
-        cwd=tmp_path / "mnt/data/files",
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-    ) as backup:
+    with (
+        contextlib.closing(ConfinedView(tmp_path / "mnt/data/files", writable=False)) as view,
+        subprocess.Popen(
+            ["env", "--default-signal=INT", "sh", "-c", WAIT],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            **view.program_options(),
+        ) as backup,
+    ):
         assert backup.stdout.readline()
         users.unmount(device)
         assert backup.wait() == -signal.SIGINT
