@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from orchestr8.api.storage.archive_failure import FAILURE_BYTES, decode_failure
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
@@ -16,7 +17,7 @@ from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, format_size, run_with_progress
 from orchestr8.client.failures import from_status
-from orchestr8.errors import Forbidden, NotFound, Unavailable
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 
 _TARGET_PATH = "/api/v1/namespaces/kube-system/configmaps/orchestr8-backup-target"
 _claim_argument = click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
@@ -81,7 +82,7 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
     if path.exists():
         raise Failure(f"{path} already exists", "choose another file with -o", 4)
     temporary = path.with_name(f".{path.name}.new")
-    check, length_bytes = ArchiveCheck(), 0
+    check, length_bytes, last_bytes = ArchiveCheck(), 0, b""
     try:
         with temporary.open("wb") as file, output.ProgressLine() as progress:
             temporary.chmod(0o600)
@@ -93,10 +94,15 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
                 file.write(chunk)
                 check.feed(chunk)
                 length_bytes += len(chunk)
+                last_bytes = (last_bytes + chunk[-FAILURE_BYTES:])[-FAILURE_BYTES:]
                 progress.update(f"{format_size(length_bytes)} received")
         if problem := check.problem():
             raise Unavailable(f"the backup of {claim} is incomplete: {problem}")
         temporary.rename(path)
+    except Orchestr8Error as error:
+        if reason := decode_failure(last_bytes):
+            raise Unavailable(f"the backup of {claim} is incomplete: {reason}") from error
+        raise
     finally:
         temporary.unlink(missing_ok=True)
     echo(f"wrote {path}, {format_size(length_bytes)}")

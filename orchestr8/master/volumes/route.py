@@ -25,6 +25,7 @@ import msgspec
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status
+from orchestr8.api.storage.archive_failure import encode_failure
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
@@ -123,9 +124,16 @@ class VolumeHandler:
 
     def _backup(self, bound: BoundClaim) -> StreamResponse:
         async def run(send: Send) -> None:
-            async with self._manager.read(bound) as next_chunk:
-                while (data := await next_chunk()) is not None:
-                    await send(data)
+            has_begun = False
+            try:
+                async with self._manager.read(bound) as next_chunk:
+                    while (data := await next_chunk()) is not None:
+                        has_begun = True
+                        await send(data)
+            except Orchestr8Error as error:
+                if has_begun:
+                    await send(encode_failure(error.message))
+                raise
 
         return StreamResponse(run, content_type=_OCTETS)
 
