@@ -19,10 +19,12 @@ NEIGHBOUR = "host-neighbour"
 
 
 @pytest.fixture
-def neighbour(kubectl: Program) -> Iterator[None]:
+def neighbour(ingress_on: Cluster, kubectl: Program) -> Iterator[None]:
     kubectl("create", "namespace", NEIGHBOUR)
     yield
-    kubectl("delete", "ingress", "--all", "-n", NEIGHBOUR)
+    kubectl("delete", "ingress", "--all")  # the default backend would answer the next test's requests
+    for worker in ingress_on.workers:
+        wait_for_response(worker.ip, "unknown.lab", WHO, status=404)
     kubectl("delete", "namespace", NEIGHBOUR, "--wait=false")
 
 
