@@ -13,10 +13,15 @@ from collections.abc import Iterator
 
 import msgspec
 
+from orchestr8.util.confinement import ConfinedDirectory
+
 _MAX_ENTRIES = 100_000
 _MAX_DEPTH = 64
 _MAX_EXAMPLES = 10
 _PATH_CHARS = 200
+
+_Side = ConfinedDirectory | None  # None if the directory does not exist on that side
+_Path = tuple[str, ...]
 
 
 class ChangeSummary(msgspec.Struct, kw_only=True, rename="camel"):
@@ -32,8 +37,13 @@ class ChangeSummary(msgspec.Struct, kw_only=True, rename="camel"):
 def summarize_changes(snapshot_path: str, live_path: str, max_entries: int = _MAX_ENTRIES) -> ChangeSummary:
     """Compare two directories. This blocks, so call it in a thread. Raises OSError if either cannot be opened."""
     comparison = _Comparison(max_entries)
-    with _opened(snapshot_path, None) as before, _opened(live_path, None) as after:
-        comparison.compare(before, after, ())
+    with ConfinedDirectory(snapshot_path) as before, ConfinedDirectory(live_path) as after:
+        levels = [comparison.compare(before, after, ())]
+        while levels:
+            if (subdirectories := next(levels[-1], None)) is None:
+                levels.pop()
+            else:
+                levels.append(comparison.compare(*subdirectories))
     return comparison.summary
 
 
@@ -42,34 +52,36 @@ class _Comparison:
         self.summary = ChangeSummary()
         self._remaining = max_entries
 
-    def compare(self, before: int | None, after: int | None, parents: tuple[str, ...]) -> None:
-        """Compare two open directories. None stands for a directory that does not exist on that side."""
+    def compare(self, before: _Side, after: _Side, parents: _Path) -> Iterator[tuple[_Side, _Side, _Path]]:
+        """Compare the files of two directories, and yield each pair of subdirectories while it is open."""
         if len(parents) > _MAX_DEPTH:
             self.summary.complete = False
             return
         for name in sorted(self._list(before) | self._list(after)):
             try:
-                self._compare_entry(before, after, (*parents, name))
+                yield from self._compare_entry(before, after, (*parents, name))
             except OSError:  # a pod changed the entry during the walk
                 self.summary.complete = False
 
-    def _compare_entry(self, before: int | None, after: int | None, path: tuple[str, ...]) -> None:
+    def _compare_entry(self, before: _Side, after: _Side, path: _Path) -> Iterator[tuple[_Side, _Side, _Path]]:
         old, new = _status(before, path[-1]), _status(after, path[-1])
         old_file, new_file = _file_signature(old), _file_signature(new)
         if old_file != new_file:
             self._count("added" if old_file is None else "deleted" if new_file is None else "modified", path)
         with contextlib.ExitStack() as stack:
             old_directory, new_directory = (
-                stack.enter_context(_opened(path[-1], parent)) if status and stat.S_ISDIR(status.st_mode) else None
+                stack.enter_context(parent.subdirectory(path[-1]))
+                if parent and status and stat.S_ISDIR(status.st_mode)
+                else None
                 for parent, status in ((before, old), (after, new))
             )
             if old_directory is not None or new_directory is not None:
-                self.compare(old_directory, new_directory, path)
+                yield old_directory, new_directory, path
 
-    def _list(self, directory: int | None) -> set[str]:
+    def _list(self, directory: _Side) -> set[str]:
         names: set[str] = set()
         if directory is not None:
-            with os.scandir(directory) as entries:
+            with os.scandir(directory.descriptor) as entries:
                 for entry in entries:
                     if self._remaining <= 0:
                         self.summary.complete = False
@@ -78,26 +90,16 @@ class _Comparison:
                     names.add(entry.name)
         return names
 
-    def _count(self, change: str, path: tuple[str, ...]) -> None:
+    def _count(self, change: str, path: _Path) -> None:
         setattr(self.summary, change, getattr(self.summary, change) + 1)
         if len(self.summary.examples) < _MAX_EXAMPLES:
             text = os.fsencode("/".join(path)).decode(errors="replace")  # a file name need not be valid UTF-8
             self.summary.examples.append((change, text[:_PATH_CHARS]))
 
 
-@contextlib.contextmanager
-def _opened(name: str, parent: int | None) -> Iterator[int]:
-    no_follow = os.O_NOFOLLOW if parent is not None else 0  # a volume's root is a link that the worker controls
-    descriptor = os.open(name, os.O_RDONLY | os.O_DIRECTORY | no_follow, dir_fd=parent)
+def _status(directory: _Side, name: str) -> os.stat_result | None:
     try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
-
-
-def _status(directory: int | None, name: str) -> os.stat_result | None:
-    try:
-        return os.stat(name, dir_fd=directory, follow_symlinks=False) if directory is not None else None
+        return os.stat(name, dir_fd=directory.descriptor, follow_symlinks=False) if directory is not None else None
     except FileNotFoundError:
         return None
 
