@@ -30,7 +30,7 @@ TEST_PACKAGES := caddy pebble wireguard-go mmdebstrap systemd gcc libc6-dev e2fs
                  zstd zsh fish bash-completion mandoc man-db chromium chromium-headless-shell fonts-dejavu-core git \
                  openssh-client tinyproxy-bin microsocks postgresql knot
 VM_PACKAGES := qemu-system-x86 qemu-system-arm qemu-utils qemu-user-static mmdebstrap debian-archive-keyring e2fsprogs \
-               openssh-client iproute2 busybox-static curl zstd
+               openssh-client iproute2 busybox-static curl zstd gcc libc6-dev
 BENCH_PACKAGES := wrk etcd-server
 
 .PHONY: dist demo demo-down test test-unit test-system test-vm check bench bench-api bench-node bench-release bench-replicated bench-store bench-ui screenshots kubernetes-server simulate fuzz conformance lock packages test-packages vm-packages replicated-packages bench-packages store-bench-packages venv clean

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from pathlib import Path
 
 import pytest
 
@@ -10,7 +11,7 @@ from tests.cluster.manifests import pod
 from tests.support.volumes.nfs_class import check_backup_and_trash, shared_claim
 from tests.vm.cluster import Cluster, container
 from tests.vm.qemu import until
-from tests.vm.volumes import MOUNTS, run_on, set_backup_target
+from tests.vm.volumes import MOUNTS, run_on, set_backup_target, swap_attack
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -58,6 +59,16 @@ def test_a_claim_has_backups_and_a_trash_without_any_nfs_package(cluster: Cluste
         )
     finally:
         vm.run("mv /root/mount.nfs /usr/sbin/ && orchestr8 backup target remove")
+
+
+def test_swapped_directories_lead_no_operation_out_of_the_export(cluster: Cluster, tmp_path: Path) -> None:
+    set_backup_target(cluster, "/srv/nfs-swap-backups")
+    attack = swap_attack(cluster, "/srv/nas/orchestr8", tmp_path, has_leases=False)
+    attack.begin(shared_claim("victim"))
+    attack.read_live_files()
+    attack.replace_files()
+    attack.end()
+    cluster.vm.run("orchestr8 backup target remove")
 
 
 def test_a_silent_server_is_reported_and_blocks_neither_the_worker_nor_other_pods(cluster: Cluster) -> None:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from tests.cluster.manifests import pod
 from tests.vm.cluster import RESTRICTED, Cluster, Object, container
 from tests.vm.qemu import until
-from tests.vm.volumes import MOUNTS, run_on, set_backup_target
+from tests.vm.volumes import MOUNTS, run_on, set_backup_target, swap_attack
 
 VOLUMES = "/var/lib/orchestr8/worker/volumes"
 
@@ -85,3 +87,25 @@ def test_a_disk_volume_on_a_logical_volume_grows_and_is_purged(cluster: Cluster,
     vm.run(f"orchestr8 volume purge {name} --yes")
     assert vm.run("lvs --noheadings pool") == ""
     vm.run(f"rm {settings}/pool.conf && {restart} && vgremove pool && losetup --detach {device} && rm /srv/physical")
+
+
+@pytest.mark.parametrize("storage_class", ["local", "ext4"])
+def test_swapped_directories_lead_no_operation_out_of_the_volume(
+    cluster: Cluster, storage_class: str, tmp_path: Path
+) -> None:
+    """The worker runs under its real unit here. A volume on btrfs is read from a snapshot, which no pod can change."""
+    ext4 = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "ext4"}}
+    ext4 |= {"provisioner": "orchestr8.io/disk", "parameters": {"fsType": "ext4"}}
+    cluster.apply({**ext4, "volumeBindingMode": "WaitForFirstConsumer"})
+    set_backup_target(cluster, f"/srv/swap-backups-{storage_class}")
+    main_pid = "systemctl show --value --property=MainPID orchestr8-worker"
+    before = cluster.vm.run(main_pid)
+    attack = swap_attack(cluster, VOLUMES, tmp_path)
+    attack.begin(disk_claim("victim", storage_class, "256Mi"))
+    attack.read_live_files()
+    attack.clone_live_files()
+    attack.replace_files()
+    attack.move()
+    attack.end()
+    assert cluster.vm.run(main_pid) == before
+    cluster.vm.run("orchestr8 backup target remove")

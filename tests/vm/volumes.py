@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import shlex
+from pathlib import Path
+
 from tests.cluster.manifests import pod
-from tests.vm.cluster import Cluster, container
+from tests.support.volumes.swapping import SwapAttack
+from tests.vm.cluster import BUSYBOX, Cluster, container
+from tests.vm.qemu import until
 
 MOUNTS = [{"name": "data", "mountPath": "/data"}]
 
@@ -14,6 +19,22 @@ def run_on(cluster: Cluster, claim: str, script: str) -> str:
     output = cluster.output_of(pod("script", container(script, volumeMounts=MOUNTS), volumes=volumes))
     cluster.kubectl("delete", "pod", "script")
     return output
+
+
+def swap_attack(cluster: Cluster, volumes: str, tmp_path: Path, *, has_leases: bool = True) -> SwapAttack:
+    return SwapAttack(
+        cli=lambda *words: cluster.vm.run(shlex.join(["orchestr8", *words])),
+        kubectl=cluster.kubectl,
+        on_node=cluster.vm.run,
+        wait=until,
+        failure=AssertionError,
+        image=BUSYBOX,
+        node=cluster.list("nodes")[0]["metadata"]["name"],
+        volumes=volumes,
+        local_directory=tmp_path,
+        scratch=cluster.vm.run("mktemp -d"),
+        has_leases=has_leases,
+    )
 
 
 def set_backup_target(cluster: Cluster, directory: str) -> None:

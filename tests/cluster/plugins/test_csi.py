@@ -14,6 +14,7 @@ from tests.cluster.api import NODES, until
 from tests.cluster.lab.segment import LabFailed
 from tests.cluster.manifests import container, pod
 from tests.cluster.plugins.drivers import MERGE, NAME, STORAGE, VOLUMES, calls_in
+from tests.cluster.volumes.attacks import swap_attack
 from tests.cluster.volumes.objects import claim, ended, inside, mount, of_claim, output, runs, secret, user, volume_of
 
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
@@ -161,3 +162,14 @@ def run_scheduled_backup(cluster, volume):
     change = {"metadata": {"annotations": {BACKUP_STATUS: json.dumps(before)}}}
     cluster.api.request("PATCH", f"{VOLUMES}/{volume}", change, media_type=MERGE)
     until("there is a new backup", status, holds=lambda now: now["last"]["id"] != before["last"]["id"], seconds=120)
+
+
+def test_swapped_directories_lead_no_operation_out_of_the_volume(
+    cluster, here, storage, driver, backup_target, tmp_path
+):
+    storage.create_volume("victim")
+    attack = swap_attack(cluster, here, "w2", storage.directory / "data", tmp_path)
+    attack.begin(claim("victim", storageClassName="", volumeName="victim"))
+    attack.read_live_files(with_copies=False)
+    attack.replace_files(with_copies=False)
+    attack.end(with_trash=False)

@@ -7,9 +7,12 @@ import json
 
 import pytest
 
+from orchestr8.util.trees import remove_tree
 from tests.cluster.api import until
 from tests.cluster.lab.segment import LabFailed
 from tests.cluster.plugins.drivers import wait_for_text
+from tests.cluster.space import space
+from tests.cluster.volumes.attacks import swap_attack
 from tests.cluster.volumes.objects import ended, event_when, output, user, volume_of
 from tests.support.volumes.nfs_class import check_backup_and_trash, shared_claim
 
@@ -27,7 +30,8 @@ def export(plugin_cluster, tmp_path_factory):
         host.write("/root/mount.nfs", HELPER.format(export=path), 0o755)
         host.run(["sh", "-c", f"mkdir -p /run/nfs/up /run/nfs/work && {overlay} && cp /root/mount.nfs /usr/sbin"])
     plugin_cluster.cli("volume", "class", "add", "nas", "--nfs", f"NAS.example:{path}/")
-    return path
+    yield path
+    remove_tree(path)  # pytest's own cleanup recurses, and a test nests directories deeply
 
 
 def test_claim_is_shared_between_nodes_and_has_backups_and_a_trash(cluster, here, export, backup_target, tmp_path):
@@ -74,3 +78,12 @@ def test_another_node_takes_over_from_one_that_the_server_denies(cluster, here, 
     event_when(here, "later", "ProvisioningFailed", "access denied by server")
     wait_for_text(cluster, "from NFS server nas.example failed: access denied by server", "status")
     assert (export / "orchestr8" / volume_of(here, "later")["metadata"]["name"] / "data").is_dir()
+
+
+def test_swapped_directories_lead_no_operation_out_of_the_export(cluster, export, backup_target, tmp_path):
+    with space(cluster.api, "swapping") as namespace:
+        attack = swap_attack(cluster, namespace, "w2", export / "orchestr8", tmp_path)
+        attack.begin(shared_claim("victim"))
+        attack.read_live_files()
+        attack.replace_files()
+        attack.end()

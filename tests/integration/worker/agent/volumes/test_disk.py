@@ -17,7 +17,6 @@ import trio
 
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
-from orchestr8.util.async_programs import open_confined_view, run_program
 from orchestr8.worker.agent.host.volumes import archive
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership, NfsShare, VolumeFailed
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
@@ -191,23 +190,6 @@ async def test_archive_is_complete_despite_more_warnings_than_a_pipe_holds(volum
     (root / "file").write_text("kept")
     await restore(volumes, "copy", await archived(volumes, "pv"))
     assert os.listdir(await volumes.ensure_directory("copy", make=False)) == ["file"]
-
-
-@pytest.mark.parametrize("path", ["link/marker", "inside/../../marker", "../marker", "device"])
-@pytest.mark.parametrize("writable", [False, True])
-async def test_program_in_a_view_reaches_nothing_outside(path: str, writable: bool, tmp_path: Path) -> None:
-    root = tmp_path / "volume"
-    (root / "inside").mkdir(parents=True)
-    (root / "inside/file").write_text("own")
-    (tmp_path / "marker").write_text("marker")
-    (root / "link").symlink_to(tmp_path)
-    os.mknod(root / "device", stat.S_IFCHR | 0o600, os.stat("/dev/zero").st_rdev)
-    command = ["head", "--quiet", "--bytes=6", "inside/file", path]
-    assert len((await run_program(command, seconds=60, cwd=root)).stdout) == 9, "it works without the view"
-    async with open_confined_view(root, writable=writable) as view:
-        assert (await run_program(command, seconds=60, **view.program_options())).stdout == b"own"
-        await run_program(["touch", "new", "link/new", "../new"], seconds=60, **view.program_options())
-    assert ((root / "new").exists(), (tmp_path / "new").exists()) == (writable, False)
 
 
 async def test_restore_is_atomic(volumes: LinuxVolumes) -> None:
