@@ -20,10 +20,12 @@ from orchestr8.api.meta import controller_of
 from orchestr8.api.network import reservations
 from orchestr8.api.network.reservations import HostReservations
 from orchestr8.api.network.service import EndpointSlice, Service, ServiceSpec
+from orchestr8.api.pods.mirror_pods import MIRROR
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import StorageClass, class_of
 from orchestr8.api.validation.object_warnings import object_warnings
+from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.errors import Forbidden
 from orchestr8.master.access import service_accounts
 from orchestr8.master.apiserver.admission.api_address import check_api_address
@@ -163,8 +165,8 @@ def _check_node_restriction(request: AdmissionRequest) -> tuple[str, ...]:
     Source: Kubernetes, "Admission Control" (NodeRestriction).
     """
     node, new = requesting_node(request.context.identity), request.new
-    if node and isinstance(new, Pod) and request.old is not None and new.metadata.labels != request.old.metadata.labels:
-        raise Forbidden(f'pods "{request.name}" is forbidden: node "{node}" cannot update labels through pod status')
+    if node and isinstance(new, Pod) and request.old is not None and (field := _protected_change(request.old, new)):
+        raise Forbidden(f'pods "{request.name}" is forbidden: node "{node}" cannot update {field} through pod status')
     if not node or not isinstance(new, Node | Lease):
         return ()
     prefix = f'{request.target.resource} "{request.name}" is forbidden: node "{node}" '
@@ -173,12 +175,28 @@ def _check_node_restriction(request: AdmissionRequest) -> tuple[str, ...]:
     if isinstance(new, Node):
         old = request.old if request.old is not None else Node()
         changed = dict(old.metadata.labels.items() ^ new.metadata.labels.items())
-        if reserved := sorted(key for key in changed if not may_set_label(key)):
+        if reserved := sorted(key for key in changed if not _may_change_label(new, key)):
             raise Forbidden(f"{prefix}may not add, change or remove these labels: {', '.join(reserved)}")
         cordoned = msgspec.structs.replace(old.spec, unschedulable=True)
         if new.spec not in ((old.spec, cordoned) if request.old is not None else (_allowed_initial_spec(new.spec),)):
             raise Forbidden(f"{prefix}may not change its taints or pod CIDRs, or uncordon itself")
     return ()
+
+
+def _protected_change(old: Pod, new: Pod) -> str:
+    """Return the changed metadata that the pod's node may not change, or "".
+
+    A node can create a mirror pod in any namespace. Without its annotation, that pod would get a service account token.
+    """
+    if new.metadata.labels != old.metadata.labels:
+        return "labels"
+    is_same_mirror = new.metadata.annotations.get(MIRROR) == old.metadata.annotations.get(MIRROR)
+    return "" if is_same_mirror else f"the annotation {MIRROR}"
+
+
+def _may_change_label(node: Node, key: str) -> bool:
+    """Volumes find their node by its hostname label, so a node may set that label only to its own name."""
+    return node.metadata.labels.get(key) == node.metadata.name if key == HOSTNAME_LABEL else may_set_label(key)
 
 
 def _allowed_initial_spec(spec: NodeSpec) -> NodeSpec:

@@ -11,6 +11,7 @@ import pytest
 
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.pods.mirror_pods import MIRROR
 from tests.support.apiserver.local_api import Api, ClientCertificate
 from tests.support.apiserver.samples import CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, pod
 
@@ -125,6 +126,24 @@ async def test_node_cannot_change_reserved_labels(api: Api, label: str) -> None:
     await api.request("DELETE", path)
     assert (await api.call("POST", NODES, node("w1", labels={label: "x"}), who=NODE)).status == 403
     await api.request("POST", NODES, node("w1", labels={"disk": "ssd", "kubernetes.io/arch": "amd64"}), who=NODE)
+
+
+async def test_node_can_set_its_hostname_label_only_to_its_name(api: Api) -> None:
+    for hostname, status in (("w2", 403), ("w1", 200), ("w2", 403), (None, 403)):
+        change = {"metadata": {"labels": {"kubernetes.io/hostname": hostname}}}
+        assert (await api.call("PATCH", f"{NODES}/w1", change, who=NODE, content_type=MERGE)).status == status
+    await api.request("DELETE", f"{NODES}/w1")
+    for hostname, status in (("w2", 403), ("w1", 201)):
+        created = node("w1", labels={"kubernetes.io/hostname": hostname})
+        assert (await api.call("POST", NODES, created, who=NODE)).status == status
+
+
+@pytest.mark.parametrize("value", [None, "", "other"])
+async def test_node_cannot_change_the_annotation_that_marks_a_mirror_pod(api: Api, value: str | None) -> None:
+    await api.request("PATCH", f"{PODS}/mine", {"metadata": {"annotations": {MIRROR: "hash"}}}, content_type=MERGE)
+    change = {"metadata": {"annotations": {MIRROR: value}}}
+    refused = await api.call("PATCH", f"{PODS}/mine/status", change, who=NODE, content_type=MERGE)
+    assert refused.status == 403 and MIRROR in refused.value["message"]
 
 
 @pytest.mark.parametrize("spec", [{"unschedulable": True, "taints": []}, {"taints": []}, {"podCIDR": "10.70.0.0/16"}])
