@@ -23,22 +23,23 @@ WELCOME = b"8"  # the first byte that the server sends on the RPC port; see rpc/
 
 
 class Stranger:
-    """A raw client of the first master."""
+    """A raw client of one master, by default the first."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, master: Host | None = None) -> None:
         self._cluster = cluster
-        self.master = cluster.masters[0]
+        self.master = master or cluster.masters[0]
 
     def authority(self) -> ca.Authority:
         """Return the cluster's CA, read from the master's disk."""
-        authority = files.load_authority(_disk(self.master, "master"))
+        authority = files.load_authority(data_directory(self.master, "master") / "pki")
         assert authority is not None
         return authority
 
     def worker_identity(self, worker: Host) -> TlsIdentity:
-        identity = files.load_identity(_disk(worker, "worker"))
-        assert identity is not None
-        return identity
+        return _identity(worker, "worker")
+
+    def master_identity(self, master: Host) -> TlsIdentity:
+        return _identity(master, "master")
 
     def issue_identity(
         self, subject: certificates.CertificateSubject, authority: ca.Authority, now: dt.datetime
@@ -112,5 +113,12 @@ def _is_whole_answer(received: bytes) -> bool:
     return bool(end) and length is not None and len(text) >= int(length[1])
 
 
-def _disk(host: Host, role: str) -> Path:
-    return host.directory / "var" / "lib" / "upper" / "orchestr8" / role / "pki"
+def _identity(host: Host, role: str) -> TlsIdentity:
+    identity = files.load_identity(data_directory(host, role) / "pki")
+    assert identity is not None
+    return identity
+
+
+def data_directory(host: Host, role: str) -> Path:
+    """Return a role's data directory as seen from outside its host."""
+    return host.directory / "var" / "lib" / "upper" / "orchestr8" / role

@@ -9,7 +9,6 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-MARKS = ("pytest.mark.conformance", "conformance")
 
 
 @dataclass(frozen=True)
@@ -40,24 +39,24 @@ def behaviours(listed_in: str) -> list[Behaviour]:
 
 
 @cache
-def proofs() -> dict[str, list[str]]:
-    """Return the tests that cover each behaviour, as "PATH::NAME".
+def proofs(marker: str = "conformance") -> dict[str, list[str]]:
+    """Return the tests that cover each behaviour that a marker names, as "PATH::NAME".
 
-    They are read from the source. A marker (``pytest.mark.conformance``, or ``conformance`` for short) must be in the
+    They are read from the source. The marker (``pytest.mark.conformance``, or ``conformance`` for short) must be in the
     decorators of its test, even if it applies to only some of the test's parameters.
     """
     tests_by_behaviour: dict[str, list[str]] = {}
     for path in sorted((ROOT / "tests").rglob("test_*.py")):
         text = path.read_text()
-        if "mark.conformance" in text:
-            for test, name in _marks(ast.parse(text)):
+        if f"mark.{marker}" in text:
+            for test, name in _marks(ast.parse(text), marker):
                 tests_by_behaviour.setdefault(name, []).append(f"{path.relative_to(ROOT)}::{test}")
     return tests_by_behaviour
 
 
-def _marks(module: ast.Module) -> Iterator[tuple[str, str]]:
+def _marks(module: ast.Module, marker: str) -> Iterator[tuple[str, str]]:
     for test in module.body:
         if isinstance(test, ast.FunctionDef | ast.AsyncFunctionDef):
             for call in (node for decorator in test.decorator_list for node in ast.walk(decorator)):
-                if isinstance(call, ast.Call) and ast.unparse(call.func) in MARKS:
+                if isinstance(call, ast.Call) and ast.unparse(call.func) in (f"pytest.mark.{marker}", marker):
                     yield from ((test.name, ast.literal_eval(name)) for name in call.args)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import pod, service, web_container
@@ -26,6 +28,7 @@ def test_host_port_reaches_the_pod_and_preserves_the_source_ip(cluster: Cluster,
     until("the host port is closed", lambda: who(cluster, address), holds=lambda response: not response)
 
 
+@pytest.mark.cannot("reach its node's localhost")
 def test_host_ports_work_on_localhost_without_exposing_it_to_pods(cluster: Cluster, here: Space) -> None:
     host = cluster.workers[0]
     ports = [
@@ -46,10 +49,20 @@ def test_host_ports_work_on_localhost_without_exposing_it_to_pods(cluster: Clust
     in_pod = ("nsenter", f"--target={pid}", "--net")
     reroute = "echo 1 >/proc/sys/net/ipv4/conf/eth0/route_localnet && ip address flush dev lo"
     host.run([*in_pod, "sh", "-c", reroute])
+
+    def ask_unguarded() -> str:
+        guard = host.run(["nft", "list chain ip o8 c_loopback"]).stdout
+        flush = "flush chain ip o8 c_loopback"
+        host.run(["nft", flush])
+        response = ask(8094, *in_pod)
+        host.run(["nft", "-f", "-"], input=f"{flush}\n{guard}")
+        return response
+
     with host.popen(["busybox", "httpd", "-f", "-p", "127.0.0.1:8094", "-h", "/run"]) as private:
         try:
             until("the node reaches its localhost server", lambda: ask(8094), holds=bool)
             assert ask(8094, *in_pod) == ""
+            until("the pod reaches it without the guard rules", ask_unguarded, holds=bool)
         finally:
             private.kill()
     here.delete("Pod", "local")
