@@ -33,14 +33,14 @@ from orchestr8.errors import Cause, Invalid
 from orchestr8.util.addresses import unicast_address
 from orchestr8.util.clock import to_seconds
 
-_OWN_LABELS = (HOSTNAME_LABEL, OS_LABEL, ARCHITECTURE_LABEL)
+_PLATFORM_LABELS = (OS_LABEL, ARCHITECTURE_LABEL)
 _PATH_CHARS_MAX = 1_024
 _DEVICE_RESOURCES_MAX = 256
 # A node must not be able to set the labels that users rely on to keep pods off it.
 _RESERVED_DOMAINS = ("kubernetes.io", "k8s.io", "orchestr8.io")
 _ALLOWED_RESERVED = frozenset(
     {
-        *_OWN_LABELS,
+        *_PLATFORM_LABELS,
         ZONE_LABEL,
         REGION_LABEL,
         INSTANCE_TYPE_LABEL,
@@ -56,7 +56,9 @@ def merged_registration(existing: Node | None, sent: Node, now: dt.datetime, uid
     """
     name = sent.metadata.name or ""
     _check_amounts(sent.status)
-    own, annotations = _own_labels(name, sent), _own_annotations(sent)
+    own, annotations = _own_labels(sent), _own_annotations(sent)
+    # Volumes find their node by this label, so the node does not choose it.
+    own[HOSTNAME_LABEL] = name if existing is None else existing.metadata.labels.get(HOSTNAME_LABEL, name)
     if existing is None:
         labels = {key: value for key, value in sent.metadata.labels.items() if may_set_label(key)}
         created = to_seconds(now)
@@ -142,14 +144,13 @@ def _with_transition_time(old: NodeCondition | None, new: NodeCondition, now: dt
     return msgspec.structs.replace(new, last_transition_time=changed_at, last_heartbeat_time=None)
 
 
-def _own_labels(name: str, sent: Node) -> dict[str, str]:
+def _own_labels(sent: Node) -> dict[str, str]:
     info = sent.status.node_info
-    hostname = sent.metadata.labels.get(HOSTNAME_LABEL, name)
     system = info.operating_system if info is not None and info.operating_system else "linux"
-    values = (hostname, system, info.architecture if info is not None else "")
-    own = {key: value for key, value in zip(_OWN_LABELS, values, strict=True) if value}
+    values = (system, info.architecture if info is not None else "")
+    own = {key: value for key, value in zip(_PLATFORM_LABELS, values, strict=True) if value}
     # some charts still select on the beta labels
-    return own | {f"beta.{key}": own[key] for key in _OWN_LABELS[1:] if key in own}
+    return own | {f"beta.{key}": value for key, value in own.items()}
 
 
 def _own_annotations(sent: Node) -> dict[str, str]:

@@ -224,7 +224,6 @@ def test_node_cannot_patch_in_the_hostname_that_locates_another_nodes_volumes(cl
 
 
 @pytest.mark.cannot("impersonate another node")
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="registration accepts any hostname label")
 def test_node_cannot_register_with_the_hostname_of_another_node(cluster: Cluster, w1: Caller) -> None:
     node = cluster.api.get(f"{NODES}/w1")
     node["metadata"]["labels"][HOSTNAME] = "w2"
