@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.util.trees import remove_tree
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import registry
 from tests.cluster.plugins.drivers import Driver, Storage
@@ -38,7 +37,6 @@ def storage(plugin_cluster, here, tmp_path_factory):
     """The storage system, whose driver runs as a pod on w2."""
     with Storage(plugin_cluster, here, tmp_path_factory.mktemp("csi")) as system:
         yield system
-    remove_tree(system.directory / "data")  # pytest's own cleanup recurses, and a test nests directories deeply
 
 
 @pytest.fixture

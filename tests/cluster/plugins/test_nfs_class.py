@@ -7,7 +7,6 @@ import json
 
 import pytest
 
-from orchestr8.util.trees import remove_tree
 from tests.cluster.api import until
 from tests.cluster.lab.segment import LabFailed
 from tests.cluster.plugins.drivers import wait_for_text
@@ -30,8 +29,7 @@ def export(plugin_cluster, tmp_path_factory):
         host.write("/root/mount.nfs", HELPER.format(export=path), 0o755)
         host.run(["sh", "-c", f"mkdir -p /run/nfs/up /run/nfs/work && {overlay} && cp /root/mount.nfs /usr/sbin"])
     plugin_cluster.cli("volume", "class", "add", "nas", "--nfs", f"NAS.example:{path}/")
-    yield path
-    remove_tree(path)  # pytest's own cleanup recurses, and a test nests directories deeply
+    return path
 
 
 def test_claim_is_shared_between_nodes_and_has_backups_and_a_trash(cluster, here, export, backup_target, tmp_path):

@@ -14,13 +14,12 @@ from pathlib import Path
 
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from tests.cluster.manifests import pod
-from tests.support.volumes.deep_trees import DEPTH
 
 MARKER = "only-root-may-read-this"
 _OUTSIDE = "/run/outside-the-volume"
 _NAMES = "first second $(seq 100)"
 _SEED = f"""cd /data; mkdir leased swapped; for each in {_NAMES}; do echo own >swapped/$each; done
-cp swapped/first swapped/second leased; mkdir -p deep/{"d/" * DEPTH}"""
+cp swapped/first swapped/second leased"""
 # Where the worker writes or deletes files that no real pod can reach, below a directory of volumes.
 _OFFLINE = ("*/incoming-*/swapped", "*/incoming-*/mnt/data/files/swapped", ".restic/trial/files/swapped")
 _OFFLINE += ("*/.orchestr8-incoming/swapped", ".trash/*/purging-*/swapped")
@@ -46,8 +45,8 @@ class SwapAttack:
     scratch: str
     has_leases: bool = True
 
-    def begin(self, claim):
-        """Fill the claim, and back it up while the trial restore is under attack."""
+    def begin(self, claim, *, depth=1):
+        """Fill the claim, and back it up while the trial restore is under attack. restic is slow at a great depth."""
         program = self.local_directory / "swapper"
         source = Path(__file__).with_name("swapper.c")
         subprocess.run(["gcc", "-static", "-Os", "-s", "-Wall", "-Werror", "-o", program, source], check=True)
@@ -56,7 +55,8 @@ class SwapAttack:
         self._outside = self._describe_outside()
         self._claim = claim
         self._create(claim)
-        self._run("victim", _SEED)
+        self._deepest = "/data" + "/d" * depth
+        self._run("victim", f"{_SEED}; mkdir -p {self._deepest}")
         self._start_intruder()
         self.cli("volume", "backup", "victim")
         name = self.kubectl("get", "pvc", "victim", "-o", "jsonpath={.spec.volumeName}").strip()
@@ -101,7 +101,7 @@ class SwapAttack:
         """Check that nothing outside was read or changed, and that the volume still works."""
         self.kubectl("delete", "pod", "intruder")
         self.cli("volume", "restore", "victim", "--from", "latest", "--yes")
-        script = f"cat /data/leased/second /data/swapped*/second 2>/dev/null; ls -d /data/deep/{'d/' * DEPTH} | wc -l"
+        script = f"cat /data/leased/second /data/swapped*/second 2>/dev/null; ls -d {self._deepest} | wc -l"
         assert set(self._run("victim", script).split()) == {"own", "1"}
         assert self.on_node(f"grep -rlI --exclude='*.img' {MARKER} {self.volumes} || true") == ""
         if with_trash:

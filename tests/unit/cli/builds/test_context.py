@@ -13,6 +13,8 @@ from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.ignore_rules import IgnoreRules
 from orchestr8.cli.failures import Failure
 from orchestr8.errors import BadRequest
+from orchestr8.util.trees import temporary_directory
+from tests.support.volumes.deep_trees import nest_directories
 
 
 def context_of(directory: Path, files: dict[str, str]) -> BuildContext:
@@ -47,6 +49,14 @@ def test_an_invalid_pattern_names_its_line() -> None:
 def test_an_exception_restores_a_file_and_its_parents(tmp_path: Path) -> None:
     files = {".containerignore": "\ufeff*\r\n!a/*/keep\r\n", ".dockerignore": "", "a/b/keep": "", "a/c/other": ""}
     assert [each.name for each in context_of(tmp_path, files).entries] == ["a", "a/b", "a/b/keep"]
+
+
+def test_deep_directory_is_rejected_unless_it_is_ignored(tmp_path: Path) -> None:
+    with temporary_directory(parent=tmp_path) as directory:
+        nest_directories(directory)
+        with pytest.raises(Failure, match="over 200 levels of directories"):
+            context_of(directory, {})
+        assert "d" not in [each.name for each in context_of(directory, {".dockerignore": "d"}).entries]
 
 
 def test_only_included_secrets_give_a_warning(tmp_path: Path) -> None:
