@@ -30,6 +30,7 @@ from orchestr8.api.pods.pod import Pod, PodSpec, PodTemplateSpec
 from orchestr8.api.validation.metadata import template_problem
 from orchestr8.limits import EVICTION_SECONDS
 from orchestr8.master.access import service_accounts
+from orchestr8.master.policy import nfs_exports
 from orchestr8.master.policy.namespace_limits import limit_ranges
 from orchestr8.master.policy.namespace_limits.quota_enforcement import has_limits, is_short_of_store, limit_violation
 from orchestr8.master.state import cluster_settings
@@ -106,13 +107,11 @@ def class_problem(spec: PodSpec, view: View) -> str:
 def security_problem(spec: PodSpec, namespace: str, view: View, mode: str) -> str:
     """Describe violations of the namespace's pod security level for ``mode``, or forbidden host paths; else ""."""
     stored_namespace = view.get(Namespace, "", namespace)
-    violation = (
-        pod_security.describe_violations(spec, pod_security.level_of(stored_namespace.metadata.labels, mode))
-        if stored_namespace is not None
-        else ""
-    )
-    return violation or host_paths.describe_violations(
-        spec, cluster_settings.cluster_settings(view).spec.nodes.host_path_prefixes
+    level = pod_security.level_of(stored_namespace.metadata.labels if stored_namespace is not None else {}, mode)
+    return (
+        pod_security.describe_violations(spec, level)
+        or (nfs_exports.describe_violations(spec, view) if level != "privileged" else "")
+        or host_paths.describe_violations(spec, cluster_settings.cluster_settings(view).spec.nodes.host_path_prefixes)
     )
 
 
