@@ -16,12 +16,16 @@ _ERROR_CHARS_MAX = 500
 
 
 class CompletedBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """A successful backup. A live copy was read from files that may have been changing, and not from a snapshot."""
+    """A successful backup. A live copy was read from files that may have been changing, and not from a snapshot.
+
+    ``node`` read the volume. Earlier releases do not record it.
+    """
 
     id: str
     at: dt.datetime
     size_bytes: int = 0
     is_live_copy: bool = False
+    node: str = ""
 
 
 class Attempt(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

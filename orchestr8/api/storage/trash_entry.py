@@ -11,18 +11,22 @@ import msgspec
 
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
-from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.storage.volume import NAMESPACE_UID, PersistentVolume
 
 DELETED, REPLACED, MOVED = "deleted", "replaced", "moved"
 
 
 class TrashOrigin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The volume that data belonged to, and the ``reason`` why it left: DELETED, REPLACED or MOVED."""
+    """The volume that data belonged to, and the ``reason`` why it left: DELETED, REPLACED or MOVED.
+
+    Earlier releases record no ``namespace_uid``.
+    """
 
     volume: str
     reason: str
     uid: str = ""
     namespace: str = ""
+    namespace_uid: str = ""
     claim: str = ""
     claim_uid: str = ""
     layout: VolumeLayout = VolumeLayout()
@@ -42,6 +46,7 @@ def origin_of(volume: PersistentVolume, reason: str) -> TrashOrigin:
         reason=reason,
         uid=volume.metadata.uid,
         namespace=claim.namespace or "" if claim is not None else "",
+        namespace_uid=volume.metadata.annotations.get(NAMESPACE_UID, ""),
         claim=claim.name or "" if claim is not None else "",
         claim_uid=claim.uid or "" if claim is not None else "",
         layout=layout_of(volume),

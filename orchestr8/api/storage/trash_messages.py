@@ -10,7 +10,9 @@ from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import DELETED, TrashEntry
 
 TRASH_CHECK_SECONDS = 600.0  # how often entries are aged and expired
+TRASH_PAGE_ITEMS = 1_000
 UNDELETE = "orchestr8.io/undelete"  # claim annotation: the deleted volume whose data the claim waits for
+UNDELETE_APPROVAL = "orchestr8.io/undelete-approval"  # claim annotation: see master/state/deleted_data.py
 UNDELETE_ENTRY = "orchestr8.io/undelete-entry"  # volume annotation: the trash entry that its data is taken from
 
 
@@ -30,14 +32,31 @@ class TrashItem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class TrashListRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """``measure`` asks for sizes, which requires reading every directory. ``export`` selects that export's trash."""
+    """``measure`` asks for sizes, which requires reading every directory. ``export`` selects that export's trash.
+
+    The other fields select entries if they are set. Released workers ignore them.
+    """
 
     measure: bool = False
     export: NfsExport | None = None
+    entry: str = ""
+    namespace: str = ""
+    volumes: frozenset[str] = frozenset()
+
+    def selects(self, entry: TrashEntry) -> bool:
+        origin = entry.origin
+        is_of_volume = not self.volumes or origin.volume in self.volumes
+        return is_of_volume and self.entry in ("", entry.id) and self.namespace in ("", origin.namespace)
 
 
 class TrashListResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """One page. The newest entries come first, because a released master reads only one page.
+
+    A released worker omits ``more``, and sends nothing but the newest page.
+    """
+
     items: tuple[TrashItem, ...]
+    more: bool | None = None
 
 
 class TrashPurgeRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -46,21 +65,24 @@ class TrashPurgeRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TrashSurvey(msgspec.Struct, frozen=True, kw_only=True):
-    """The entries of all nodes that responded, oldest first. ``problems`` says why each other node did not."""
+    """The entries that were found, oldest first. ``problems`` says why a node or export may have others."""
 
     items: tuple[TrashItem, ...] = ()
     problems: dict[str, str] = {}
 
     def find_deleted(self, volume: str, namespace: str, claim: str) -> TrashItem | None:
-        """Return the data that the volume held when it was deleted, but only if it belonged to this claim.
+        """Return the data that the volume held when it was deleted, but only if its claim had these names.
 
-        Anyone who may create a claim can name any volume, so this comparison keeps data inside its namespace.
+        Names can be reused, so the caller must also check who owns the data (master/state/deleted_data.py).
         """
         for item in reversed(self.items):
             origin = item.entry.origin
             if (origin.reason, origin.volume, origin.namespace, origin.claim) == (DELETED, volume, namespace, claim):
                 return item
         return None
+
+    def describe_problems(self) -> str:
+        return "; ".join(f"{place}: {why}" for place, why in self.problems.items())
 
 
 def has_trash(node: Node) -> bool:

@@ -59,7 +59,9 @@ def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None,
     plan = run_with_progress(cluster, path, {"source": source, "node": node, "dryRun": True}, "restored")
     kind = "trash entry" if plan["source"].startswith("trash-") else "backup"
     described = f"{kind} {plan['source']} of {dt.datetime.fromisoformat(plan['at']).astimezone(dt.UTC):%F %R} UTC"
-    if plan["isOfEarlierVolume"]:
+    if plan.get("isOfEarlierNamespace"):
+        described += " (from an earlier namespace of this name, which may have had other users)"
+    elif plan["isOfEarlierVolume"]:
         described += " (from an earlier claim of this name)"
     if not yes:
         confirm(f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?")

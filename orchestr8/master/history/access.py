@@ -104,6 +104,16 @@ class Reader:
             self._allowed[cache_key] = all(map(self._may, wanted))
         return self._allowed[cache_key]
 
+    def may_have_data(self, entry: HistoryEntry) -> bool:
+        """Return whether the user may bring back the data of the entry's claim.
+
+        The data of a deleted namespace is only for users who could have mounted it in any namespace.
+        """
+        name = entry.key.namespace
+        if self._view.get(Namespace, "", name) is not None and not self._is_from_earlier_namespace(entry, name):
+            return True
+        return self._may(Attributes("create", "", "persistentvolumeclaims"))
+
     def _is_from_earlier_namespace(self, entry: HistoryEntry, name: str) -> bool:
         if name not in self._namespace_starts:
             creations = [each for each in self._revisions.of(Key("Namespace", "", name)) if each.reason == CREATED]

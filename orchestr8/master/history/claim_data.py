@@ -2,25 +2,48 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin, origin_of
 from orchestr8.api.storage.trash_messages import TrashSurvey, has_trash
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.manifests.user_fields import Document
 from orchestr8.master.scheduler.volume_matching import node_holding
+from orchestr8.master.state.deleted_data import is_in_owning_namespace
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
 _EXTERNAL_PROVISIONER = "volume.kubernetes.io/storage-provisioner"
 
 
-def trash_note(key: Key, claim: Document, volume_name: str, view: View, trash: TrashSurvey) -> str:
+@dataclass(frozen=True, slots=True)
+class RevertedClaim:
+    """A deleted claim. Any claim can name any volume, so only its ``uid`` shows that a volume's data was its own."""
+
+    key: Key
+    uid: str
+    volume_name: str
+    is_external: bool
+
+    @classmethod
+    def from_document(cls, key: Key, earlier: Document) -> RevertedClaim:
+        metadata = earlier["metadata"]
+        is_external = _EXTERNAL_PROVISIONER in (metadata.get("annotations") or {})
+        return cls(key, metadata.get("uid", ""), earlier["spec"].get("volumeName") or "", is_external)
+
+    def owns(self, view: View, origin: TrashOrigin) -> bool:
+        is_named = (origin.namespace, origin.claim) == (self.key.namespace, self.key.name)
+        return is_named and (origin.claim_uid == self.uid or is_in_owning_namespace(view, origin))
+
+
+def trash_note(claim: RevertedClaim, view: View, trash: TrashSurvey) -> str:
     """Return how the claim gets the data of its deleted volume, or "" if no node can have that data."""
-    volume = view.get(PersistentVolume, "", volume_name)
+    key, volume = claim.key, view.get(PersistentVolume, "", claim.volume_name)
     if volume is not None:
-        node, owner = node_holding(volume, view.list(Node)), volume.spec.claim_ref
-        is_own = owner is not None and (owner.namespace, owner.name) == (key.namespace, key.name)
+        node, is_own = node_holding(volume, view.list(Node)), claim.owns(view, origin_of(volume, DELETED))
         if is_own and (export := volume_export(volume)) is not None:
             return f"The claim {key.name} gets its data back as soon as {export.address} responds."
         if not is_own or not storage.is_locally_provisioned(volume) or node is None or not has_trash(node):
@@ -31,26 +54,27 @@ def trash_note(key: Key, claim: Document, volume_name: str, view: View, trash: T
             f"The claim {key.name} gets its data back as soon as node {node.metadata.name} responds. Its pods wait "
             "until then."
         )
-    if (item := trash.find_deleted(volume_name, key.namespace, key.name)) is not None:
+    if (item := trash.find_deleted(claim.volume_name, key.namespace, key.name)) is not None:
+        if not claim.owns(view, item.entry.origin):
+            return ""
         place = item.location if item.export is not None else f"node {item.node}"
         return f"The claim {key.name} gets its data back from the trash of {place}."
-    if trash.problems and _EXTERNAL_PROVISIONER not in (claim["metadata"].get("annotations") or {}):
+    if trash.problems and not claim.is_external:
         return (
-            f"The data of the claim {key.name} may be in the trash of a node that does not respond "
-            f"({', '.join(trash.problems)}). The claim stays Pending, and its pods wait, until the data is found."
+            f"The data of the claim {key.name} may be in a trash that cannot be read ({trash.describe_problems()}). "
+            "The claim stays Pending, and its pods wait, until the data is found."
         )
     return ""
 
 
-def replaced_claim_note(key: Key, earlier: Document, live: Document, trash: TrashSurvey) -> str:
+def replaced_claim_note(claim: RevertedClaim, live: Document, view: View, trash: TrashSurvey) -> str:
     """Return how to get the data back if a new claim has taken the deleted claim's name, or ""."""
-    volume_name = earlier["spec"].get("volumeName")
-    if not volume_name or earlier["metadata"].get("uid") == live["metadata"].get("uid"):
-        return ""
-    if live["spec"].get("volumeName") == volume_name:
+    key = claim.key
+    if claim.volume_name in ("", live["spec"].get("volumeName")) or claim.uid == live["metadata"].get("uid"):
         return ""
     note = f"The claim {key.name} was created again and keeps its present data."
-    if (item := trash.find_deleted(volume_name, key.namespace, key.name)) is None:
+    item = trash.find_deleted(claim.volume_name, key.namespace, key.name)
+    if item is None or not claim.owns(view, item.entry.origin):
         return note
     command = f"orchestr8 volume restore {key.name} -n {key.namespace} --from {item.entry.id}"
     return f"{note} To restore the deleted data: {command}"

@@ -16,15 +16,16 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
-from orchestr8.api.storage.trash_messages import UNDELETE, TrashSurvey
+from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL, TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import export
 from orchestr8.manifests.user_fields import Document, authored_part, with_server_part
 from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, required_permission
-from orchestr8.master.history.claim_data import replaced_claim_note, trash_note
+from orchestr8.master.history.claim_data import RevertedClaim, replaced_claim_note, trash_note
 from orchestr8.master.history.entry import CREATED, DELETED, HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, Ledger
+from orchestr8.master.state.deleted_data import approval
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -40,6 +41,7 @@ class RevertStep:
     """One API request, which sends ``body`` to turn ``live`` into ``wanted``.
 
     A step that ``waits`` cannot be attempted until the first step has restored its namespace or CRD.
+    ``undeletes`` is the UID of the deleted claim whose data the new claim may have.
     """
 
     key: Key
@@ -50,6 +52,15 @@ class RevertStep:
     body: Document
     content_type: str = "application/json"
     waits: bool = False
+    undeletes: str = ""
+
+    def approved_body(self, view: View) -> Document:
+        """Return the body to send. An approval names the namespace's UID, which an earlier step may have assigned."""
+        if not (value := approval(view, self.key.namespace, self.undeletes)):
+            return self.body
+        metadata = self.body["metadata"]
+        annotations = {**metadata["annotations"], UNDELETE_APPROVAL: value}
+        return {**self.body, "metadata": {**metadata, "annotations": annotations}}
 
     @property
     def path(self) -> str:
@@ -116,9 +127,13 @@ def find_revision(entries: Sequence[HistoryEntry], label: str, number: int) -> H
     return entry
 
 
-def may_restore_claims(entry: HistoryEntry) -> bool:
-    """Return whether reverting the entry depends on the contents of the nodes' trash."""
-    return entry.key.kind == _CLAIM or (entry.key.kind, entry.reason) == ("Namespace", DELETED)
+def trash_query(entry: HistoryEntry, json: bytes) -> TrashListRequest | None:
+    """Select the trash entries that restoring ``json`` depends on, or return None if it depends on none."""
+    if (entry.key.kind, entry.reason) == ("Namespace", DELETED):
+        return TrashListRequest(namespace=entry.key.name)
+    if entry.key.kind == _CLAIM and (volume := msgspec.json.decode(json)["spec"].get("volumeName")):
+        return TrashListRequest(namespace=entry.key.namespace, volumes=frozenset({volume}))
+    return None
 
 
 async def plan_revert(
@@ -130,10 +145,10 @@ async def plan_revert(
     stored = view.stored(*key)
     _check_possible(key, earlier, view)
     if stored is None:
-        _add_creation(plan, key, names, earlier, view)
+        _add_creation(plan, entry, names, earlier, view, reader)
     else:
         live = msgspec.json.decode(stored.json)
-        _note_replaced_claim(plan, key, earlier, live)
+        _note_replaced_claim(plan, key, earlier, live, view)
         body = _with_last_applied(
             with_server_part(export.with_assigned(export.as_manifest(earlier), live), live), earlier
         )
@@ -180,7 +195,7 @@ async def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader:
             and export.is_created_by_cluster(msgspec.json.decode(stored.json))
         )
         if stored is not None and key.kind == _CLAIM and reader.sees(entry, names):
-            _note_replaced_claim(plan, key, document, msgspec.json.decode(stored.json))
+            _note_replaced_claim(plan, key, document, msgspec.json.decode(stored.json), view)
         if export.is_created_by_cluster(document) or (stored is not None and not is_placeholder):
             continue
         if not reader.sees(entry, names):
@@ -190,7 +205,7 @@ async def _add_contents(plan: RevertPlan, revisions: Ledger, view: View, reader:
         elif names.plural == "*":
             unserved += 1
         else:
-            _add_creation(plan, key, names, document, view)
+            _add_creation(plan, entry, names, document, view, reader)
     for count, why in (
         (hidden, "objects that you do not have permission to read"),
         (finished, "finished Jobs and pods, which would run again"),
@@ -215,12 +230,17 @@ async def _deleted_with(
     return deletions
 
 
-def _add_creation(plan: RevertPlan, key: Key, names: KindNames, earlier: Document, view: View) -> None:
+def _add_creation(
+    plan: RevertPlan, entry: HistoryEntry, names: KindNames, earlier: Document, view: View, reader: Reader
+) -> None:
+    key, undeletes = entry.key, ""
     manifest = _with_last_applied(export.as_manifest(earlier), earlier)
     if owners := _existing_owners(earlier, view):
         manifest["metadata"]["ownerReferences"] = owners
     if key.kind == _CLAIM:
-        _rebind_volume(plan, key, manifest, earlier["spec"].get("volumeName"), view)
+        deleted = RevertedClaim.from_document(key, earlier)
+        if _rebind_volume(plan, deleted, manifest, view, may_have_data=reader.may_have_data(entry)):
+            undeletes = deleted.uid
     elif key.kind == "PersistentVolume":
         plan.notes.append(
             f"Only the PersistentVolume object {key.name} is restored, not any data that was deleted with it."
@@ -228,32 +248,45 @@ def _add_creation(plan: RevertPlan, key: Key, names: KindNames, earlier: Documen
     if (key.kind, key.name) == _DEFAULT_ACCOUNT:
         plan.steps.append(RevertStep(key, names, "PATCH", None, manifest, manifest, APPLY_PATCH))
     else:
-        plan.steps.append(RevertStep(key, names, "POST", None, manifest, manifest))
+        plan.steps.append(RevertStep(key, names, "POST", None, manifest, manifest, undeletes=undeletes))
 
 
-def _note_replaced_claim(plan: RevertPlan, key: Key, earlier: Document, live: Document) -> None:
-    if key.kind == _CLAIM and (note := replaced_claim_note(key, earlier, live, plan.trash)):
+def _note_replaced_claim(plan: RevertPlan, key: Key, earlier: Document, live: Document, view: View) -> None:
+    if key.kind != _CLAIM:
+        return
+    if note := replaced_claim_note(RevertedClaim.from_document(key, earlier), live, view, plan.trash):
         plan.notes.append(note)
 
 
-def _rebind_volume(plan: RevertPlan, key: Key, claim: Document, volume_name: str | None, view: View) -> None:
-    """Rebind the claim to its volume if that was retained or is in a trash, and add a note about the data."""
+def _rebind_volume(
+    plan: RevertPlan, deleted: RevertedClaim, claim: Document, view: View, *, may_have_data: bool
+) -> bool:
+    """Rebind the claim to its volume if that was retained or is in a trash, and add a note about the data.
+
+    Return whether the claim waits for data from a trash.
+    """
+    key, volume_name = deleted.key, deleted.volume_name
     if not volume_name:
-        return
+        return False
     stored = view.stored("PersistentVolume", "", volume_name)
     if stored is None or not _is_retained_for(stored.obj, key):
-        if note := trash_note(key, claim, volume_name, view, plan.trash):
+        note = trash_note(deleted, view, plan.trash)
+        if note and may_have_data:
             # Naming the volume keeps the claim Pending until the leader has restored it (volumes/trash/undelete.py).
             claim["spec"]["volumeName"] = volume_name
             claim["metadata"]["annotations"] = {**claim["metadata"].get("annotations", {}), UNDELETE: volume_name}
             plan.notes.append(note)
-            return
+            return True
         claim["spec"].pop("volumeName", None)
-        plan.notes.append(
-            f"The claim {key.name} will be restored EMPTY: its volume was not retained and is not in any node's trash. "
+        why = (
+            "its data belongs to a deleted namespace, and only a user who may create claims in all namespaces can "
+            "bring that back."
+            if note
+            else "its volume was not retained and is not in any node's trash. "
             f"Run `orchestr8 volume restore {key.name} --from latest`, or with a FILE, to restore a backup."
         )
-        return
+        plan.notes.append(f"The claim {key.name} will be restored EMPTY: {why}")
+        return False
     claim["spec"]["volumeName"] = volume_name
     plan.notes.append(f"The claim {key.name} gets its data back: the volume {volume_name} was retained.")
     live = msgspec.json.decode(stored.json)
@@ -264,6 +297,7 @@ def _rebind_volume(plan: RevertPlan, key: Key, claim: Document, volume_name: str
         plan.steps.append(
             RevertStep(stored.key, names_of(stored.kind, view), "PATCH", live, wanted, patch, MERGE_PATCH)
         )
+    return False
 
 
 def _is_retained_for(volume: object, claim: Key) -> bool:

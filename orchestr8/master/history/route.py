@@ -14,7 +14,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.storage.trash_messages import TrashSurvey
+from orchestr8.api.storage.trash_messages import TrashListRequest, TrashSurvey
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.manifests import diff as differences
 from orchestr8.master.apiserver.deps import ApiDeps, Sessions
@@ -34,13 +34,13 @@ from orchestr8.master.history.revert import (
     RevertStep,
     choose,
     find_revision,
-    may_restore_claims,
     plan_revert,
+    trash_query,
 )
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
-SurveyTrash = Callable[[View, Sessions], Awaitable[TrashSurvey]]
+SurveyTrash = Callable[[View, Sessions, TrashListRequest], Awaitable[TrashSurvey]]
 _PAGE, _PAGE_MAX = 100, 1_000
 _SHOWN_BYTES = 1 * limits.MIB  # total size of the objects in one preview; further objects are listed by name only
 _MANAGER = "fieldManager=orchestr8-revert"
@@ -186,8 +186,8 @@ class _HistoryRequest:
         entry, json = choose(self.revisions(), self._label, to=to, before=before)
         # The view is older than the survey, so a volume that moves to the trash meanwhile appears in one of them.
         view, trash = self._deps.store.view(), TrashSurvey()
-        if may_restore_claims(entry):
-            trash = await self._survey_trash(view, self._deps.sessions)
+        if (query := trash_query(entry, json)) is not None:
+            trash = await self._survey_trash(view, self._deps.sessions, query)
         return await plan_revert(entry, json, self._history.revisions, view, self._reader(), trash, self._pause)
 
     async def _pause(self, json_bytes: int) -> None:
@@ -254,9 +254,8 @@ class _HistoryRequest:
     async def _send(self, step: RevertStep, *, dry_run: bool = False) -> tuple[int, str]:
         """Send a step as the caller, and return the HTTP status and the error message, if any."""
         query = f"{_MANAGER}&dryRun=All" if dry_run else _MANAGER
-        response = await self._call.api(
-            step.method, step.path, query, msgspec.json.encode(step.body), step.content_type
-        )
+        body = step.body if dry_run else step.approved_body(self._deps.store.view())
+        response = await self._call.api(step.method, step.path, query, msgspec.json.encode(body), step.content_type)
         assert isinstance(response, Response)
         return response.status, "" if response.status < 300 else msgspec.json.decode(response.body)["message"]
 

@@ -16,7 +16,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.errors import Conflict, Expired, Orchestr8Error
+from orchestr8.errors import Conflict, Expired, NotFound, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.scheduler.volume_space import is_stored_on
@@ -24,11 +24,10 @@ from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.events import record_events
 from orchestr8.master.volumes import lock_steps, placement
-from orchestr8.master.volumes.backups.catalog import list_backups
+from orchestr8.master.volumes.backups.catalog import read_repository
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.master.volumes.progress import Progress
-from orchestr8.master.volumes.restore import LATEST, choose_backup
 from orchestr8.master.volumes.streams import has_volume_data
 from orchestr8.store.command import Key
 from orchestr8.store.plan import PlannedEvent
@@ -103,11 +102,18 @@ async def _restore(deps: ApiDeps, volume: PersistentVolume, holders: list[str]) 
     view, namespace, name = deps.store.view(), claim.namespace or "", claim.name or ""
     repository = target_repository(view, volume_repository(namespace, name))
     to = placement.destination(view, volume, needs_restic=True)
-    backups = await list_backups(view, deps.sessions, to.node.metadata.name, namespace, name)
+    # The repository is found by name, so its other backups may be those of an earlier namespace's users.
+    listed = await read_repository(deps.sessions, to.node.metadata.name, repository)
+    backups = [each for each in listed if each.volume_uid == volume.metadata.uid]
     if not backups and storage.DIRECTORY_CREATED not in volume.metadata.annotations:
         await locks.propose(unmark)
         return "nothing was restored, because the volume has never held data"
-    backup = choose_backup(backups, LATEST, volume)
+    if not backups:
+        raise NotFound(
+            f"the target has no backup of this volume. If `orchestr8 volume backups {name} -n {namespace}` shows one "
+            "of an earlier volume, restore it with `orchestr8 volume restore --from`"
+        )
+    backup = backups[-1]
     current = lock_steps.current_volume(deps.store.view(), volume)
     is_own = placement.is_on(view, volume, to.node)
     if (

@@ -9,6 +9,7 @@ from contextlib import suppress
 import msgspec
 import trio
 
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import volume as storage
@@ -17,6 +18,7 @@ from orchestr8.api.storage.csi import CSIDriver
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
 from orchestr8.api.storage.layout import TRASH_FEATURE, layout_of
 from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.trash_messages import TrashListRequest
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, RefillRequest
@@ -25,8 +27,9 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.deleted_data import is_in_owning_namespace
 from orchestr8.master.volumes import listing, lock_steps, placement
-from orchestr8.master.volumes.backups.catalog import list_backups, list_from_any_node
+from orchestr8.master.volumes.backups.catalog import list_backups, read_repository
 from orchestr8.master.volumes.csi_access import with_mount_pod
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
@@ -59,6 +62,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     source: str = ""
     at: dt.datetime | None = None
     is_of_earlier_volume: bool = False
+    is_of_earlier_namespace: bool = False  # lets the client warn; of a backup, only its time can tell
     keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
     is_replicated: bool = False
 
@@ -98,13 +102,15 @@ class ClaimRestore:
         repository = target_repository(view, volume_repository(self._namespace, self._claim))
         to = placement.destination(view, volume, params.node, needs_restic=True)
         progress.step("reading the list of backups")
-        backups = await list_backups(view, self._deps.sessions, to.node.metadata.name, self._namespace, self._claim)
+        if params.dry_run:  # the destination receives nothing, so it must not receive the password
+            backups = await list_backups(view, self._deps.sessions, self._namespace, self._claim, volume)
+        else:
+            backups = await read_repository(self._deps.sessions, to.node.metadata.name, repository)
         backup = choose_backup(backups, params.source, volume)
         plan = self._plan(volume, to)
         if not params.dry_run:
             await self._manager.restore_backup(await self.provisioned(to), to, (repository, backup), progress)
-        is_earlier = backup.volume_uid != volume.metadata.uid
-        return msgspec.structs.replace(plan, source=backup.id, at=backup.at, is_of_earlier_volume=is_earlier)
+        return self._with_backup(plan, backup, volume)
 
     def destination(self, node: str) -> Destination:
         return placement.destination(self._deps.store.view(), self._volume(), node)
@@ -149,7 +155,7 @@ class ClaimRestore:
         lock_steps.check_unused(view, (present,))
         repository = target_repository(view, volume_repository(self._namespace, self._claim))
         backup = choose_backup(
-            await list_from_any_node(view, deps.sessions, self._namespace, self._claim), params.source, present
+            await list_backups(view, deps.sessions, self._namespace, self._claim, present), params.source, present
         )
 
         async def refill(pod: Pod) -> str:
@@ -170,23 +176,33 @@ class ClaimRestore:
                 return await VolumeLocks(deps.store, deps.clock, deps.names).held((volume,), "restore", write)
 
         progress.step("mounting the volume")
-        return RestorePlan(
+        plan = RestorePlan(
             node="" if params.dry_run else await with_mount_pod(deps, claim, refill),
             previous_node="",
             pods=[],
             keeps_data=True,
+            keeps_files_in=f"the directory {REPLACED_PREFIX}TIME in the volume",
+        )
+        return self._with_backup(plan, backup, present)
+
+    def _with_backup(self, plan: RestorePlan, backup: BackupRecord, volume: PersistentVolume) -> RestorePlan:
+        namespace = self._deps.store.view().get(Namespace, "", self._namespace)
+        is_earlier = backup.volume_uid != volume.metadata.uid
+        predates_namespace = namespace is not None and backup.at.timestamp() < namespace.metadata.created_seconds
+        return msgspec.structs.replace(
+            plan,
             source=backup.id,
             at=backup.at,
-            is_of_earlier_volume=backup.volume_uid != present.metadata.uid,
-            keeps_files_in=f"the directory {REPLACED_PREFIX}TIME in the volume",
+            is_of_earlier_volume=is_earlier,
+            is_of_earlier_namespace=is_earlier and predates_namespace,
         )
 
     async def _from_trash(self, params: RestoreParams, progress: Progress) -> RestorePlan:
         view, volume = self._deps.store.view(), self._volume()
-        survey = await survey_trash(view, self._deps.sessions)
-        item = next((each for each in survey.items if each.entry.id == params.source), None)
+        survey = await survey_trash(view, self._deps.sessions, TrashListRequest(entry=params.source))
+        item = next(iter(survey.items), None)
         if item is None:
-            silent = f" ({', '.join(sorted(survey.problems))} did not respond)" if survey.problems else ""
+            silent = f" that could be read ({survey.describe_problems()})" if survey.problems else ""
             raise NotFound(f'"{params.source}" is not in the trash{silent}: see `orchestr8 volume list --deleted`')
         export = volume_export(volume)
         if (item.export and item.export.address) != (export and export.address):
@@ -205,7 +221,12 @@ class ClaimRestore:
         plan = self._plan(volume, to)
         if not params.dry_run:
             await self._manager.restore_trash(await self.provisioned(to), to, item.entry.id, progress)
-        return msgspec.structs.replace(plan, source=item.entry.id, at=item.entry.trashed_at)
+        origin = item.entry.origin
+        is_known = origin.namespace == self._namespace and bool(origin.namespace_uid)
+        is_earlier = is_known and not is_in_owning_namespace(view, origin)
+        return msgspec.structs.replace(
+            plan, source=item.entry.id, at=item.entry.trashed_at, is_of_earlier_namespace=is_earlier
+        )
 
     def _volume(self) -> PersistentVolume:
         """Return the claim's volume or, if it has none yet, the volume that it would get."""

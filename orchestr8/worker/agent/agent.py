@@ -62,6 +62,7 @@ from orchestr8.worker.agent.pods.log_search import log_search_service
 from orchestr8.worker.agent.pods.manager import PodManager
 from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
+from orchestr8.worker.agent.volumes.backup_catalog import backup_catalog_service
 from orchestr8.worker.agent.volumes.backups import VolumeBackupService
 from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, VolumeTransferService
 from orchestr8.worker.dns.base import NodeDns
@@ -247,6 +248,7 @@ class _Agent:
         service.include(node.snapshots.service)
         service.include(VolumeBackupService(host.volumes, replacer, core.plugins).service)
         service.include(node.trash.service)
+        service.include(backup_catalog_service())
         service.include(log_search_service(context, tasks, node.deleted_logs))
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, node.loaded_images.received))

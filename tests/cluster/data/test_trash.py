@@ -51,9 +51,11 @@ def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, sp
     starts_when(cluster, space, 2)
     assert trashed(cluster, space) == []
 
+    namespace_uid = cluster.api.request("GET", f"/api/v1/namespaces/{space.name}")["metadata"]["uid"]
     cluster.cli("delete", "namespace", space.name)
     (item,) = until("the data is in the trash", lambda: trashed(cluster, space), holds=bool)
     assert (item["node"], item["entry"]["origin"]["claim"]) == (node, "data")
+    assert item["entry"]["origin"]["namespaceUid"] == namespace_uid
     assert item["entry"]["id"] in cluster.cli("volume", "list", "--deleted")
     assert "gets its data back" in cluster.cli("revert", f"namespace/{space.name}", "--yes")
     starts_when(cluster, space, 3)

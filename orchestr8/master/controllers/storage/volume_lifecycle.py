@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata, without_finalizer
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, uses_claim
@@ -19,7 +20,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import is_managed
 from orchestr8.api.storage.nas import NFS_FINALIZER
-from orchestr8.api.storage.volume import BUSY, NODE_FINALIZER, PersistentVolume, PersistentVolumeStatus
+from orchestr8.api.storage.volume import BUSY, NAMESPACE_UID, NODE_FINALIZER, PersistentVolume, PersistentVolumeStatus
 from orchestr8.master.controllers import Moment
 from orchestr8.master.scheduler.volume_matching import node_holding
 from orchestr8.master.state.batches import key_of
@@ -107,7 +108,16 @@ def _reconcile_volume(view: View, volume: PersistentVolume, now: datetime) -> Pl
     is_bound = claim is not None and reference is not None and bool(reference.uid)
     if volume.metadata.deletion_timestamp is not None:
         return NOTHING if is_bound else _finalize(view, volume)
-    return _set_phase(volume, "Bound" if is_bound else "Available", now)
+    plan = _set_phase(volume, "Bound" if is_bound else "Available", now)
+    return _record_namespace(view, volume, claim) if claim is not None and is_bound and not plan.writes else plan
+
+
+def _record_namespace(view: View, volume: PersistentVolume, claim: PersistentVolumeClaim) -> Plan:
+    """Record who owns the data. The namespace may be gone by the time that the node moves the data to its trash."""
+    namespace, annotations = view.get(Namespace, "", claim.metadata.namespace), volume.metadata.annotations
+    if namespace is None or not is_managed(volume) or annotations.get(NAMESPACE_UID, "") == namespace.metadata.uid:
+        return NOTHING
+    return Plan((Update(with_metadata(volume, annotations={**annotations, NAMESPACE_UID: namespace.metadata.uid})),))
 
 
 def _reclaim(view: View, volume: PersistentVolume, now: datetime) -> Plan:

@@ -14,10 +14,13 @@ from orchestr8.api.pods.volume_claims import is_mount_pod
 from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, BackupPolicy
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.errors import BadRequest, Unavailable
-from orchestr8.master.apiserver.deps import Sessions
+from orchestr8.master.apiserver.audit import AuditEntry
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.own_routes import OWN_API
 from orchestr8.store.view import View
 
 _COMMAND_SECONDS = 3_600.0
+_AUDIT_USER = "system:volume-backup"
 
 
 def choose_container(view: View, claim: PersistentVolumeClaim, wanted: str) -> tuple[Pod, str] | None:
@@ -50,14 +53,18 @@ def choose_container(view: View, claim: PersistentVolumeClaim, wanted: str) -> t
     )
 
 
-async def run_command(sessions: Sessions, pod: Pod, container: str, policy: BackupPolicy) -> None:
+async def run_command(
+    deps: ApiDeps, claim: PersistentVolumeClaim, pod: Pod, container: str, policy: BackupPolicy
+) -> None:
     """Run the command to its end. Raises BadRequest or Unavailable unless it exits with code 0."""
     channels = dict.fromkeys(("stdin", "stdout", "stderr", "tty"), False)
     params = {"uid": pod.metadata.uid, "container": container, "command": list(policy.command), **channels}
     subject = f"the backup command in pod {pod.metadata.name}, container {container},"
+    if deps.audit is not None:
+        deps.audit.record(_audit_entry(deps, claim, pod))
     message = {}
     with trio.move_on_after(_COMMAND_SECONDS) as timeout, suppress(trio.EndOfChannel):
-        async with sessions.open_stream(pod.spec.node_name or "", "pod.exec", params) as stream:
+        async with deps.sessions.open_stream(pod.spec.node_name or "", "pod.exec", params) as stream:
             while "channel" in (message := await stream.receive()):
                 pass
     code = message.get("exit_code")
@@ -69,6 +76,23 @@ async def run_command(sessions: Sessions, pod: Pod, container: str, policy: Back
             f"{subject} exited with code {code}: to see its output, run the command from the claim's annotation "
             f"{COMMAND} with `orchestr8 exec`"
         )
+
+
+def _audit_entry(deps: ApiDeps, claim: PersistentVolumeClaim, pod: Pod) -> AuditEntry:
+    """Describe the run like the start of an exec through the API. The path names the claim."""
+    return AuditEntry(
+        time=deps.clock.now(),
+        id=deps.names.uid(),
+        user=_AUDIT_USER,
+        address="",
+        verb="create",
+        resource="pods/exec",
+        namespace=pod.metadata.namespace,
+        name=pod.metadata.name,
+        path=f"{OWN_API}volumes/{claim.metadata.namespace}/{claim.metadata.name}/backups",
+        code=101,
+        revision=deps.store.revision,
+    )
 
 
 def _volume_names(pod: Pod, claim: str) -> set[str]:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import itertools
+
 import trio
 
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.state.protocols import TransactionProposer
-from orchestr8.master.volumes.backups.plan import Run, runs_to_start
+from orchestr8.master.volumes.backups.plan import Activity, Run, Step, due_runs, runs_to_start
 from orchestr8.master.volumes.backups.runner import BackupRunner
 from orchestr8.master.volumes.progress import Progress
+from orchestr8.util.wakeup import Wakeup
 
 _POLL_SECONDS = 5.0
 _PAUSE_SECONDS = 60.0
@@ -18,29 +22,53 @@ _PAUSE_SECONDS = 60.0
 
 async def run_volume_backups(leadership: TransactionProposer, deps: ApiDeps) -> None:
     """Run until cancelled. Cancellation closes the streams, which stops the work on the nodes."""
-    busy_nodes: set[str] = set()
+    activity, command_finished, turns = Activity(), Wakeup(), itertools.count(1)
 
     async def perform(run: Run) -> None:
-        try:
-            runner = BackupRunner(deps, leadership.propose, run.bound)
-            if run.is_verification:
-                await runner.verify()
-            else:
-                await runner.back_up(Progress(), is_manual=False)
+        runner = BackupRunner(deps, leadership.propose, run.bound)
+        match run.step:
+            case Step.COMMAND:
+                activity.prepared[run.uid] = await runner.prepare(Progress())
+                command_finished.set()
+            case Step.BACKUP:
+                await runner.back_up(Progress(), is_manual=False, prepared_at=activity.prepared.pop(run.uid, None))
                 await runner.prune()
+            case Step.VERIFICATION:
+                await runner.verify()
+
+    async def supervise(run: Run) -> None:
+        needs_pause = False
+        try:
+            await perform(run)
         except Orchestr8Error as error:
             get_logger().warning("cannot back up a volume", volume=run.bound.volume.metadata.name, why=error.message)
-            if run.is_verification:  # it is still due, and has no backoff of its own
-                await trio.sleep(_PAUSE_SECONDS)
+            needs_pause = run.step is Step.VERIFICATION  # it is still due, and has no backoff of its own
         except Exception:  # noqa: BLE001 - one malformed response must not stop the leader's other tasks
             get_logger().exception("a volume backup crashed", volume=run.bound.volume.metadata.name)
+            needs_pause = True
+        del activity.running[run.uid]
+        if needs_pause:
+            activity.paused.add(run.uid)
             await trio.sleep(_PAUSE_SECONDS)
-        finally:
-            busy_nodes.discard(run.bound.node.metadata.name)
+            activity.paused.remove(run.uid)
 
     async with trio.open_nursery() as nursery:
         while True:
-            await trio.sleep(_POLL_SECONDS)
-            for run in runs_to_start(deps.store.view(), busy_nodes, deps.clock.now()):
-                busy_nodes.add(run.bound.node.metadata.name)
-                nursery.start_soon(perform, run)
+            with trio.move_on_after(_POLL_SECONDS):
+                await command_finished.wait()
+            view = deps.store.view()
+            due = list(due_runs(view, deps.clock.now()))
+            # A backup that could not follow its command, for example because its node is down, repeats the command.
+            for uid in (
+                activity.prepared.keys()
+                - activity.running.keys()
+                - {run.uid for run in due if run.step is Step.COMMAND}
+            ):
+                del activity.prepared[uid]
+            for name in [name for name in activity.last_turns if view.get(Namespace, "", name) is None]:
+                del activity.last_turns[name]
+            for run in runs_to_start(due, activity):
+                activity.running[run.uid] = run
+                if run.step is not Step.COMMAND:
+                    activity.last_turns[run.namespace] = next(turns)
+                nursery.start_soon(supervise, run)

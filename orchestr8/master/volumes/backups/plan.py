@@ -7,20 +7,21 @@ interrupted run records nothing and is therefore still due.
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Collection, Iterator, Sequence
+import enum
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.backup_policy import BackupPolicy, is_opted_out
+from orchestr8.api.storage.backup_policy import COMMAND, BackupPolicy, is_opted_out
 from orchestr8.api.storage.backup_status import Attempt, VolumeBackupStatus
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Retention
 from orchestr8.master.state.backup_target import read_target
 from orchestr8.master.state.volume_backups import claim_of, next_backup_at, status_in
 from orchestr8.master.volumes.listing import BoundClaim
-from orchestr8.master.volumes.serving_nodes import node_serving
+from orchestr8.master.volumes.serving_nodes import holds_volume, node_serving
 from orchestr8.store.view import View
 
 RUNS_MAX = 4  # in the whole cluster, because all nodes share the target and often one uplink
@@ -31,20 +32,79 @@ _BACKUP_RETRY = dt.timedelta(minutes=1), dt.timedelta(hours=1)
 _VERIFY_RETRY = dt.timedelta(minutes=15), dt.timedelta(days=1)
 
 
+class Step(enum.Enum):
+    """A command runs in a user's pod for as long as that user likes, so only the other steps take a node's turn."""
+
+    COMMAND = enum.auto()
+    BACKUP = enum.auto()
+    VERIFICATION = enum.auto()
+
+
 class Run(msgspec.Struct, frozen=True):
     due: dt.datetime
     bound: BoundClaim
-    is_verification: bool = False
+    step: Step
+
+    @property
+    def uid(self) -> str:
+        return self.bound.volume.metadata.uid
+
+    @property
+    def namespace(self) -> str:
+        return self.bound.claim.metadata.namespace
+
+    @property
+    def node(self) -> str:
+        return self.bound.node.metadata.name
 
 
-def runs_to_start(view: View, busy_nodes: Collection[str], now: dt.datetime) -> list[Run]:
-    """Return at most one run for each idle node, the most overdue first."""
-    chosen: dict[str, Run] = {}
-    for run in sorted(_due_runs(view, now), key=lambda run: run.due):
-        node = run.bound.node.metadata.name
-        if node not in busy_nodes and len(busy_nodes) + len(chosen) < RUNS_MAX:
-            chosen.setdefault(node, run)
-    return list(chosen.values())
+class Activity(msgspec.Struct):
+    """The leader's memory of its work. All keys but those of ``last_turns`` are the UIDs of volumes.
+
+    ``prepared`` has the start time of each command that has succeeded and whose backup waits for a turn.
+    ``last_turns`` numbers the namespaces in the order of their latest turns.
+    """
+
+    running: dict[str, Run] = {}
+    prepared: dict[str, dt.datetime] = {}
+    paused: set[str] = set()
+    last_turns: dict[str, int] = {}
+
+
+def runs_to_start(due: Iterable[Run], activity: Activity) -> list[Run]:
+    """Return the commands to start, and at most one other run for each idle node."""
+    waiting: dict[str, Run] = {}
+    for run in sorted(due, key=lambda run: run.due):
+        if run.uid not in activity.running and run.uid not in activity.paused:
+            if run.step is Step.COMMAND and run.uid in activity.prepared:
+                waiting[run.uid] = msgspec.structs.replace(run, step=Step.BACKUP)
+            waiting.setdefault(run.uid, run)
+    # Each namespace prepares one backup at a time on a node, so that its dumps are fresh when they are read.
+    commands = [run for run in activity.running.values() if run.step is Step.COMMAND]
+    commands += [run for run in waiting.values() if run.uid in activity.prepared]
+    preparing, chosen = {(run.namespace, run.node) for run in commands}, []
+    for run in waiting.values():
+        if run.step is Step.COMMAND and (run.namespace, run.node) not in preparing:
+            preparing.add((run.namespace, run.node))
+            chosen.append(run)
+    return chosen + _next_turns([run for run in waiting.values() if run.step is not Step.COMMAND], activity)
+
+
+def _next_turns(waiting: Sequence[Run], activity: Activity) -> list[Run]:
+    """Give each free turn to the namespace that has the fewest, and then to the one whose last turn is the oldest."""
+    turns = [run for run in activity.running.values() if run.step is not Step.COMMAND]
+    already_running = len(turns)
+
+    def rank(run: Run) -> tuple[int, int, dt.datetime]:
+        held = sum(each.namespace == run.namespace for each in turns)
+        return held, activity.last_turns.get(run.namespace, 0), run.due
+
+    while len(turns) < RUNS_MAX:
+        busy_nodes = {run.node for run in turns}
+        if (best := min((run for run in waiting if run.node not in busy_nodes), key=rank, default=None)) is None:
+            break
+        turns.append(best)
+    return turns[already_running:]
 
 
 def obstacle(volume: PersistentVolume, node: Node) -> str:
@@ -73,7 +133,8 @@ def retention(policy: BackupPolicy, backups: Sequence[BackupRecord], now: dt.dat
     return msgspec.structs.replace(keep, last=max(keep.last, covered))
 
 
-def _due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
+def due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
+    """Yield the first step of each backup and trial restore that is due and can run."""
     target = read_target(view)
     if target is None:
         return
@@ -85,9 +146,13 @@ def _due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
         backup_at = (
             _retry_at(status.failure, *_BACKUP_RETRY) if status.failure else next_backup_at(target, volume, claim)
         )
-        for due, is_verification in ((backup_at, False), (_next_verification_at(status), True)):
-            if due is not None and due <= now and (node := node_serving(view, volume)) and not obstacle(volume, node):
-                yield Run(due, BoundClaim(claim, volume, node), is_verification)
+        first_step = Step.COMMAND if COMMAND in claim.metadata.annotations else Step.BACKUP
+        for due, step in ((backup_at, first_step), (_next_verification_at(status), Step.VERIFICATION)):
+            if due is None or due > now or not (node := node_serving(view, volume)) or obstacle(volume, node):
+                continue
+            # If no node holds an NFS or CSI volume, its trial restore waits for the node of the next backup.
+            if step is not Step.VERIFICATION or holds_volume(view, volume, node):
+                yield Run(due, BoundClaim(claim, volume, node), step)
 
 
 def _next_verification_at(status: VolumeBackupStatus) -> dt.datetime | None:

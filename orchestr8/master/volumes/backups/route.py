@@ -21,7 +21,7 @@ from orchestr8.master.apiserver.messages import Send, StreamResponse
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.volumes import listing
-from orchestr8.master.volumes.backups.catalog import list_from_any_node
+from orchestr8.master.volumes.backups.catalog import list_backups
 from orchestr8.master.volumes.backups.runner import BackupRunner
 from orchestr8.master.volumes.progress import Progress, progress_response
 
@@ -38,11 +38,12 @@ def answer_backups(deps: ApiDeps, method: str, namespace: str, claim: str, verb:
             return progress_response(lambda progress: runner.back_up(progress, is_manual=True))
         case "GET", "backups":
             stored = view.get(PersistentVolumeClaim, namespace, claim)
-            volume = view.get(PersistentVolume, "", stored.spec.volume_name or "") if stored else None
+            is_bound = stored is not None and stored.status.phase == "Bound"  # any claim can name any volume
+            volume = view.get(PersistentVolume, "", stored.spec.volume_name or "") if stored and is_bound else None
             uid = volume.metadata.uid if volume else None
 
             async def list_all(_progress: Progress) -> list[dict[str, Any]]:
-                backups = await list_from_any_node(view, deps.sessions, namespace, claim)
+                backups = await list_backups(view, deps.sessions, namespace, claim, volume)
                 return [{**msgspec.to_builtins(each), "isEarlierVolume": each.volume_uid != uid} for each in backups]
 
             return progress_response(list_all)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+import datetime as dt
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 
 import msgspec
 
@@ -56,19 +57,34 @@ class BackupRunner:
         self._node = bound.node.metadata.name
         self._target: BackupTarget = target
 
-    async def back_up(self, progress: Progress, *, is_manual: bool) -> BackupRecord:
-        """Run the claim's command, back up its volume and record the outcome. Raises the reason for a failure."""
+    async def prepare(self, progress: Progress) -> dt.datetime:
+        """Run the claim's command, if it has one, and return when the backup began. Records and raises a failure."""
         self._check_available()
-        started = self._deps.clock.now()
-        try:
+        started, claim = self._deps.clock.now(), self._bound.claim
+        async with self._recording_failure():
+            check_has_restic(self._bound.node)
+            policy = read_policy(claim.metadata.annotations)
+            if not policy.command:
+                return started
+            if place := hook.choose_container(self._deps.store.view(), claim, policy.container):
+                progress.step("running the backup command")
+                await hook.run_command(self._deps, claim, *place, policy)
+                self._check_available()
+            else:
+                await self._emit("Normal", "BackupCommandSkipped", "No pod uses the claim, so its command did not run")
+        return started
+
+    async def back_up(
+        self, progress: Progress, *, is_manual: bool, prepared_at: dt.datetime | None = None
+    ) -> BackupRecord:
+        """Back up the volume, after ``prepare`` unless that has run, and record the outcome. Raises a failure."""
+        started = prepared_at or await self.prepare(progress)
+        async with self._recording_failure():
             backup = await self._create(progress, is_manual)
-        except Orchestr8Error as error:
-            why, now = error.message, self._deps.clock.now()
-            await self._record(lambda status: with_failure(status, now, why))
-            await self._emit("Warning", "BackupFailed", f"The backup failed: {why}")
-            raise
         # The schedule is computed from this time, so it comes from the master's clock and not from the node's.
-        last = CompletedBackup(id=backup.id, at=started, size_bytes=backup.size_bytes, is_live_copy=backup.is_live_copy)
+        last = CompletedBackup(
+            id=backup.id, at=started, size_bytes=backup.size_bytes, is_live_copy=backup.is_live_copy, node=self._node
+        )
         await self._record(lambda status: with_backup(status, last))
         source = "as a live copy" if backup.is_live_copy else "from a snapshot"
         await self._emit("Normal", "BackedUp", f"Backed up the volume {source}")
@@ -112,29 +128,31 @@ class BackupRunner:
         await self._record(lambda status: with_verification(status, self._deps.clock.now(), why))
         await self._emit(*event)
 
+    @asynccontextmanager
+    async def _recording_failure(self) -> AsyncIterator[None]:
+        try:
+            yield
+        except Orchestr8Error as error:
+            why, now = error.message, self._deps.clock.now()
+            await self._record(lambda status: with_failure(status, now, why))
+            await self._emit("Warning", "BackupFailed", f"The backup failed: {why}")
+            raise
+
     async def _create(self, progress: Progress, is_manual: bool) -> BackupRecord:
-        claim, volume = self._bound.claim, self._bound.volume.metadata
-        check_has_restic(self._bound.node)
-        policy, repository = read_policy(claim.metadata.annotations), self._repository()
-        if policy.command:
-            if place := hook.choose_container(self._deps.store.view(), claim, policy.container):
-                progress.step("running the backup command")
-                await hook.run_command(self._deps.sessions, *place, policy)
-                self._check_available()
-            else:
-                await self._emit("Normal", "BackupCommandSkipped", "No pod uses the claim, so its command did not run")
+        claim, volume, repository = self._bound.claim, self._bound.volume.metadata, self._repository()
 
         async def read_from(pod: Pod | None) -> BackupRecord:
-            node, uid = (pod.spec.node_name or "", pod.metadata.uid) if pod is not None else (self._node, "")
+            if pod is not None:  # its node also prunes, because no other node may have the password
+                self._node = pod.spec.node_name or ""
             request = BackupRequest(
                 repository=repository,
                 name=volume.name,
                 volume_uid=volume.uid,
                 is_manual=is_manual,
                 export=volume_export(self._bound.volume),
-                mounted_by=uid,
+                mounted_by=pod.metadata.uid if pod is not None else "",
             )
-            response = await call_node(self._deps.sessions, node, "backup.create", request, progress.report)
+            response = await call_node(self._deps.sessions, self._node, "backup.create", request, progress.report)
             return msgspec.convert(response["result"], BackupRecord)
 
         if self._bound.volume.spec.csi is None:

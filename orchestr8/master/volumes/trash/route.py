@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.storage.trash_messages import TrashPurgeRequest, has_trash
+from orchestr8.api.storage.trash_messages import TrashListRequest, TrashPurgeRequest, has_trash
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
@@ -27,7 +27,7 @@ async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Ide
         raise Forbidden(f'User "{identity.user}" may not access deleted volume data: only administrators may')
 
     async def send_list(send: Send) -> None:
-        survey = await survey_trash(view, deps.sessions, measure=True)
+        survey = await survey_trash(view, deps.sessions, TrashListRequest(measure=True))
         too_old = [node.metadata.name for node in view.list(Node) if not has_trash(node)]
         await send(msgspec.json.encode(msgspec.structs.asdict(survey) | {"nodesWithoutTrash": too_old}))
 

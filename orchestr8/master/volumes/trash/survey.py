@@ -7,37 +7,57 @@ import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.trash_messages import TrashItem, TrashListRequest, TrashListResponse, TrashSurvey, has_trash
+from orchestr8.api.storage.trash_messages import (
+    TRASH_PAGE_ITEMS,
+    TrashItem,
+    TrashListRequest,
+    TrashListResponse,
+    TrashSurvey,
+    has_trash,
+)
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import Sessions
 from orchestr8.master.volumes.serving_nodes import NO_NFS_NODE, known_exports
-from orchestr8.master.volumes.streams import call_node
+from orchestr8.master.volumes.streams import receive_response
 from orchestr8.store.view import View
 
-_LIST_SECONDS, _MEASURE_SECONDS = 5.0, 30.0
+_LIST_SECONDS, _MEASURE_SECONDS = 5.0, 30.0  # for each page
+_PAGES_MAX = 100
 
 
-async def survey_trash(view: View, sessions: Sessions, *, measure: bool = False) -> TrashSurvey:
+async def survey_trash(view: View, sessions: Sessions, query: TrashListRequest) -> TrashSurvey:
+    """Return the entries that ``query`` selects. A place whose list is incomplete is reported as a problem."""
     items: list[TrashItem] = []
     problems: dict[str, str] = {}
-    seconds = _MEASURE_SECONDS if measure else _LIST_SECONDS
+    seconds = _MEASURE_SECONDS if query.measure else _LIST_SECONDS
+
+    async def read_pages(node: str, export: NfsExport | None, timeout: trio.CancelScope) -> str:
+        """Return why the list is incomplete, or ""."""
+        request = msgspec.to_builtins(msgspec.structs.replace(query, export=export))
+        async with sessions.open_stream(node, "trash.list", request) as stream:
+            for _ in range(_PAGES_MAX):
+                page = msgspec.convert(await receive_response(stream, node), TrashListResponse)
+                timeout.deadline = trio.current_time() + seconds
+                selected = (item for item in page.items if query.selects(item.entry))  # a released worker sends all
+                items.extend(msgspec.structs.replace(item, node=node, export=export) for item in selected)
+                if page.more is None and len(page.items) >= TRASH_PAGE_ITEMS:
+                    return f"node {node} lists only the newest {TRASH_PAGE_ITEMS} entries: upgrade it"
+                if not page.more:
+                    return ""
+        return f"only the newest {_PAGES_MAX * TRASH_PAGE_ITEMS} entries are listed: purge some to see the others"
 
     async def ask(node: str, export: NfsExport | None) -> None:
-        place = export.address if export is not None else node
         try:
-            with trio.fail_after(seconds):
-                response = await call_node(
-                    sessions, node, "trash.list", TrashListRequest(measure=measure, export=export)
-                )
-            listed = msgspec.convert(response, TrashListResponse).items
+            with trio.fail_after(seconds) as timeout:
+                problem = await read_pages(node, export, timeout)
         except trio.TooSlowError:
-            problems[place] = f"no response within {seconds:.0f} s"
+            problem = f"no response within {seconds:.0f} s"
         except msgspec.ValidationError as error:
-            problems[place] = f"invalid response: {error}"
+            problem = f"invalid response: {error}"
         except Orchestr8Error as error:
-            problems[place] = error.message
-        else:
-            items.extend(msgspec.structs.replace(item, node=node, export=export) for item in listed)
+            problem = error.message
+        if problem:
+            problems[export.address if export is not None else node] = problem
 
     async with trio.open_nursery() as nursery:
         for node in filter(has_trash, view.list(Node)):

@@ -9,6 +9,7 @@ directory, and the next leader continues from the volume's annotation.
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Awaitable
 
 import msgspec
 import trio
@@ -22,14 +23,14 @@ from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication, without_replication
 from orchestr8.api.storage.transfer_messages import UndeleteRequest
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
-from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashSurvey
+from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
-from orchestr8.errors import Orchestr8Error
-from orchestr8.logs import get_logger
+from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.controllers.storage.new_volumes import provision_local_volume, provision_nfs_volume
 from orchestr8.master.controllers.storage.volume_binding import bound_volume
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
+from orchestr8.master.state.deleted_data import may_undelete
 from orchestr8.master.state.events import record_events
 from orchestr8.master.volumes.serving_nodes import node_serving
 from orchestr8.master.volumes.streams import call_node
@@ -40,7 +41,13 @@ from orchestr8.store.view import View
 _CHECK_SECONDS = 1.0
 _IDLE_SECONDS = 5.0  # between surveys that found nothing to do
 _UNDELETE_SECONDS = 60.0
+_VOLUMES_PER_SURVEY = 1_000  # keeps the request within one frame
 _COMPONENT = "volume-trash"
+_NOT_APPROVED = (
+    "the deleted data is not known to belong to this namespace, and no `orchestr8 revert` has approved the claim: "
+    "create the claim again without spec.volumeName, and ask an administrator to fill it with `orchestr8 volume "
+    "restore --from`"
+)
 
 
 def waiting_claims(view: View) -> list[PersistentVolumeClaim]:
@@ -88,11 +95,7 @@ class Undeleter:
 
     async def run(self) -> None:
         while True:
-            is_stalled = False
-            try:
-                is_stalled = await self.reconcile()
-            except Orchestr8Error as error:
-                get_logger().warning("cannot restore a volume from the trash", why=error.message)
+            is_stalled = await self.reconcile()
             await trio.sleep(_IDLE_SECONDS if is_stalled else _CHECK_SECONDS)
 
     async def reconcile(self) -> bool:
@@ -101,14 +104,26 @@ class Undeleter:
         claims, volumes = waiting_claims(view), self._unfinished_volumes()
         uids = {each.metadata.uid for each in (*claims, *volumes)}
         self._reported = {uid: message for uid, message in self._reported.items() if uid in uids}
-        if not uids:
-            return False
-        survey = await survey_trash(view, self._deps.sessions)
-        for claim in claims:
-            await self._create_volume(claim, survey)
-        for volume in self._unfinished_volumes():
-            await self._fill_volume(volume, survey)
+        names = sorted({each.spec.volume_name or "" for each in claims} | {each.metadata.name for each in volumes})
+        for start in range(0, len(names), _VOLUMES_PER_SURVEY):
+            batch = frozenset(names[start : start + _VOLUMES_PER_SURVEY])
+            survey = await survey_trash(view, self._deps.sessions, TrashListRequest(volumes=batch))
+            for claim in claims:
+                if claim.spec.volume_name in batch:
+                    await self._attempt(claim, self._create_volume(claim, survey))
+            for volume in self._unfinished_volumes():
+                if volume.metadata.name in batch:
+                    await self._attempt(volume, self._fill_volume(volume, survey))
         return bool(self._reported)
+
+    async def _attempt(self, obj: Object, step: Awaitable[None]) -> None:
+        """Run one object's step, whose failure must not keep the other claims waiting."""
+        try:
+            await step
+        except Conflict:
+            pass  # the object has changed, and the next pass sees its new version
+        except Orchestr8Error as error:
+            await self._warn(obj, f"cannot restore the deleted data: {error.message}")
 
     def _unfinished_volumes(self) -> list[PersistentVolume]:
         volumes = self._deps.store.view().list(PersistentVolume)
@@ -121,11 +136,14 @@ class Undeleter:
     async def _create_volume(self, claim: PersistentVolumeClaim, survey: TrashSurvey) -> None:
         view, meta, now = self._deps.store.view(), claim.metadata, self._deps.clock.now()
         item = survey.find_deleted(claim.spec.volume_name or "", meta.namespace, meta.name)
+        if item is not None and not may_undelete(view, claim, item.entry.origin):
+            await self._warn(claim, _NOT_APPROVED)
+            return
         node = view.get(Node, "", item.node) if item is not None else None
         if item is None or node is None or storage.VOLUMES_PATH not in node.metadata.annotations:
             why = "the deleted data is not in the trash of any node"
             if survey.problems:
-                why = f"the deleted data may be on a node that does not respond ({', '.join(survey.problems)})"
+                why = f"the deleted data may be in a trash that cannot be read ({', '.join(survey.problems)})"
             await self._warn(claim, f"{why}; to start with an empty volume, delete the claim and create it again")
             return
         volume = with_metadata(
@@ -140,13 +158,13 @@ class Undeleter:
         meta, view = volume.metadata, self._deps.store.view()
         node, entry = node_serving(view, volume), meta.annotations[UNDELETE_ENTRY]
         export = volume_export(volume)
-        if node is None or (export.address if export is not None else node.metadata.name) in survey.problems:
+        is_in_trash = any(item.entry.id == entry for item in survey.items)
+        if node is None or (not is_in_trash and (export.address if export else node.metadata.name) in survey.problems):
             place = export.address if export is not None else f"node {storage.node_of(volume)}"
             await self._warn(volume, f"waiting for {place}, which has the deleted data")
             return
-        origin = origin_of(volume, REPLACED)
-        item = survey.find_deleted(meta.name, origin.namespace, origin.claim)
-        if item is not None and item.entry.id == entry:  # otherwise an earlier attempt has already moved the data
+        if is_in_trash:  # otherwise an earlier attempt has already moved the data
+            origin = origin_of(volume, REPLACED)
             request = UndeleteRequest(name=meta.name, layout=layout_of(volume), origin=origin, entry=entry)
             try:
                 with trio.fail_after(_UNDELETE_SECONDS):

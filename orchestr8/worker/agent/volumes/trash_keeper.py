@@ -1,6 +1,6 @@
 """Expires and evicts the entries of this node's trash, and serves it to the masters.
 
-    trash.list    {measure, export}   the node responds once with {items}
+    trash.list    TrashListRequest    the node responds with pages of {items, more}
     trash.purge   {entry, export}     the node deletes the entry permanently and responds with {}
     trash.expire  {export}            the node ages the export's entries by one interval and responds with {}
 
@@ -11,7 +11,7 @@ expires data, and neither does a node's return after a long outage.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Any
 
 import msgspec
@@ -23,6 +23,7 @@ from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import TrashEntry
 from orchestr8.api.storage.trash_messages import (
     TRASH_CHECK_SECONDS,
+    TRASH_PAGE_ITEMS,
     TrashItem,
     TrashListRequest,
     TrashListResponse,
@@ -36,7 +37,6 @@ from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.volumes.transfer import reporting_failures
 
 DEFAULT_RETENTION_SECONDS = 7 * 86_400.0
-_LISTED_MAX = 1_000
 
 
 class TrashKeeper:
@@ -68,7 +68,7 @@ class TrashKeeper:
         ``directory`` is on the file system that is full, or "" for the node's own. Entries elsewhere are left alone.
         """
         try:
-            for item in await self._items():
+            for item in await self._items(await self._trash.entries()):
                 is_eligible = not item.is_pinned and await self._trash.occupies(item.entry.id, directory)
                 if is_eligible and await self._delete(item.entry):
                     self._outbox.node_warning(self._node, "VolumeTrashEvicted", _eviction_message(item.entry))
@@ -78,7 +78,7 @@ class TrashKeeper:
         return False
 
     async def _expire(self, present: set[str]) -> set[str]:
-        items = await self._items()
+        items = await self._items(await self._trash.entries())
         for item in items:
             if item.entry.id not in present:
                 continue
@@ -88,8 +88,8 @@ class TrashKeeper:
                 await self._trash.add_age(item.entry.id, TRASH_CHECK_SECONDS)
         return {item.entry.id for item in items}
 
-    async def _items(self) -> list[TrashItem]:
-        """Return the entries, oldest first."""
+    async def _items(self, entries: Iterable[TrashEntry]) -> list[TrashItem]:
+        """Return the state of the entries, oldest first."""
         setting = self._settings().volume_trash_retention
         retention = DEFAULT_RETENTION_SECONDS if setting is None else durations.parse_seconds(setting)
         items = [
@@ -99,7 +99,7 @@ class TrashKeeper:
                 remaining_seconds=retention - await self._trash.age_seconds(entry.id),
                 is_pinned=await self._trash.is_pinned(entry.id),
             )
-            for entry in await self._trash.entries()
+            for entry in entries
         ]
         return sorted(items, key=lambda item: (item.remaining_seconds, item.entry.trashed_at))
 
@@ -115,13 +115,16 @@ class TrashKeeper:
     async def _list(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, TrashListRequest)
         async with self._keeper_of(request.export) as keeper:
-            items = (await keeper._items())[-_LISTED_MAX:]
-            if request.measure:
-                items = [
-                    msgspec.structs.replace(item, size_bytes=await keeper._trash.size_bytes(item.entry.id))
-                    for item in items
-                ]
-        await stream.send(msgspec.to_builtins(TrashListResponse(items=tuple(items))))
+            entries = [each for each in await keeper._trash.entries() if request.selects(each)]
+            for end in range(len(entries), 0, -TRASH_PAGE_ITEMS) or (0,):
+                items = await keeper._items(entries[max(end - TRASH_PAGE_ITEMS, 0) : end])
+                if request.measure:
+                    items = [
+                        msgspec.structs.replace(item, size_bytes=await keeper._trash.size_bytes(item.entry.id))
+                        for item in items
+                    ]
+                page = TrashListResponse(items=tuple(items), more=end > TRASH_PAGE_ITEMS)
+                await stream.send(msgspec.to_builtins(page))
 
     async def _purge(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, TrashPurgeRequest)

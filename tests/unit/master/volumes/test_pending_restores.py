@@ -114,3 +114,9 @@ async def test_volume_without_a_backup_keeps_its_pods_waiting(autojump_clock):
     await world.lead(5)
     assert (world.restores, world.is_pending) == ([], True)
     assert [each.reason for each in world.store.view().list(Event)] == ["VolumeRestoreFailed"]
+
+
+async def test_backup_of_an_earlier_volume_is_never_restored_automatically(autojump_clock):
+    world = World(backups=("a volume of an earlier namespace",))
+    await world.lead(5)
+    assert (world.restores, world.is_pending) == ([], True)

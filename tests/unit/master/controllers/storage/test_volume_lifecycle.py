@@ -6,10 +6,12 @@ import datetime as dt
 
 import pytest
 
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.trash_entry import DELETED, origin_of
 from orchestr8.master.controllers.storage import volume_binding, volume_lifecycle
 from orchestr8.master.nodes import reports as node_volumes
 from orchestr8.master.nodes.reports import VolumeDirectoryReport
@@ -134,3 +136,11 @@ def test_finished_pod_requeues_its_claim() -> None:
     made.put(pod("user", "data", on="w1", phase="Succeeded"))
     (change,) = made.state.since(before)
     assert list(volume_lifecycle.affected(change, made.view)) == [Key("PersistentVolumeClaim", "default", "data")]
+
+
+def test_deleted_data_is_labelled_with_the_uid_of_its_namespace() -> None:
+    made = world(node("w1"), local_class(mode="Immediate"), claim())
+    settle(made)
+    (provisioned,) = volumes(made).values()
+    namespace = made.view.get(Namespace, "", "default")
+    assert origin_of(provisioned, DELETED).namespace_uid == namespace.metadata.uid != ""

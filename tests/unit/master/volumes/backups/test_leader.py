@@ -7,6 +7,7 @@ import datetime as dt
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -14,6 +15,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from orchestr8.api.cluster.node import NodeStatus
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.core.events import Event
 from orchestr8.api.fields import change
@@ -22,9 +24,11 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, ENABLED, RETENTION, SCHEDULE
 from orchestr8.api.storage.layout import RESTIC_FEATURE
+from orchestr8.api.storage.nas import NFS_FEATURE, NFS_PROVISIONER, NfsExport
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
 from orchestr8.errors import BadRequest, Unavailable
+from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.state.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
 from orchestr8.master.state.volume_backups import BackupHealth, backup_health
 from orchestr8.master.volumes.backups import leader
@@ -48,29 +52,41 @@ class World:
     def __init__(self) -> None:
         api = Api()
         self.store = api.store
-        self.deps = dataclasses.replace(api.deps, sessions=self)
+        self.audited: list[AuditEntry] = []
+        self.deps = dataclasses.replace(api.deps, sessions=self, audit=SimpleNamespace(record=self.audited.append))
         self.calls: list[tuple[str, str, dict[str, Any]]] = []
         self.backups: list[dict[str, Any]] = []
         self.failing: set[str] = set()
         self.error: Exception = BadRequest("the target is down")
-        self.exit_code, self.seconds = 0, 1
+        self.exit_code, self.seconds, self.command_seconds = 0, 1, 1
         key = {"key": RecoveryKey(bytes(32)).text().encode()}
         self.store.put(Secret(metadata=ObjectMeta(name=KEY_NAME, namespace="kube-system"), data=key))
         self.set_target("file:///one")
         for name in ("w1", "w2"):
-            node = objects.node(name)
-            self.store.put(change(node, status=change(node.status, declared_features=(RESTIC_FEATURE,))))
+            self.add_node(name)
+
+    def add_node(self, name: str) -> None:
+        node = objects.node(name)
+        self.store.put(change(node, status=change(node.status, declared_features=(RESTIC_FEATURE, NFS_FEATURE))))
 
     def set_target(self, address: str) -> None:
         text = msgspec.json.encode(BackupTarget(address=address, since=self.deps.clock.now())).decode()
         meta = ObjectMeta(name=TARGET_KEY.name, namespace=TARGET_KEY.namespace)
         self.store.put(ConfigMap(metadata=meta, data={TARGET_FIELD: text}))
 
-    def add(self, name: str, policy: dict[str, str] | None = None, *, on: str = "w1", marks: Any = None) -> None:
-        claim = with_metadata(objects.claim(name, volume=name), annotations=policy or {})
+    def add(
+        self,
+        name: str,
+        policy: dict[str, str] | None = None,
+        *,
+        on: str = "w1",
+        marks: Any = None,
+        namespace: str = "default",
+    ) -> None:
+        claim = with_metadata(objects.claim(name, volume=name), annotations=policy or {}, namespace=namespace)
         self.store.put(change(claim, status=change(claim.status, phase="Bound")))
         volume = objects.volume(name, on=on)
-        reference = ObjectReference(namespace="default", name=name, uid=claim.metadata.uid)
+        reference = ObjectReference(namespace=namespace, name=name, uid=claim.metadata.uid)
         marks = {storage.DIRECTORY_CREATED: "true"} if marks is None else marks
         self.store.put(
             with_metadata(
@@ -81,8 +97,8 @@ class World:
             )
         )
 
-    def add_running_pod(self, claim: str) -> None:
-        pod = msgspec.to_builtins(objects.pod("db-0", claim, on="w1", phase="Running"))
+    def add_running_pod(self, claim: str, on: str = "w1") -> None:
+        pod = msgspec.to_builtins(objects.pod(f"{claim}-0", claim, on=on, phase="Running"))
         pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "v0", "mountPath": "/data"}]
         pod["status"]["containerStatuses"] = [{"name": "main", "state": {"running": {}}}]
         self.store.put(msgspec.convert(pod, Pod))
@@ -116,7 +132,7 @@ class World:
     async def open_stream(self, node: str, method: str, params: dict[str, Any]) -> AsyncIterator[Any]:
         self.calls.append((node, method, params))
         at = self.deps.clock.now().isoformat()
-        await trio.sleep(self.seconds)
+        await trio.sleep(self.command_seconds if method == "pod.exec" else self.seconds)
         if self.failing & {method, node}:
             raise self.error
         result: Any = self.backups if method == "backup.list" else {}
@@ -254,6 +270,73 @@ async def test_command_needs_its_container_unless_no_pod_uses_the_claim(
     assert [method for _, method, _ in world.calls] == ["backup.create"]
 
 
+async def test_command_is_audited_without_its_text(world: World, autojump_clock: MockClock) -> None:
+    world.add("data", {COMMAND: "pg_dump --password secret"})
+    world.add_running_pod("data")
+    await world.lead(3 * MINUTE)
+    await world.ask("POST", "data")
+    logged = [(each.user, each.resource, each.namespace, each.name, each.path) for each in world.audited]
+    path = "/orchestr8/v1/volumes/default/data/backups"
+    assert logged == [("system:volume-backup", "pods/exec", "default", "data-0", path)] * 2
+    assert "secret" not in repr(world.audited)
+
+
+async def test_waiting_commands_hold_no_turn(world: World, autojump_clock: MockClock) -> None:
+    for number in range(1, 6):  # more nodes than the cluster has turns
+        world.add_node(f"w{number}")
+        for name in (f"a{number}", f"b{number}"):
+            world.add(name, {COMMAND: "sleep 1d"}, on=f"w{number}")
+            world.add_running_pod(name, on=f"w{number}")
+    world.add("neighbour", {SCHEDULE: "@every 5m"}, namespace="other")
+    world.command_seconds = DAY
+    await world.lead(30 * MINUTE)
+    assert [each["name"] for each in world.params("backup.create")] == ["neighbour"] * 6
+    assert sorted(node for node, method, _ in world.calls if method == "pod.exec") == ["w1", "w2", "w3", "w4", "w5"]
+
+
+async def test_backup_waits_for_the_nodes_turn_after_its_command(world: World, autojump_clock: MockClock) -> None:
+    world.add("data", {COMMAND: "dump"})
+    world.add_running_pod("data")
+    world.add("neighbour", namespace="other")
+    world.seconds = 10 * MINUTE  # for each of the backup, the listing and the prune
+    await world.lead(35 * MINUTE)
+    steps = [params.get("name", method) for _, method, params in world.calls if method != "backup.list"]
+    assert (sorted(steps[:2]), steps[2:]) == (["neighbour", "pod.exec"], ["backup.prune", "data"])
+
+
+@pytest.mark.parametrize("nodes", [1, 8])
+async def test_namespaces_take_turns(world: World, autojump_clock: MockClock, nodes: int) -> None:
+    for number in range(16):
+        world.add_node(f"w{number % nodes}")
+        world.add(f"a{number}", on=f"w{number % nodes}")
+    await trio.sleep(MINUTE)  # the neighbour's backup is the least overdue
+    world.add("neighbour", on=f"w{nodes - 1}", namespace="other")
+    await world.lead(2.5 * MINUTE)
+    assert world.health("neighbour").state == "Ok"
+
+
+@pytest.mark.parametrize("source", ["csi", "nfs"])
+async def test_password_of_a_shared_volume_goes_only_to_the_node_that_uses_it(
+    world: World, autojump_clock: MockClock, source: str
+) -> None:
+    sources = {"csi": {"driver": "d.example", "volumeHandle": "h"}, "nfs": NfsExport("nas", "/").source_of("data")}
+    provisioner = NFS_PROVISIONER if source == "nfs" else "d.example"
+    world.add("data", on="", marks={storage.DIRECTORY_CREATED: "true", storage.PROVISIONED_BY: provisioner})
+    volume = world.store.view().get(PersistentVolume, "", "data")
+    world.store.put(change(volume, spec=change(volume.spec, host_path=None, **{source: sources[source]})))
+    world.add_running_pod("data", on="w2")
+    assert await world.lead(90) == ["create", "prune"]
+    assert {node for node, _, _ in world.calls} == {"w2"}
+
+    world.store.put(objects.pod("data-0", "data", on="w2", phase="Succeeded"))
+    world.store.put(change(objects.node("w2"), status=NodeStatus()))
+    assert await world.lead(5 * MINUTE) == []
+    world.add_node("w2")
+    assert await world.lead(90) == ["verify"]
+    await world.ask("GET", "data")
+    assert {node for node, _, _ in world.calls} == {"w2"}
+
+
 async def test_retention_covers_a_recent_manual_backup(world: World, autojump_clock: MockClock) -> None:
     world.add("data", {SCHEDULE: "@every 1h", RETENTION: "daily=1"})
     await world.ask("POST", "data")
@@ -263,13 +346,11 @@ async def test_retention_covers_a_recent_manual_backup(world: World, autojump_cl
     assert world.params("backup.prune")[-1]["keep"]["last"] == 1
 
 
-async def test_listing_survives_a_dead_node_and_marks_earlier_volumes(world: World, autojump_clock: MockClock) -> None:
+async def test_listing_marks_earlier_volumes(world: World, autojump_clock: MockClock) -> None:
     world.add("data")
     world.backups.append({"id": "old", "at": "2020-01-01T00:00:00Z", "volumeUid": "earlier"})
     await world.ask("POST", "data")
-    world.failing = {"w1"}
     assert [each["isEarlierVolume"] for each in (await world.ask("GET", "data"))["result"]] == [True, False]
-    assert [each["isEarlierVolume"] for each in (await world.ask("GET", "deleted"))["result"]] == [True, True]
     with pytest.raises(BadRequest, match="name of the claim is not valid"):
         await world.ask("GET", "..")
 
