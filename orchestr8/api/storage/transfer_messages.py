@@ -8,6 +8,8 @@ from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import TrashOrigin
 
+USAGE_PAGE_NAMES = 1_000
+
 
 class ReplaceRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The volume to replace. A released master sends only ``name``.
@@ -28,6 +30,10 @@ class UndeleteRequest(ReplaceRequest, frozen=True, kw_only=True):
 
 
 class UsageRequest(msgspec.Struct, frozen=True):
-    """Parameters of ``volume.usage``."""
+    """Parameters of ``volume.usage``. The node reports the first USAGE_PAGE_NAMES volumes that sort after ``after``.
+
+    Released workers ignore ``after``.
+    """
 
     export: NfsExport | None = None
+    after: str = ""

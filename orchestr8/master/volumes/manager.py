@@ -17,7 +17,7 @@ import trio
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest, UsageRequest
+from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, RestoreRequest
@@ -30,7 +30,7 @@ from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.placement import Destination
 from orchestr8.master.volumes.progress import Progress
 from orchestr8.master.volumes.serving_nodes import NO_NFS_NODE, known_exports
-from orchestr8.master.volumes.streams import call_node, receive_response
+from orchestr8.master.volumes.streams import call_node, read_usage, receive_response
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
@@ -59,16 +59,13 @@ class VolumeDataManager:
         used: dict[str, Mapping[str, int] | str] = {}
 
         async def fetch_usage(node: str, export: NfsExport | None) -> None:
-            place, request = export.address if export else node, msgspec.to_builtins(UsageRequest(export))
+            place = export.address if export else node
             used[place] = f"no response within {_USAGE_SECONDS:.0f} s"
             with trio.move_on_after(_USAGE_SECONDS):
                 try:
-                    async with self._sessions.open_stream(node, "volume.usage", request) as stream:
-                        used[place] = await stream.receive()
+                    used[place] = await read_usage(self._sessions, node, export)
                 except Orchestr8Error as error:
                     used[place] = error.message
-                except trio.EndOfChannel:
-                    used[place] = "the node closed the stream without a response"
 
         async with trio.open_nursery() as nursery:
             for node in self._store.view().list(Node):

@@ -8,12 +8,14 @@ from typing import Any
 import msgspec
 import trio
 
-from orchestr8.api.storage.transfer_messages import UsageRequest
+from orchestr8.api.storage.nas import NfsExport
+from orchestr8.api.storage.transfer_messages import USAGE_PAGE_NAMES, UsageRequest
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.deps import Sessions, WorkerStream
 
 ReportProgress = Callable[[int, int], Awaitable[None]]  # bytes done, and the total or 0 if it is unknown
 _SILENT_SECONDS = 600.0
+_USAGE_PAGES_MAX = 100
 
 
 async def ignore_progress(done_bytes: int, total_bytes: int) -> None:
@@ -28,9 +30,23 @@ async def call_node(
         return await receive_response(stream, node, report)
 
 
+async def read_usage(sessions: Sessions, node: str, export: NfsExport | None = None) -> dict[str, int]:
+    """Return the bytes of every volume on the node or the export. Raises rather than return an incomplete list."""
+    used: dict[str, int] = {}
+    for _ in range(_USAGE_PAGES_MAX):
+        after = max(used, default="")
+        page = await call_node(sessions, node, "volume.usage", UsageRequest(export, after))
+        if page and min(page) <= after:
+            raise Unavailable(f"node {node} reports only its first {USAGE_PAGE_NAMES} volumes: upgrade it")
+        used.update(page)
+        if len(page) < USAGE_PAGE_NAMES:
+            return used
+    raise Unavailable(f"node {node} reports more than {len(used)} volumes")
+
+
 async def has_volume_data(sessions: Sessions, node: str, volume_name: str) -> bool:
     """Ask a node whether its disk has the volume. Raises the node's error, or Unavailable."""
-    return volume_name in await call_node(sessions, node, "volume.usage", UsageRequest())
+    return volume_name in await read_usage(sessions, node)
 
 
 async def receive_response(
