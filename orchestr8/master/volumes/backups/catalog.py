@@ -6,7 +6,6 @@ Without such a node, this master reads the repository.
 
 from __future__ import annotations
 
-import tempfile
 from pathlib import Path
 
 import msgspec
@@ -27,6 +26,7 @@ from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.volumes.serving_nodes import holds_volume, node_serving
 from orchestr8.master.volumes.streams import call_node, receive_response
 from orchestr8.store.view import View
+from orchestr8.util.trees import temporary_directory
 
 _NODES_TO_TRY = 3  # a node that has just died still looks ready
 _CATALOG_FILES_MAX, _CATALOG_BYTES_MAX = 50_000, 64 << 20
@@ -48,8 +48,8 @@ async def list_backups(
             get_logger().warning("a node cannot list its backups", node=node.metadata.name, why=error.message)
     async with _LOCAL_READS:
         try:
-            with tempfile.TemporaryDirectory(prefix="orchestr8-catalog-") as directory:
-                return await _read_on_master(view, sessions, repository, Path(directory))
+            with temporary_directory("orchestr8-catalog-") as directory:
+                return await _read_on_master(view, sessions, repository, directory)
         except OSError as error:
             raise Unavailable(f"this master cannot list the backups: {error}") from error
 

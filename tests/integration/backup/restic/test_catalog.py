@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
+import datetime as dt
 import json
 
 import msgspec
 import pytest
 
 from orchestr8.api.core.configuration import ConfigMap, Secret
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.layout import RESTIC_FEATURE
@@ -76,6 +78,13 @@ async def test_master_lists_the_backups_if_no_node_holds_the_volume_or_its_node_
     cluster.store.put(change(volume, metadata=change(volume.metadata, annotations=marks)))
     plan = await cluster.last_line("POST", "data/restore", {"source": "latest", "node": "w2", "dryRun": True})
     assert (plan["result"]["source"], cluster.nodes_with_password()) == (backup, {"w1"})
+    assert not plan["result"]["isOfEarlierNamespace"]
+
+    later = dt.datetime.now(dt.UTC).replace(microsecond=0) + dt.timedelta(hours=1)
+    cluster.store.put(Namespace(metadata=ObjectMeta(name="default", uid="new", creation_timestamp=later)))
+    cluster.store.put(change(volume, metadata=change(volume.metadata, annotations=marks, uid="new")))
+    plan = await cluster.last_line("POST", "data/restore", {"source": "latest", "dryRun": True})
+    assert plan["result"]["isOfEarlierNamespace"]
 
 
 async def test_node_sends_the_encrypted_files_if_the_master_cannot_read_them(cluster, tmp_path, monkeypatch):

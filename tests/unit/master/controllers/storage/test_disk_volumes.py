@@ -214,6 +214,14 @@ def test_retain_keeps_the_data(lab):
     assert not lab.contents() and not lab.pending()
 
 
+def test_a_later_snapshot_of_the_same_name_does_not_get_a_retained_content(lab):
+    (content,) = lab.contents()
+    lab.add(with_content(content, spec={**content.spec, "deletionPolicy": "Retain"}))
+    lab.delete(lab.snapshot())
+    lab.add(snapshot(source={"volumeSnapshotContentName": content.metadata.name}), copy_of("VolumeSnapshot", "first"))
+    assert lab.reported("is reserved for another snapshot") and len(lab.list(PersistentVolume)) == 1
+
+
 def test_a_content_is_not_deleted_while_its_snapshot_exists(lab):
     lab.delete(lab.contents()[0])
     assert lab.contents() and not lab.pending()
