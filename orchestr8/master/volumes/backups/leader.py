@@ -11,7 +11,7 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.state.protocols import TransactionProposer
-from orchestr8.master.volumes.backups.plan import Activity, Run, Step, due_runs, runs_to_start
+from orchestr8.master.volumes.backups.plan import Activity, BackupPhase, Run, due_runs, runs_to_start
 from orchestr8.master.volumes.backups.runner import BackupRunner
 from orchestr8.master.volumes.progress import Progress
 from orchestr8.util.wakeup import Wakeup
@@ -26,14 +26,14 @@ async def run_volume_backups(leadership: TransactionProposer, deps: ApiDeps) -> 
 
     async def perform(run: Run) -> None:
         runner = BackupRunner(deps, leadership.propose, run.bound)
-        match run.step:
-            case Step.COMMAND:
+        match run.phase:
+            case BackupPhase.COMMAND:
                 activity.prepared[run.uid] = await runner.prepare(Progress())
                 command_finished.set()
-            case Step.BACKUP:
+            case BackupPhase.BACKUP:
                 await runner.back_up(Progress(), is_manual=False, prepared_at=activity.prepared.pop(run.uid, None))
                 await runner.prune()
-            case Step.VERIFICATION:
+            case BackupPhase.VERIFICATION:
                 await runner.verify()
 
     async def supervise(run: Run) -> None:
@@ -42,7 +42,7 @@ async def run_volume_backups(leadership: TransactionProposer, deps: ApiDeps) -> 
             await perform(run)
         except Orchestr8Error as error:
             get_logger().warning("cannot back up a volume", volume=run.bound.volume.metadata.name, why=error.message)
-            needs_pause = run.step is Step.VERIFICATION  # it is still due, and has no backoff of its own
+            needs_pause = run.phase is BackupPhase.VERIFICATION  # it is still due, and has no backoff of its own
         except Exception:  # noqa: BLE001 - one malformed response must not stop the leader's other tasks
             get_logger().exception("a volume backup crashed", volume=run.bound.volume.metadata.name)
             needs_pause = True
@@ -62,13 +62,13 @@ async def run_volume_backups(leadership: TransactionProposer, deps: ApiDeps) -> 
             for uid in (
                 activity.prepared.keys()
                 - activity.running.keys()
-                - {run.uid for run in due if run.step is Step.COMMAND}
+                - {run.uid for run in due if run.phase is BackupPhase.COMMAND}
             ):
                 del activity.prepared[uid]
             for name in [name for name in activity.last_turns if view.get(Namespace, "", name) is None]:
                 del activity.last_turns[name]
             for run in runs_to_start(due, activity):
                 activity.running[run.uid] = run
-                if run.step is not Step.COMMAND:
+                if run.phase is not BackupPhase.COMMAND:
                     activity.last_turns[run.namespace] = next(turns)
                 nursery.start_soon(supervise, run)

@@ -32,8 +32,8 @@ _BACKUP_RETRY = dt.timedelta(minutes=1), dt.timedelta(hours=1)
 _VERIFY_RETRY = dt.timedelta(minutes=15), dt.timedelta(days=1)
 
 
-class Step(enum.Enum):
-    """A command runs in a user's pod for as long as that user likes, so only the other steps take a node's turn."""
+class BackupPhase(enum.Enum):
+    """A command runs in a user's pod for as long as that user likes, so only the other phases take a node's turn."""
 
     COMMAND = enum.auto()
     BACKUP = enum.auto()
@@ -43,7 +43,7 @@ class Step(enum.Enum):
 class Run(msgspec.Struct, frozen=True):
     due: dt.datetime
     bound: BoundClaim
-    step: Step
+    phase: BackupPhase
 
     @property
     def uid(self) -> str:
@@ -76,23 +76,23 @@ def runs_to_start(due: Iterable[Run], activity: Activity) -> list[Run]:
     waiting: dict[str, Run] = {}
     for run in sorted(due, key=lambda run: run.due):
         if run.uid not in activity.running and run.uid not in activity.paused:
-            if run.step is Step.COMMAND and run.uid in activity.prepared:
-                waiting[run.uid] = msgspec.structs.replace(run, step=Step.BACKUP)
+            if run.phase is BackupPhase.COMMAND and run.uid in activity.prepared:
+                waiting[run.uid] = msgspec.structs.replace(run, phase=BackupPhase.BACKUP)
             waiting.setdefault(run.uid, run)
     # Each namespace prepares one backup at a time on a node, so that its dumps are fresh when they are read.
-    commands = [run for run in activity.running.values() if run.step is Step.COMMAND]
+    commands = [run for run in activity.running.values() if run.phase is BackupPhase.COMMAND]
     commands += [run for run in waiting.values() if run.uid in activity.prepared]
     preparing, chosen = {(run.namespace, run.node) for run in commands}, []
     for run in waiting.values():
-        if run.step is Step.COMMAND and (run.namespace, run.node) not in preparing:
+        if run.phase is BackupPhase.COMMAND and (run.namespace, run.node) not in preparing:
             preparing.add((run.namespace, run.node))
             chosen.append(run)
-    return chosen + _next_turns([run for run in waiting.values() if run.step is not Step.COMMAND], activity)
+    return chosen + _next_turns([run for run in waiting.values() if run.phase is not BackupPhase.COMMAND], activity)
 
 
 def _next_turns(waiting: Sequence[Run], activity: Activity) -> list[Run]:
     """Give each free turn to the namespace that has the fewest, and then to the one whose last turn is the oldest."""
-    turns = [run for run in activity.running.values() if run.step is not Step.COMMAND]
+    turns = [run for run in activity.running.values() if run.phase is not BackupPhase.COMMAND]
     already_running = len(turns)
 
     def rank(run: Run) -> tuple[int, int, dt.datetime]:
@@ -134,7 +134,7 @@ def retention(policy: BackupPolicy, backups: Sequence[BackupRecord], now: dt.dat
 
 
 def due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
-    """Yield the first step of each backup and trial restore that is due and can run."""
+    """Yield the first phase of each backup and trial restore that is due and can run."""
     target = read_target(view)
     if target is None:
         return
@@ -146,13 +146,13 @@ def due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
         backup_at = (
             _retry_at(status.failure, *_BACKUP_RETRY) if status.failure else next_backup_at(target, volume, claim)
         )
-        first_step = Step.COMMAND if COMMAND in claim.metadata.annotations else Step.BACKUP
-        for due, step in ((backup_at, first_step), (_next_verification_at(status), Step.VERIFICATION)):
+        first_phase = BackupPhase.COMMAND if COMMAND in claim.metadata.annotations else BackupPhase.BACKUP
+        for due, phase in ((backup_at, first_phase), (_next_verification_at(status), BackupPhase.VERIFICATION)):
             if due is None or due > now or not (node := node_serving(view, volume)) or obstacle(volume, node):
                 continue
             # If no node holds an NFS or CSI volume, its trial restore waits for the node of the next backup.
-            if step is not Step.VERIFICATION or holds_volume(view, volume, node):
-                yield Run(due, BoundClaim(claim, volume, node), step)
+            if phase is not BackupPhase.VERIFICATION or holds_volume(view, volume, node):
+                yield Run(due, BoundClaim(claim, volume, node), phase)
 
 
 def _next_verification_at(status: VolumeBackupStatus) -> dt.datetime | None:
