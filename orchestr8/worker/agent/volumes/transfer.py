@@ -1,6 +1,6 @@
 """Transfers the data of this node's volumes for the masters.
 
-    volume.usage     {export}         the node responds once with {name: bytes} for its own or the export's volumes
+    volume.usage     UsageRequest     the node responds with a page of {name: bytes} of its own or the export's volumes
     volume.create    ReplaceRequest   the node creates the directory of a new volume on an export and responds with {}
     volume.read      ReplaceRequest   the node sends the archive in chunks
     volume.write     ReplaceRequest   the master sends chunks, then {end: true}; the node responds with {bytes}
@@ -24,14 +24,13 @@ import trio
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest, UsageRequest
+from orchestr8.api.storage.transfer_messages import USAGE_PAGE_NAMES, ReplaceRequest, UndeleteRequest, UsageRequest
 from orchestr8.api.storage.trash_entry import MOVED, REPLACED, TrashOrigin, origin_of
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost
 
-_NAMES_MAX = 1_000
 _CATCH_UP_SECONDS, _POLL_SECONDS = 10.0, 0.1
 
 
@@ -128,9 +127,10 @@ class VolumeTransferService:
         )
 
     async def _usage(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+        request = msgspec.convert(params, UsageRequest)
         with reporting_failures():
-            async with self._volumes.opened(msgspec.convert(params, UsageRequest).export) as volumes:
-                names = sorted(await volumes.directories())[:_NAMES_MAX]
+            async with self._volumes.opened(request.export) as volumes:
+                names = sorted(name for name in await volumes.directories() if name > request.after)[:USAGE_PAGE_NAMES]
                 await stream.send({name: await volumes.directory_bytes(name) for name in names})
 
     async def _create(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:

@@ -6,21 +6,26 @@ import pytest
 
 from orchestr8.errors import Unavailable
 from orchestr8.master.volumes.streams import has_volume_data
+from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
+from orchestr8.worker.agent.volumes.transfer import VolumeTransferService
 from tests.support.volumes.streams import LocalSessions
 
-NAMES = [f"pvc-{number:04}" for number in range(2_001)]
+NAMES = [f"pvc-{number:04}" for number in range(1_001)]
 
 
-async def send_page(peer, params, stream):
-    await stream.send(dict.fromkeys([name for name in NAMES if name > params.get("after", "")][:1_000], 1))
+@pytest.fixture
+def send_page(tmp_path):
+    for name in NAMES:
+        (tmp_path / "volumes" / name).mkdir(parents=True)
+    return VolumeTransferService(LinuxVolumes(tmp_path, tmp_path), replacer=None).service.streams["volume.usage"]
 
 
-async def test_volume_beyond_the_first_page_is_found():
+async def test_volume_beyond_the_first_page_is_found(send_page):
     sessions = LocalSessions(w1={"volume.usage": send_page})
     assert [await has_volume_data(sessions, "w1", name) for name in (NAMES[-1], "pvc-x")] == [True, False]
 
 
-async def test_truncated_list_of_a_released_worker_does_not_prove_that_data_is_missing():
+async def test_truncated_list_of_a_released_worker_does_not_prove_that_data_is_missing(send_page):
     sessions = LocalSessions(w1={"volume.usage": lambda peer, params, stream: send_page(peer, {}, stream)})
     with pytest.raises(Unavailable, match="only its first 1000 volumes: upgrade it"):
         await has_volume_data(sessions, "w1", NAMES[-1])
