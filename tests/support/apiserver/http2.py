@@ -75,9 +75,12 @@ class Http2Client:
         await self.until(lambda: self.responses[stream_id].end)
         return self.responses[stream_id]
 
+    async def flush(self):
+        await self._stream.send_all(self.state.data_to_send())
+
     async def until(self, condition):
         while not condition():
-            await self._stream.send_all(self.state.data_to_send())
+            await self.flush()
             header = await self._read(9)
             frame, length = Frame.parse_frame_header(memoryview(header))
             body = await self._read(length)

@@ -18,12 +18,13 @@ from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
 from h2.settings import SettingCodes, Settings
-from hyperframe.frame import GoAwayFrame
+from hyperframe.frame import Frame, GoAwayFrame
 
 from orchestr8 import limits
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import Orchestr8Error, TooManyRequests
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.messages import ClientCertificate, ClientGone
+from orchestr8.master.apiserver.statuses import error_response
 from orchestr8.master.apiserver.transport.client_stream import ClientStream
 from orchestr8.master.apiserver.transport.connection import ConnectionServer
 from orchestr8.master.apiserver.transport.http2.exchange import Http2Exchange, parse_request
@@ -33,12 +34,24 @@ from orchestr8.rpc.tls import TlsStream
 
 MAX_STREAMS = 250  # per connection; Go clients open another connection when they need more
 MAX_SERVER_STREAMS = 8_000  # separately for authenticated connections and others; each connection may always have one
+MAX_HEADER_TABLE_BYTES = 4 * limits.KIB  # the protocol's default; the encoder searches the table for each header
 _LINGER_SECONDS = 0.1
 _WINDOW_BYTES = limits.MIB  # the server's budget for bodies bounds memory, so the window only affects throughput
 
 
 class _ProtocolState(H2Connection):
     MAX_CLOSED_STREAMS = 2 * MAX_STREAMS  # h2's default would keep megabytes for each connection
+
+    def _acknowledge_settings(self) -> list[Frame]:
+        """Limit the encoder's table, which h2 makes as large as the client permits (RFC 7541, section 4.2)."""
+        encoder = self.encoder
+        frames = super()._acknowledge_settings()
+        if encoder.table_size_changes:
+            encoder.header_table_size = min(encoder.header_table_size, MAX_HEADER_TABLE_BYTES)
+            # The next response announces only the smallest size since the previous response, and the current size.
+            encoder.table_size_changes = sorted({min(encoder.table_size_changes), encoder.header_table_size})
+            encoder.header_table.resized = True
+        return frames
 
 
 class Http2Connection:
@@ -75,6 +88,8 @@ class Http2Connection:
         self._state.local_settings = Settings(client=False, initial_values=settings)
         self._state.decoder.max_header_list_size = limits.HTTP_HEADER_BYTES
         self._state.initiate_connection()
+        # h2 would close the whole connection for one stream above the limit that it has just announced.
+        del self._state.local_settings[SettingCodes.MAX_CONCURRENT_STREAMS]
         self._state.increment_flow_control_window(_WINDOW_BYTES)
         self._writer = FrameWriter(self._state, self._client)
 
@@ -157,6 +172,9 @@ class Http2Connection:
                 raise ClientGone
 
     def _start_exchange(self, event: events.RequestReceived, nursery: trio.Nursery) -> None:
+        if self._state.open_inbound_streams > MAX_STREAMS:
+            self._reject_stream(event.stream_id)
+            return
         is_authenticated = self._is_authenticated
         max_streams = MAX_STREAMS if self._server_streams[is_authenticated] < MAX_SERVER_STREAMS else 1
         if self._is_stopping or len(self._exchanges) >= max_streams:
@@ -169,6 +187,15 @@ class Http2Connection:
         self._server_streams[is_authenticated] += 1
         self._update_deadline()
         nursery.start_soon(self._run_exchange, event.stream_id, is_authenticated)
+
+    def _reject_stream(self, stream_id: int) -> None:
+        """Tell a client that has ignored the announced limit why its request failed. A reset cannot carry a reason."""
+        cause = f"an HTTP/2 connection can have at most {MAX_STREAMS} concurrent streams: open another connection"
+        response = error_response(TooManyRequests(cause))
+        headers = (("content-type", response.content_type), *response.headers)
+        self._writer.queue_head(stream_id, response.status, headers)
+        unsent = self._writer.write(stream_id, memoryview(response.body), end=True)
+        self._writer.reset(stream_id, ErrorCodes.REFUSED_STREAM if unsent else ErrorCodes.NO_ERROR)
 
     async def _run_exchange(self, stream_id: int, was_authenticated: bool) -> None:
         try:

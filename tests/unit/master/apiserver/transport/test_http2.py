@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from h2.errors import ErrorCodes
+from h2.settings import SettingCodes
 from hyperframe.frame import ContinuationFrame, DataFrame, HeadersFrame, PingFrame, RstStreamFrame
 
 from orchestr8 import limits
@@ -97,6 +98,40 @@ async def test_reset_streams_count_until_their_handlers_finish(monkeypatch, limi
             client.state.reset_stream(client.start("/slow"))
         assert (await client.finish(client.start("/"))).end == "REFUSED_STREAM"
         assert len(routes.requests) == 5
+
+
+@pytest.mark.parametrize("has_body", [False, True])
+async def test_stream_above_the_limit_is_rejected_alone_and_the_limit_is_named(has_body):
+    async with connected() as (routes, client):
+        watches = [client.start("/watch") for _ in range(250)]
+        await client.until(lambda: all(client.responses[each].body for each in watches))
+        assert client.state.remote_settings.pop(SettingCodes.MAX_CONCURRENT_STREAMS) == 250
+        extra = client.start("/", ("x-new", "1"), method="PUT", end=not has_body)
+        if has_body:
+            client.state.send_data(extra, b"half")
+        response = await client.finish(extra)
+        assert response.status == 429 and b"at most 250 concurrent streams" in response.body
+        for send in routes.senders:
+            await send(b"second\n")
+        await client.until(lambda: all(client.responses[each].body == b"first\nsecond\n" for each in watches))
+        client.state.reset_stream(watches[0])
+        await client.flush()
+        await routes.watch_ended.wait()
+        assert (await client.finish(client.start("/", ("x-new", "1")))).status == 200 and client.go_away is None
+        assert routes.requests[-1].headers["x-new"] == "1"
+
+
+@pytest.mark.parametrize(
+    ("sizes", "used"), [([2**32 - 1], 4096), ([100], 100), ([0, 2**20, 2**21], 4096), ([2**20, 0, 0], 0)]
+)
+async def test_client_can_shrink_the_header_table_but_not_enlarge_it(sizes, used):
+    async with connected() as (_, client):
+        await client.finish(client.start("/"))
+        for size in sizes:
+            client.state.update_settings({SettingCodes.HEADER_TABLE_SIZE: size})
+        for _ in range(2):
+            assert (await client.finish(client.start("/"))).status == 200
+        assert client.state.decoder.header_table_size == used
 
 
 async def test_headers_that_expand_beyond_the_limit_close_the_connection():
