@@ -27,7 +27,7 @@ from orchestr8.api.cluster.settings import NAME
 from orchestr8.api.core.configuration import Secret
 from orchestr8.errors import NotFound, Unauthenticated, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.master.access.oidc.claims import OidcUser, check_lifetime, map_user
+from orchestr8.master.access.oidc.claims import CLOCK_SKEW_SECONDS, OidcUser, check_lifetime, map_user
 from orchestr8.master.access.oidc.provider import KeySource, KeysPending, OidcProvider, RequestProvider
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.object_watch import wait_changed
@@ -39,6 +39,7 @@ from orchestr8.util.clock import Clock
 
 _SETTINGS_KEY = Key("ClusterSettings", "", NAME)
 _CACHED_TOKEN_CHARS = limits.MIB
+_MAX_LEAD_SECONDS = 3_600  # a clock that was wrong once must not lock out revoked users for good
 _DEFAULT_SCOPES = ("email", "profile", "groups", "offline_access")
 _ISSUER_ALIASES = {"accounts.google.com": "https://accounts.google.com"}  # Google may omit the scheme
 
@@ -90,6 +91,7 @@ class OidcAuthenticator:
         self._providers: dict[KeySource, OidcProvider] = {}
         self._tokens: dict[str, _SignedToken] = {}
         self._token_chars = 0
+        self._lead_seconds: dict[str, float] = {}  # by issuer: how far its tokens were dated ahead of this clock
 
     @property
     def is_configured(self) -> bool:
@@ -146,7 +148,7 @@ class OidcAuthenticator:
         if isinstance(user := signed.result, str):
             raise Unauthenticated(user)
         check_lifetime(user, since or self._clock.now())
-        self._check_not_revoked(user.identity.user, user.issued_at)
+        self._check_not_revoked(user.issuer, user.identity.user, user.issued_at)
         return user
 
     async def authenticate(self, token: str) -> OidcUser:
@@ -163,7 +165,7 @@ class OidcAuthenticator:
         """Raise Unauthenticated if a session that outlives its ID token must end."""
         if fingerprint != self.fingerprint(issuer):
             raise Unauthenticated("the single sign-on settings have changed: log in again")
-        self._check_not_revoked(user, issued_at)
+        self._check_not_revoked(issuer, user, issued_at)
 
     async def login_client(self) -> LoginClient:
         """Return the client for logins. Raises NotFound if single sign-on is off, or Unavailable."""
@@ -209,10 +211,13 @@ class OidcAuthenticator:
             hint = ", and its keys cannot be fetched: run `orchestr8 doctor --all`" if provider.error else ""
             raise Unauthenticated(f"the token's signature matches no known key of {url}{hint}")
         try:
-            return _SignedToken(provider, provider.keys, map_user(settings, token.claims))
+            user = map_user(settings, token.claims)
         except Unauthenticated as error:
             get_logger().info("ID token rejected", issuer=url, why=error.message)
             return _SignedToken(provider, provider.keys, error.message)
+        lead = min(user.issued_at - self._clock.now().timestamp(), _MAX_LEAD_SECONDS)
+        self._lead_seconds[url] = max(lead, self._lead_seconds.get(url, 0))
+        return _SignedToken(provider, provider.keys, user)
 
     def _find_issuer(self, url: str) -> JwtAuthenticator:
         for each in self.load_settings().jwt:
@@ -222,6 +227,9 @@ class OidcAuthenticator:
             f"the token's issuer {url!r:.200} is not configured: issuer.url must match it, including any trailing slash"
         )
 
-    def _check_not_revoked(self, user: str, issued_at: int) -> None:
-        if user in self._trust.revoked and issued_at <= self._trust.revoked[user]:
-            raise Unauthenticated(f"this login of {user} was revoked")
+    def _check_not_revoked(self, issuer: str, user: str, issued_at: int) -> None:
+        """The provider's clock dates a token, so a token from before a revocation can have a later date."""
+        if (revoked_at := self._trust.revoked.get(user)) is None:
+            return
+        if issued_at - self._lead_seconds.get(issuer, 0) <= revoked_at + CLOCK_SKEW_SECONDS:
+            raise Unauthenticated(f"this login of {user} was revoked: wait a minute, then log in again")

@@ -26,7 +26,7 @@ from orchestr8.errors import BadRequest, Unauthenticated
 from orchestr8.master.access.identity import Identity
 
 Claims = Mapping[str, Any]
-_CLOCK_SKEW_SECONDS = 60
+CLOCK_SKEW_SECONDS = 60
 _COST_LIMIT = 20_000  # expressions run on the event loop, before the request is queued
 _CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
 
@@ -77,7 +77,7 @@ def map_user(settings: JwtAuthenticator, claims: Claims) -> OidcUser:
 def check_lifetime(user: OidcUser, now: dt.datetime) -> None:
     if now.timestamp() > user.expires:
         raise Unauthenticated("the token has expired (claim exp): log in again")
-    if now.timestamp() + _CLOCK_SKEW_SECONDS < user.not_before:
+    if now.timestamp() + CLOCK_SKEW_SECONDS < user.not_before:
         raise Unauthenticated("the token is not valid yet (claim nbf): check that the clocks are synchronised")
 
 

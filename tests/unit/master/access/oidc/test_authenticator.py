@@ -169,7 +169,25 @@ async def test_revocation_rejects_older_tokens_of_that_user(master, autojump_clo
         assert not await master.rejection(old)
         trust.use(trust.authorities, {"jo@example.org": 100})
         assert "revoked" in await master.rejection(old) and "revoked" in await master.rejection(token(iat=ABSENT))
-        assert not await master.rejection(token(iat=101)) and not await master.rejection(token(iat=100, email="ann"))
+        assert not await master.rejection(token(iat=161)) and not await master.rejection(token(iat=100, email="ann"))
+
+
+@pytest.mark.parametrize(("ahead", "was_used"), [(30, False), (60, False), (30, True), (900, True)])
+async def test_revocation_covers_a_provider_whose_clock_is_ahead(master, autojump_clock, ahead, was_used):
+    def now():
+        return int(master.deps.clock.now().timestamp())
+
+    old, trust = master.issuer.token(iat=now() + ahead), master.deps.trust
+    session = (master.issuer.url, "jo@example.org", now() + ahead)
+    async with master.running():
+        assert not was_used or not await master.rejection(old)
+        trust.use(trust.authorities, {"jo@example.org": now()})
+        await trio.sleep(62)
+        assert not await master.rejection(master.issuer.token(iat=now() + ahead))
+        await trio.sleep(ahead)
+        assert "revoked" in await master.rejection(old)
+        with pytest.raises(Unauthenticated, match="revoked"):
+            master.oidc.check_session(session[0], master.oidc.fingerprint(session[0]), *session[1:])
 
 
 async def test_changed_settings_apply_to_cached_tokens_and_sessions(master, autojump_clock):
