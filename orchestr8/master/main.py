@@ -52,6 +52,7 @@ from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.route_table import ADMIN_ROUTES, route_table
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.sources.git import read_commit
+from orchestr8.master.sources.owner_groups import follow_owner_groups
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.state.lock import exclusive_state
 from orchestr8.master.state.protocols import MasterStreams
@@ -247,6 +248,8 @@ async def serve_master(
             await nursery.start(serve, context.network, rpc_address, rpc_service, nodes.on_connection, keeper)
             nursery.start_soon(keeper.run)
             nursery.start_soon(oidc.run)
+            if context.read_commit is not None:
+                nursery.start_soon(follow_owner_groups, deps, oidc.logins)
             nursery.start_soon(nodes.run)
             nursery.start_soon(record_store_events, store, context.clock, context.names)
             nursery.start_soon(record_lost_writes, store, context.clock, context.names)
@@ -276,7 +279,7 @@ def with_oidc(deps: ApiDeps, oidc: OidcAuthenticator) -> ApiDeps:
         if (identity := deps.verifier(token, since)) is not None:
             return identity
         user = oidc.verify(token, since)
-        return user.identity if user is not None else None
+        return user.identity.with_login(user.issuer, user.issued_at) if user is not None else None
 
     return replace(deps, verifier=verify, oidc=oidc)
 

@@ -7,13 +7,25 @@ from collections.abc import Mapping
 import msgspec
 
 
-class Identity(msgspec.Struct, frozen=True):
+class ProviderLogin(msgspec.Struct, frozen=True):
+    """The single sign-on provider that vouched for a user's groups, and when, in Unix time by the provider's clock."""
+
+    issuer: str
+    issued_at: int
+
+
+class Identity(msgspec.Struct, frozen=True, omit_defaults=True):
     """The identity of a request's sender.
 
     ``groups`` includes system:authenticated once the request is authenticated. ``extra`` holds additional attributes.
+    ``login`` is set if the request's credential comes from single sign-on.
     """
 
     user: str
     groups: tuple[str, ...] = ()
     uid: str = ""
     extra: Mapping[str, tuple[str, ...]] = {}
+    login: ProviderLogin | None = None
+
+    def with_login(self, issuer: str, issued_at: int) -> Identity:
+        return msgspec.structs.replace(self, login=ProviderLogin(issuer, issued_at))

@@ -127,7 +127,7 @@ def _credential_identity(
 ) -> Identity:
     if (user := login.oidc) is not None and oidc is not None:
         oidc.check_session(user.issuer, user.rules, user.identity.user, user.issued_at)
-        return user.identity
+        return user.identity.with_login(user.issuer, user.issued_at)
     if login.certificate is not None:
         trust.check(login.certificate)
         return Identity(login.certificate.common_name, login.certificate.organizations)

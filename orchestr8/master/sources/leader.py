@@ -15,12 +15,12 @@ from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.sources import record
+from orchestr8.master.sources.changes import wait_sources_changed
 from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.sources.reader import AccessLost, SourceReader
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sync import Synchronizer
 from orchestr8.master.state.protocols import TransactionProposer
-from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import Compare, Delete, Key, Txn
 from orchestr8.util.clock import to_seconds
 
@@ -36,7 +36,8 @@ class _Task:
 async def run_sources(
     leadership: TransactionProposer, deps: ApiDeps, read_commit: ReadCommit, ranges: Sequence[str]
 ) -> None:
-    """Run one task per source until cancelled. A task stops immediately if its source is removed or replaced.
+    """Run one task per source until cancelled. A task stops immediately if its source is removed or replaced,
+    and starts again if the owner's groups change.
 
     ``ranges`` are the pod and Service CIDRs.
     """
@@ -61,7 +62,8 @@ async def run_sources(
         while True:
             view = deps.store.view()
             sources = {each.id: each for each in record.all_sources(view)}
-            for removed in [each for each in tasks if each not in sources]:
+            owners = {each.id: each.owner for each in sources.values()}
+            for removed in [each for each in tasks if owners.get(each) != readers[each].source.owner]:
                 tasks.pop(removed).scope.cancel()
                 del readers[removed]
             for source in sources.values():
@@ -71,11 +73,7 @@ async def run_sources(
                     nursery.start_soon(follow, source, tasks.setdefault(source.id, _Task()), runner)
                 elif _is_sync_requested(source):
                     tasks[source.id].woken.set()
-            with contextlib.suppress(Expired):
-                async with deps.store.watch(view.revision, record.TOPIC) as changes:
-                    async for batch in changes:
-                        if any(each.key.name.startswith(SOURCE_PREFIX) for each in batch):
-                            break
+            await wait_sources_changed(deps.store, view.revision)
 
 
 async def _delete_orphans(leadership: TransactionProposer, deps: ApiDeps) -> None:

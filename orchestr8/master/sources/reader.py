@@ -21,8 +21,9 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.policy.address_guard import cluster_guard
 from orchestr8.master.sources.git import Commit, ReadCommit
-from orchestr8.master.sources.record import Source, SourceFailure
+from orchestr8.master.sources.record import ADD_AGAIN, Source, SourceFailure
 from orchestr8.master.sources.render.messages import RenderContext, RenderedObject
+from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.command import Key
 
@@ -59,6 +60,7 @@ class SourceReader:
             credentials, context = await self._secret(spec.secret), await self._context()
             commit = await self._read_commit(spec, credentials, self._reusable_commit(context), guard, context)
             self._cached = context, commit
+            self._authorize()  # reading can take minutes
             return commit
 
     async def newest_keys(self) -> set[Key]:
@@ -98,6 +100,13 @@ class SourceReader:
             raise AccessLost(
                 f"{source.owner.user}, who added the source, has lost access to the cluster",
                 f"orchestr8 source add --help  # add {source.name} again with --replace",
+            )
+        providers = cluster_settings(self._deps.store.view()).spec.authentication.jwt
+        if (login := source.owner.login) is not None and all(each.issuer.url != login.issuer for each in providers):
+            raise SourceFailure(
+                f"{source.owner.user}, who added the source, logged in through {login.issuer}, which is no longer a "
+                "single sign-on provider of this cluster",
+                ADD_AGAIN,
             )
         if denial := self._denial(Attributes("update", resource="configmaps", namespace=source.namespace)):
             raise SourceFailure(f"the source's owner may no longer sync it: {denial}", self.permissions_remedy)

@@ -24,6 +24,7 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, OwnerReference
 from orchestr8.errors import BadRequest
+from orchestr8.master.access.identity import ProviderLogin
 from orchestr8.master.sources.render.messages import Skipped
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
@@ -87,13 +88,19 @@ class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return parts.hostname or "", parts.port or _PORTS[parts.scheme]
 
 
-class Owner(msgspec.Struct, frozen=True):
-    """The user who added a source, and when."""
+class Owner(msgspec.Struct, frozen=True, rename="camel"):
+    """The user who added a source, and when.
+
+    ``login`` is the single sign-on that the groups come from. Older masters do not record it, so ``is_login_known`` is
+    false in their records, and a login of a user with the same name is then assumed to be the owner's.
+    """
 
     user: str
     groups: tuple[str, ...]
     uid: str
     since: dt.datetime
+    login: ProviderLogin | None = None
+    is_login_known: bool = False
 
 
 class AppliedObject(msgspec.Struct, frozen=True, order=True, rename="camel"):

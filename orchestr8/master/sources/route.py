@@ -92,7 +92,7 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
     named = account_named(caller.user)  # --as supplies the name but not the UID
     account = deps.store.view().stored("ServiceAccount", *named) if named else None
     uid = caller.uid or (account.obj.metadata.uid if account is not None else "")
-    owner = Owner(caller.user, caller.groups, uid, to_seconds(deps.clock.now()))
+    owner = Owner(caller.user, caller.groups, uid, to_seconds(deps.clock.now()), caller.login, is_login_known=True)
 
     def added(before: Source | None) -> Source:
         view = deps.store.view()

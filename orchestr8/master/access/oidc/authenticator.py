@@ -28,6 +28,7 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.errors import NotFound, Unauthenticated, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.access.oidc.claims import CLOCK_SKEW_SECONDS, OidcUser, check_lifetime, map_user
+from orchestr8.master.access.oidc.newest_logins import NewestLogins
 from orchestr8.master.access.oidc.provider import KeySource, KeysPending, OidcProvider, RequestProvider
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.object_watch import wait_changed
@@ -83,6 +84,7 @@ class OidcAuthenticator:
         self, store: ReplicatedStore, trust: Trust, clock: Clock, request: RequestProvider, directory: Path
     ) -> None:
         self.request = request
+        self.logins = NewestLogins()
         self._store = store
         self._trust = trust
         self._clock = clock
@@ -149,6 +151,7 @@ class OidcAuthenticator:
             raise Unauthenticated(user)
         check_lifetime(user, since or self._clock.now())
         self._check_not_revoked(user.issuer, user.identity.user, user.issued_at)
+        self.logins.add(user)
         return user
 
     async def authenticate(self, token: str) -> OidcUser:
