@@ -11,6 +11,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import BadRequest
+from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.sources import record
@@ -67,6 +68,8 @@ class Claims:
                         self._keys[other.id] = await reader.newest_keys()
                 except SourceFailure:
                     pass
+                except Exception as error:  # noqa: BLE001 - the other source's own sync reports it
+                    get_logger().error("reading a source failed", source=other.full_name, exc_info=error)
             self._seconds_left -= trio.current_time() - started
         return self._keys[other.id]
 

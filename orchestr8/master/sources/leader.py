@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from weakref import WeakValueDictionary
 
 import msgspec
 import trio
@@ -20,11 +19,13 @@ from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.sources.reader import AccessLost, SourceReader
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sync import Synchronizer
+from orchestr8.master.sources.turns import ShareTurn, SyncTurns
 from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.store.command import Compare, Delete, Key, Txn
 from orchestr8.util.clock import to_seconds
 
 _NAMESPACES = Key("Namespace", "", "")
+_SEE_LOG = "journalctl -u orchestr8-master  # on the leader"
 
 
 @dataclass(slots=True)
@@ -43,17 +44,16 @@ async def run_sources(
     """
     tasks: dict[str, _Task] = {}  # by source ID
     readers: dict[str, SourceReader] = {}
-    running = trio.CapacityLimiter(limits.SOURCES_AT_ONCE)
-    namespace_locks = WeakValueDictionary[str, trio.Lock]()  # Slow servers in one namespace occupy only one slot.
+    turns = SyncTurns()
 
     async def follow(source: Source, task: _Task, runner: _Runner) -> None:
         with task.scope:
             while True:
-                async with namespace_locks.setdefault(source.namespace, trio.Lock()), running:
-                    await runner.run_once()
+                async with turns.take(source.namespace) as share_turn:
+                    await runner.run_once(share_turn)
                 await trio.sleep(limits.SOURCE_PAUSE_SECONDS)
                 task.woken = trio.Event()
-                with trio.move_on_after(source.spec.every_seconds - limits.SOURCE_PAUSE_SECONDS):
+                with trio.move_on_after((runner.backoff_seconds or source.spec.every_seconds) - limits.SOURCE_PAUSE_SECONDS):
                     if not _is_sync_requested(record.read(deps.store.view(), source.key)):
                         await task.woken.wait()
 
@@ -96,29 +96,41 @@ def _is_sync_requested(source: Source | None) -> bool:
 
 
 class _Runner:
-    """Syncs one source and writes its status."""
+    """Syncs one source and writes its status. ``backoff_seconds`` is 0 unless the last sync had an unexpected error."""
 
     def __init__(
         self, leadership: TransactionProposer, deps: ApiDeps, reader: SourceReader, readers: Mapping[str, SourceReader]
     ) -> None:
+        self.backoff_seconds = 0
         self._leadership = leadership
         self._deps = deps
         self._source = reader.source
         self._synchronizer = Synchronizer(deps, reader, readers)
 
-    async def run_once(self) -> None:
+    async def run_once(self, share_turn: ShareTurn) -> None:
         """Sync the source. Users control repositories, so a bug triggered here must not crash leader after leader."""
         source = self._current()
         if source is None:
             return
         try:
-            status = await self._synchronizer.run(source.status, lambda status: self._save(lambda _: status))
-        except SourceFailure as failure:
-            status = self._failed(failure)
-        except Exception as error:  # noqa: BLE001 - see the docstring
-            get_logger().error("source sync failed", source=source.full_name, exc_info=error)
+            await self._report(source, await self._sync(source, share_turn))
+            self.backoff_seconds = 0
+        except* Exception as errors:  # noqa: BLE001 - see the docstring
+            get_logger().error("source sync failed", source=source.full_name, exc_info=errors)
+            doubled = min(2 * self.backoff_seconds, limits.SOURCE_RETRY_SECONDS_MAX)
+            self.backoff_seconds = doubled or limits.SOURCE_RETRY_SECONDS
+            error = errors.exceptions[0]
             cause = error.message if isinstance(error, Orchestr8Error) else "an internal error occurred"
-            status = self._failed(SourceFailure(cause, "journalctl -u orchestr8-master  # on the leader"))
+            with contextlib.suppress(Exception):  # the write may be what failed, and the error is in the log
+                await self._report(source, self._failed(SourceFailure(cause, _SEE_LOG)))
+
+    async def _sync(self, source: Source, share_turn: ShareTurn) -> SourceStatus:
+        try:
+            return await self._synchronizer.run(source.status, lambda status: self._save(lambda _: status), share_turn)
+        except SourceFailure as failure:
+            return self._failed(failure)
+
+    async def _report(self, source: Source, status: SourceStatus) -> None:
         since = (status.failing_since or to_seconds(self._deps.clock.now())) if status.error else None
         answered = min(source.requested, source.status.answered + 1)
         with contextlib.suppress(Orchestr8Error):  # the next sync gets the same result and retries the write

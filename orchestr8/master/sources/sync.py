@@ -27,6 +27,7 @@ from orchestr8.master.sources.git import Commit
 from orchestr8.master.sources.reader import SourceReader
 from orchestr8.master.sources.record import AppliedObject, Drift, JobRun, SourceFailure, SourceStatus
 from orchestr8.master.sources.render.messages import PUSH_A_FIX, RenderedObject
+from orchestr8.master.sources.turns import ShareTurn
 from orchestr8.store.command import Key
 from orchestr8.util.clock import to_seconds
 
@@ -48,7 +49,7 @@ class Synchronizer:
         self._commit: Commit | None = None
         self._digests: dict[Key, str] = {}
 
-    async def run(self, status: SourceStatus, save: SaveStatus) -> SourceStatus:
+    async def run(self, status: SourceStatus, save: SaveStatus, share_turn: ShareTurn) -> SourceStatus:
         """Sync once and return the new status. Raises SourceFailure if the commit cannot be read in full.
 
         ``save`` stores the object list before new objects are written, so that the next leader can prune them.
@@ -64,7 +65,7 @@ class Synchronizer:
         if commit is not self._commit:
             self._commit, self._digests = commit, {}
         claims = Claims(self._deps, self._reader.source, self._readers)
-        return await _Sync(self._deps, self._reader, claims, commit, self._digests, status, save).run()
+        return await _Sync(self._deps, self._reader, claims, commit, self._digests, status, save, share_turn).run()
 
 
 class _Sync:
@@ -79,6 +80,7 @@ class _Sync:
         digests: dict[Key, str],
         status: SourceStatus,
         save: SaveStatus,
+        share_turn: ShareTurn,
     ) -> None:
         self._deps = deps
         self._reader = reader
@@ -87,6 +89,7 @@ class _Sync:
         self._digests = digests
         self._status = status
         self._save = save
+        self._share_turn = share_turn
         self._applier = Applier(deps, reader)
         self._errors: list[str] = []
         self._unknown: list[tuple[RenderedObject, str]] = []  # objects of kinds that the cluster does not have
@@ -153,7 +156,7 @@ class _Sync:
 
     async def _apply_all(self, objects: Sequence[Resolved]) -> None:
         for each in objects:
-            await trio.lowlevel.checkpoint()
+            await self._share_turn()
             try:
                 await (self._apply_job(each) if each.is_job else self._apply(each))
             except (RequestRejected, BadRequest) as refusal:
@@ -220,6 +223,7 @@ class _Sync:
         mistyped = {each.name for each, _ in self._unknown}  # the object may only have a wrong apiVersion or kind
         kept = set()
         for name, target in sorted(dropped.items()):
+            await self._share_turn()
             try:
                 if name.name in mistyped or await self._claims.has_moved(target):
                     kept.add(name)
