@@ -18,6 +18,7 @@ from orchestr8.master.sources.changes import wait_sources_changed
 from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.sources.reader import AccessLost, SourceReader
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
+from orchestr8.master.sources.sealed_errors import with_sealed_error
 from orchestr8.master.sources.sync import Synchronizer
 from orchestr8.master.sources.turns import ShareTurn, SyncTurns
 from orchestr8.master.state.protocols import TransactionProposer
@@ -53,7 +54,9 @@ async def run_sources(
                     await runner.run_once(share_turn)
                 await trio.sleep(limits.SOURCE_PAUSE_SECONDS)
                 task.woken = trio.Event()
-                with trio.move_on_after((runner.backoff_seconds or source.spec.every_seconds) - limits.SOURCE_PAUSE_SECONDS):
+                with trio.move_on_after(
+                    (runner.backoff_seconds or source.spec.every_seconds) - limits.SOURCE_PAUSE_SECONDS
+                ):
                     if not _is_sync_requested(record.read(deps.store.view(), source.key)):
                         await task.woken.wait()
 
@@ -131,6 +134,7 @@ class _Runner:
             return self._failed(failure)
 
     async def _report(self, source: Source, status: SourceStatus) -> None:
+        status = with_sealed_error(self._deps.store.view(), source, status)
         since = (status.failing_since or to_seconds(self._deps.clock.now())) if status.error else None
         answered = min(source.requested, source.status.answered + 1)
         with contextlib.suppress(Orchestr8Error):  # the next sync gets the same result and retries the write

@@ -23,6 +23,7 @@ from orchestr8.master.policy.address_guard import cluster_guard
 from orchestr8.master.sources.git import Commit, ReadCommit
 from orchestr8.master.sources.record import ADD_AGAIN, Source, SourceFailure
 from orchestr8.master.sources.render.messages import RenderContext, RenderedObject
+from orchestr8.master.sources.sealed_errors import age_keys
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.command import Key
@@ -133,8 +134,8 @@ class SourceReader:
 
     async def _context(self) -> RenderContext:
         name = self.source.spec.decryption_secret
-        keys = [text for key, text in (await self._secret(name)).items() if key.endswith(".agekey")]
-        if name and not any(keys):
+        keys = age_keys(await self._secret(name))
+        if name and not keys:
             raise SourceFailure(f"Secret {name} has no key whose name ends in .agekey", _SECRET_HELP)
         served = self._catalog.served(self._deps.store.view()).kinds
         versions = {each for kind in served for each in (kind.api_version, f"{kind.api_version}/{kind.kind}")}
@@ -143,7 +144,7 @@ class SourceReader:
             namespace=self.source.namespace,
             kubernetes_version="{major}.{minor}.0".format_map(version_info()),
             api_versions=tuple(sorted(versions)),
-            age_keys=b"\n".join(keys).decode(errors="replace"),
+            age_keys=keys.decode(errors="replace"),
         )
 
     async def _secret(self, name: str) -> dict[str, bytes]:

@@ -135,6 +135,7 @@ class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     ``commit`` is the last commit that was applied in full, apart from kinds that the cluster does not have.
     ``answered`` counts the sync requests that were handled. ``stopped`` means that the owner's access was revoked.
+    ``sealed_error`` has the details of an error that may quote decrypted values (sealed_errors.py).
     """
 
     commit: str = ""
@@ -143,6 +144,7 @@ class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     applied_at: dt.datetime | None = None
     error: str = ""
     remedy: str = ""
+    sealed_error: bytes = b""
     failing_since: dt.datetime | None = None
     drift: tuple[Drift, ...] = ()
     objects: tuple[AppliedObject, ...] = ()

@@ -30,6 +30,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.sources import record
 from orchestr8.master.sources.record import Owner, Source, SourceSpec, SourceStatus
+from orchestr8.master.sources.sealed_errors import with_unsealed_error
 from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.command import Delete, Txn
 from orchestr8.util.clock import to_seconds
@@ -87,7 +88,7 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
             f"unknown field {unknown[0][:80]!r}: valid fields are {', '.join(spec.__struct_encode_fields__)}"
         )
     for secret in filter(None, (spec.secret, spec.decryption_secret)):
-        call.require(Attributes("get", resource="secrets", namespace=namespace, name=secret))
+        call.require(_secret_permission(namespace, secret))
     caller, token = call.identity, deps.names.uid().replace("-", "")
     named = account_named(caller.user)  # --as supplies the name but not the UID
     account = deps.store.view().stored("ServiceAccount", *named) if named else None
@@ -166,6 +167,8 @@ def _to_json(deps: ApiDeps, call: Call, source: Source) -> dict[str, Any]:
         needed = [Attributes("list", each.group, each.plural, namespace=namespace) for each in served]
         return all(map(call.may, needed or [Attributes("list", ALL, ALL, namespace=namespace)]))
 
+    if source.status.sealed_error and call.may(_secret_permission(source.namespace, source.spec.decryption_secret)):
+        source = with_unsealed_error(deps.store.view(), source)
     status = source.status
     if call.identity.user != source.owner.user and not all(
         is_visible(each.kind, each.namespace) for each in record.outside_objects(source)
@@ -177,12 +180,16 @@ def _to_json(deps: ApiDeps, call: Call, source: Source) -> dict[str, Any]:
         drift=tuple(each for each in status.drift if is_visible(each.kind, each.namespace)),
     )
     document: dict[str, Any] = msgspec.to_builtins(msgspec.structs.replace(source, status=visible))
-    del document["webhookDigest"], document["status"]["jobs"]
+    del document["webhookDigest"], document["status"]["jobs"], document["status"]["sealedError"]
     return document | {"owner": source.owner.user}
 
 
 def _permission(verb: str, namespace: str) -> Attributes:
     return Attributes(verb, resource="configmaps", namespace=namespace)
+
+
+def _secret_permission(namespace: str, name: str) -> Attributes:
+    return Attributes("get", resource="secrets", namespace=namespace, name=name)
 
 
 def _digest(token: str) -> str:

@@ -152,7 +152,8 @@ class _Sync:
     def _duplicate(self, one: RenderedObject, other: RenderedObject) -> SourceFailure:
         overlay = "if these are a base and its overlays, add the source again with --path set to one overlay"
         remedy = overlay if "Kustomize" in self._commit.rendered.tools else PUSH_A_FIX
-        return SourceFailure(f"{one.where}: the same object is also defined in {other.where}", remedy)
+        cause = f"{one.where}: the same object is also defined in {other.where}"
+        return SourceFailure(f"commit {self._commit.id[:7]}: {cause}", remedy)
 
     async def _apply_all(self, objects: Sequence[Resolved]) -> None:
         for each in objects:
@@ -174,6 +175,8 @@ class _Sync:
             change = "deleted"
         elif not change and (expected or not self._commit.rendered.tools):  # a chart may render differently each time
             change = "a field was removed"
+        elif self._reader.source.spec.decryption_secret:  # a path names a list's item by one of its values
+            change = re.sub(r"\[.*", "[...]", change, flags=re.DOTALL)
         if change and after != before:
             self._drift.append(Drift(name.kind, name.namespace, name.name, change, to_seconds(self._deps.clock.now())))
 

@@ -61,7 +61,7 @@ class Decryption:
                     path.write_bytes(self._decrypt_file(text, path))
 
     def redact(self, message: str) -> str:
-        """Hide decrypted values in a message, which users who may not read Secrets can see."""
+        """Keep verbatim values out of terminals and logs. Access control does not rely on this (sealed_errors.py)."""
         parts = {part for text in self._decryptor.plaintexts for part in (text, *text.splitlines())}
         for part in sorted(parts, key=len, reverse=True):
             if len(part) >= _SHORTEST_REDACTED:

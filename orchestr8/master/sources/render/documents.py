@@ -21,6 +21,7 @@ _INSTALL_HOOKS = {
     "helm.sh/hook": {"pre-install", "post-install", "pre-upgrade", "post-upgrade", "crd-install"},
     "argocd.argoproj.io/hook": {"PreSync", "Sync", "PostSync"},
 }
+_OTHER_HOOK = re.compile("(pre|post)-(delete|rollback)|test(-success|-failure)?|(Pre|Post)Delete|SyncFail|Skip")
 
 
 def read_file(text: bytes, path: str) -> list[Manifest] | Skipped:
@@ -62,8 +63,9 @@ def reason_to_skip(manifest: Manifest) -> str:
     if annotations.get("config.kubernetes.io/local-config", "false") not in ("false", False):
         return "marked as local configuration"
     for name, applied in _INSTALL_HOOKS.items():
-        if name in annotations and not applied & {each.strip() for each in str(annotations[name]).split(",")}:
-            return f"a {str(annotations[name])[:80]} hook, which a sync does not run"
+        if name in annotations and not applied & (hooks := {e.strip() for e in str(annotations[name]).split(",")}):
+            known = ",".join(sorted(filter(_OTHER_HOOK.fullmatch, hooks)))  # any other text may be a decrypted value
+            return f"a {known or 'custom'} hook, which a sync does not run"
     return ""
 
 

@@ -6,10 +6,12 @@ import pytest
 
 from orchestr8.api.core.configuration import Secret
 from orchestr8.master.apiserver.discovery import version_info
+from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.sources import processes
+from tests.support.apiserver.object_paths import collection_of, role_binding
 from tests.support.apiserver.samples import config_map
 from tests.support.cli.kubectl_comparison import both
-from tests.support.sources import Leader, chart, encrypted, new_age_key
+from tests.support.sources import SOURCES, Leader, chart, encrypted, new_age_key
 
 pytestmark = pytest.mark.usefixtures("programs")
 SECRETS = "/api/v1/namespaces/default/secrets"
@@ -23,6 +25,15 @@ stringData:
   password: hunter2
   empty: ""
 """
+LABELLED = b"""apiVersion: v1
+kind: ConfigMap
+metadata: {name: labelled, labels: {a: "-{{ .Values.word }}"}}
+"""
+
+
+async def shown_error(leader, **how):
+    listed = (await leader.api.request("GET", SOURCES, **how))["items"]
+    return next(each["status"]["error"] for each in listed if each["name"] == "shop")
 
 
 def secret_data(leader, name):
@@ -169,8 +180,46 @@ async def test_sops_files_are_decrypted_in_manifests_generators_and_values(leade
     made = secret_data(leader, "app-made")
     assert (made["TOKEN"], made["tls.key"]) == (b"a=b", b"\xff\x00binary\n")
     assert json.loads(made["app.json"]) == {"a": [1, 2.5, True, None]} and leader.maps()["shop"]["colour"] == "teal"
-    status = await leader.sync({"shop/templates/fail.yaml": b'{{ fail (print "bad " .Values.colour) }}'})
-    assert "bad ***" in status.error and "teal" not in status.error
+    await leader.sync({"shop/templates/fail.yaml": b'{{ fail (print "bad " .Values.colour) }}'})
+    assert "bad ***" in (error := await shown_error(leader)) and "teal" not in error
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "quoted"),
+    [
+        ("values.schema.json", b'{"properties": {"pin": {"maximum": 9}}}', "48,151"),
+        ("templates/t.yaml", b'{{ fail (print "it is " .Values.flag) }}', "it is true"),
+        ("templates/t.yaml", b"{{ fail (b64enc .Values.word) }}", "aHVudGVyMg=="),
+        ("templates/t.yaml", LABELLED, "-hunter2"),  # the API server rejects the label
+    ],
+)
+async def test_only_readers_of_the_keys_see_an_error_that_quotes_a_decrypted_value(leader, file, text, quoted):
+    api, key = leader.api, new_age_key()
+    values = encrypted(key, b"pin: 48151\nflag: true\nword: hunter2\n")
+    leader.repository.commit({**chart("shop"), "env.yaml": values, f"shop/{file}": text})
+    await store_key(leader, key)
+    for role in ("view", "edit"):
+        await api.request("POST", collection_of(binding := role_binding(role, role)), binding)
+    status = await leader.add(path="shop", options=DECRYPTING | {"values": ["env.yaml"]})
+    assert quoted in await shown_error(leader, who=ClientCertificate("edit", ()))
+    for_viewer = await api.request("GET", SOURCES, who=ClientCertificate("view", ()))
+    stored = await api.request("GET", "/api/v1/namespaces/kube-system/configmaps")
+    for seen in map(str, (for_viewer, stored, leader.problems())):
+        assert quoted not in seen and "may contain decrypted values" in seen
+    assert (await leader.sync()).sealed_error == status.sealed_error  # or each sync would write the record
+    await store_key(leader, new_age_key())
+    assert "may contain decrypted values" in await shown_error(leader)
+
+
+async def test_drift_does_not_name_a_list_item_by_its_decrypted_value(leader):
+    key, path = new_age_key(), "/api/v1/namespaces/default/services/web"
+    service = b"{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 4815, name: a}]}}"
+    leader.repository.commit({"web.yaml": encrypted(key, service)})
+    await store_key(leader, key)
+    await leader.add(options=DECRYPTING)
+    patch = [{"op": "replace", "path": "/spec/ports/0/name", "value": "b"}]
+    await leader.api.request("PATCH", path, patch, content_type="application/json-patch+json")
+    assert [each.change for each in (await leader.sync()).drift] == ["spec.ports[...]"]
 
 
 async def test_ciphertext_is_never_applied_and_a_new_key_takes_effect_without_a_commit(leader):
@@ -180,15 +229,17 @@ async def test_ciphertext_is_never_applied_and_a_new_key_takes_effect_without_a_
     leader.repository.commit({"keys.yaml": keys, **generated, "app/app.env": encrypted(key, b"A=1\n", "dotenv")})
     assert (await leader.add()).error.count("--decryption-secret") == 2 and set(leader.maps()) == {"a", "b"}
     await store_key(leader, "AGE-SECRET-KEY-1NOPE")
-    status = await leader.add(options=DECRYPTING)
-    assert "the age key is invalid" in status.error and "NOPE" not in status.error
+    await leader.add(options=DECRYPTING)
+    assert "the age key is invalid" in (error := await shown_error(leader)) and "NOPE" not in error
     await store_key(leader, new_age_key())
-    assert "none of the source's age keys" in (await leader.sync()).error
+    await leader.sync()
+    assert "none of the source's age keys" in await shown_error(leader)
     assert [each.metadata.name for each in leader.api.store.view().list(Secret)] == ["age"]
     await store_key(leader, key)
     assert not (await leader.sync()).error
-    status = await leader.sync({"keys.yaml": keys.replace(b"password:", b"other:")})
-    assert "stringData.other was changed or moved" in status.error and "password" in secret_data(leader, "keys")
+    await leader.sync({"keys.yaml": keys.replace(b"password:", b"other:")})
+    assert "stringData.other was changed or moved" in await shown_error(leader)
+    assert "password" in secret_data(leader, "keys")
 
 
 async def test_missing_helm_has_a_remedy(leader, monkeypatch, tmp_path):
