@@ -12,6 +12,7 @@ import yaml
 from click.testing import CliRunner
 
 from orchestr8.cli.main import main
+from tests.cluster.api import until
 from tests.cluster.dashboard.lone_master import lone_master
 from tests.support.oidc_issuer import CA_PEM, DISCOVERY, review_self, serving_issuer, web_key, write_configuration
 from tests.support.ports import free_port
@@ -134,6 +135,19 @@ def test_revoke_rejects_existing_tokens(master, run, issuer):
     assert review_self(master.server, token)["username"]
     assert "disable the user at the provider" in run("certificate revoke ann@example.org")
     assert "was revoked" in review_self(master.server, token)
+
+
+def test_source_loses_the_groups_that_its_owner_has_lost(master, run, issuer):
+    def error():
+        run("source sync sso", fails=True)
+        return json.loads(run("source list -o json"))["items"][0]["status"]["error"]
+
+    as_admin = kubeconfig_option(master, issuer.token(email="kim@example.org"))
+    run(f"source add http://127.0.0.1:{free_port()}/sso.git {as_admin}", fails=True)
+    assert error().startswith("git: ")
+    assert review_self(master.server, issuer.token(email="kim@example.org", groups=[]))["username"]
+    until("the source has lost its group", error, holds=lambda text: "may no longer sync it" in text)
+    run("source remove sso")
 
 
 def test_doctor_reports_a_provider_that_is_down_while_tokens_keep_working(master, run, issuer):

@@ -4,7 +4,10 @@ import json
 import subprocess
 import sys
 
+import msgspec
+
 from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.master.access.identity import ProviderLogin
 from orchestr8.master.sources import record
 from tests.cluster.faults import previous
 from tests.support.apiserver.samples import config_map
@@ -44,3 +47,23 @@ async def test_release_sees_only_plain_sources_and_its_records_still_work(leader
     await api.request("PATCH", path, patch, content_type="application/merge-patch+json")
     leader.begin_term()
     assert not (await leader.sync({"a.yaml": config_map("new")})).error and set(leader.maps()) == {"c", "new"}
+
+
+async def test_release_reads_a_record_with_a_login_and_a_sealed_error(leader, tmp_path):
+    await leader.add()
+    source, replace = record.read(leader.api.store.view(), record.key_of("default", "shop")), msgspec.structs.replace
+    newer = replace(
+        source,
+        owner=replace(source.owner, login=ProviderLogin("https://id.example.org", 100)),
+        status=replace(source.status, sealed_error=b"sealed"),
+    )
+    previous.extract_source(tmp_path / "release", previous.ARCHIVE.with_name("961f5a10.tar.xz"))
+    script = """if True:
+        import sys, msgspec
+        from orchestr8.master.sources import record
+        sys.stdout.buffer.write(msgspec.json.encode(record._decode(sys.stdin.read())))
+    """
+    command = [sys.executable, "-c", script]
+    rewritten = subprocess.check_output(command, input=msgspec.json.encode(newer), cwd=tmp_path / "release")
+    expected = replace(source, owner=replace(source.owner, is_login_known=False))
+    assert msgspec.json.decode(rewritten, type=record.Source) == expected
