@@ -59,7 +59,7 @@ test-vm: venv vm-packages $(if $(findstring replicated,$(ONLY)),replicated-packa
 check: venv .tmp/actionlint .tmp/biome .tmp/typescript
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
-	@! grep -rnE --include='*.py' '\.rglob\(|[)a-z_]\.glob\(.*\*\*|Path\(.*\)\.walk\(' orchestr8 --exclude-dir=sources \
+	@! grep -rnE --include='*.py' '\.rglob\(|[)a-z_]\.glob\(.*\*\*|Path\(.*\)\.walk\(' orchestr8 \
 	  || { echo "these walks recurse: use orchestr8.util.trees"; exit 1; }
 	$(BIN)/mypy
 	$(BIN)/lint-imports

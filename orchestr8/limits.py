@@ -236,6 +236,7 @@ SOURCE_PAUSE_SECONDS = 2  # minimum interval between two syncs of one source
 SOURCE_EVERY_SECONDS_MIN = 10
 SOURCE_FETCH_SECONDS = 60
 SOURCE_FETCH_BYTES = 64 * MIB  # one commit of the whole repository, as git sends it
+SOURCE_RENDER_SECONDS = 90  # includes downloads
 SOURCE_TEXT_BYTES = 4 * MIB  # all manifests below the path
 SOURCE_OBJECTS = 1_000
 

@@ -17,7 +17,6 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.sources import record
 from orchestr8.master.sources.reader import SourceReader
 from orchestr8.master.sources.record import Source, SourceFailure
-from orchestr8.master.sources.rendering import RENDER_SECONDS
 from orchestr8.store.command import Key
 
 
@@ -29,7 +28,7 @@ class Claims:
         self._source = source
         self._readers = readers
         self._keys: dict[str, set[Key] | None] = {}  # None: the source cannot be read
-        self._seconds_left: float = limits.SOURCE_FETCH_SECONDS + RENDER_SECONDS
+        self._seconds_left: float = limits.SOURCE_FETCH_SECONDS + limits.SOURCE_RENDER_SECONDS
 
     async def is_held_by(self, full_name: str, target: ResourceTarget) -> bool:
         """Return whether the source that applied an object still wants it."""

@@ -29,6 +29,7 @@ from orchestr8.master.sources.render.messages import RenderContext, Rendered
 from orchestr8.master.sources.rendering import render
 from orchestr8.outbound.connections import proxy_for
 from orchestr8.outbound.proxies import ProxyError
+from orchestr8.util.trees import remove_tree
 
 MEMORY_BYTES = 192 * limits.MIB  # for each of git's processes; a server can list references without end
 _REFERENCE_BYTES = limits.MIB  # the references that match the branch or tag
@@ -74,8 +75,7 @@ async def read_commit(
                 f"{program} is not installed on the leader", f"apt install {package}  # on every master"
             )
     try:
-        directory = Path(tempfile.mkdtemp(prefix="orchestr8-source-"))
-        try:
+        async with _private_directory() as directory:
             async with _fetching(directory, spec, secret, guard) as git:
                 reference = await _newest_reference(git, spec)
                 if known is not None and known.reference == reference:
@@ -83,14 +83,22 @@ async def read_commit(
                 commit, subject = await _fetch(git, spec, reference[1])
             rendered = await render(directory, commit, spec, context, guard, secret.get("ca.crt", b""))
             return Commit(commit, subject, reference, rendered)
-        finally:
-            with trio.CancelScope(shield=True):
-                await trio.to_thread.run_sync(shutil.rmtree, directory, True)
     except ProxyError as error:
         remedy = "systemctl cat orchestr8-master  # on the leader: check HTTPS_PROXY, HTTP_PROXY and NO_PROXY"
         raise SourceFailure(str(error), remedy) from error
     except OSError as error:
         raise SourceFailure(f"cannot run git: {error.strerror}", "orchestr8 doctor --all") from error
+
+
+@contextlib.asynccontextmanager
+async def _private_directory() -> AsyncIterator[Path]:
+    """Yield a temporary directory. It can hold many files, so a thread removes it."""
+    directory = Path(tempfile.mkdtemp(prefix="orchestr8-source-"))
+    try:
+        yield directory
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(remove_tree, directory)
 
 
 @contextlib.asynccontextmanager
@@ -210,7 +218,7 @@ class _Git:
 
     async def __call__(self, *arguments: str) -> bytes:
         """Run git and return its output. Raises SourceFailure."""
-        budget = ChildLimits(MEMORY_BYTES, limits.SOURCE_FETCH_BYTES, _REFERENCE_BYTES)
+        budget = ChildLimits(MEMORY_BYTES, limits.SOURCE_FETCH_BYTES, _REFERENCE_BYTES, limits.SOURCE_FETCH_SECONDS)
         try:
             finished = await processes.run_limited(("git", *arguments), self._directory, self._environment, budget)
         except DiskLimitExceeded as error:

@@ -22,8 +22,8 @@ from orchestr8.master.sources.proxy_relay import connect_checked, relay
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.master.sources.render.messages import DownloadProxy, RenderContext, Rendered, RenderRequest, RenderResult
 from orchestr8.release import tree
+from orchestr8.util.programs import ProgramTimeout
 
-RENDER_SECONDS = 90  # includes downloads
 MEMORY_BYTES = 512 * limits.MIB  # Helm needs several hundred MiB to read the index of a large chart repository
 _DISK_BYTES = 384 * limits.MIB
 _SPLIT = "split the source, or commit the charts and bases that it downloads"
@@ -61,17 +61,18 @@ async def _run(directory: Path, request: RenderRequest) -> Finished:
         "PATH": processes.SEARCH_PATH,
         **dict.fromkeys(("HOME", "TMPDIR"), str(directory)),
         "PYTHONPATH": str(Path(orchestr8.__file__).parents[1]),
-        "GIT_CONFIG_NOSYSTEM": "1",
+        **dict.fromkeys(("GIT_ATTR_NOSYSTEM", "GIT_CONFIG_NOSYSTEM"), "1"),
         **{name: os.environ[name] for name in ("SSL_CERT_FILE",) if name in os.environ},
     }
     command = (sys.executable, "-P", "-B", "-m", "orchestr8.master.sources.render")
-    budget = ChildLimits(MEMORY_BYTES, _DISK_BYTES, 2 * limits.SOURCE_TEXT_BYTES + 2 * limits.MIB)
-    with trio.move_on_after(RENDER_SECONDS):
-        try:
-            return await processes.run_limited(command, directory, environment, budget, msgspec.msgpack.encode(request))
-        except DiskLimitExceeded as error:
-            raise SourceFailure(f"rendering exceeded {_DISK_BYTES // limits.MIB} MiB of disk space", _SPLIT) from error
-    raise SourceFailure(f"rendering timed out after {RENDER_SECONDS} s", _SPLIT)
+    output_bytes = 2 * limits.SOURCE_TEXT_BYTES + 2 * limits.MIB
+    budget = ChildLimits(MEMORY_BYTES, _DISK_BYTES, output_bytes, limits.SOURCE_RENDER_SECONDS)
+    try:
+        return await processes.run_limited(command, directory, environment, budget, msgspec.msgpack.encode(request))
+    except DiskLimitExceeded as error:
+        raise SourceFailure(f"rendering exceeded {_DISK_BYTES // limits.MIB} MiB of disk space", _SPLIT) from error
+    except ProgramTimeout as error:
+        raise SourceFailure(f"rendering timed out after {budget.seconds} s", _SPLIT) from error
 
 
 def _result_of(finished: Finished) -> RenderResult:

@@ -88,6 +88,7 @@ class _Renderer:
         """Yield each kustomization and chart with a function that renders it, and whether that may run Helm."""
         request, tree = self._request, self._tree
         programs = Programs(request, Path("work").absolute(), self._decryption.redact)
+        programs.confine_caller(Path.cwd())
         tree.check_out(programs.checkout)
         self._decryption.decrypt_files(programs.checkout)
         every_kustomization = (path for path, entry in tree.entries.items() if entry.is_file)

@@ -15,6 +15,7 @@ from orchestr8.manifests import manifest_text, yaml_values
 from orchestr8.manifests.manifest_text import SUFFIXES, Manifest, ManifestError
 from orchestr8.master.sources.render.messages import RenderError
 from orchestr8.pki.sops import Decryptor, SopsError, is_encrypted
+from orchestr8.util.trees import list_tree
 
 _MARKER = "ENC[AES256_GCM,data:"
 _FILE_BYTES = 4 * limits.MIB
@@ -53,7 +54,7 @@ class Decryption:
 
     def decrypt_files(self, directory: Path) -> None:
         """Decrypt files in place. A file that cannot be decrypted is kept, since it may be for another cluster."""
-        for path in directory.rglob("*") if self._has_keys else ():
+        for path in list_tree(directory) if self._has_keys else ():
             if path.is_symlink() or not path.is_file() or path.stat().st_size > _FILE_BYTES:
                 continue
             if _MARKER.encode() in (text := path.read_bytes()):

@@ -5,18 +5,19 @@ from __future__ import annotations
 import os
 import re
 import ssl
-import subprocess
-import tempfile
+import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from orchestr8 import limits
 from orchestr8.manifests import manifest_text
 from orchestr8.master.sources.render.messages import RenderError, RenderRequest
 from orchestr8.master.sources.render.sandbox import ProgramSandbox
 from orchestr8.release import tree
+from orchestr8.util.programs import run_program
 
-_ERROR_BYTES, _ERROR_CHARS = 64 * 1024, 900
+_ERROR_CHARS = 900
 _OUTPUT_FACTOR = 3  # YAML with comments and indentation is larger than the JSON that the limit applies to
 _DOWNLOAD_FAILED = re.compile(r"socket: permission denied|connect to (?:server|proxy)|Failed to connect", re.IGNORECASE)
 _OUT_OF_MEMORY = re.compile(r"out of memory|cannot allocate memory|stack overflow", re.IGNORECASE)
@@ -32,10 +33,9 @@ class Programs:
         self._request = request
         self._redact = redact
         network, release = request.network, tree.running_tree()
+        self._readable = [*map(Path, request.programs.values()), *([release] if release else [])]
         self._sandbox = ProgramSandbox(
-            work,
-            [*map(Path, request.programs.values()), *([release] if release else [])],
-            urlsplit(network.proxy_url).port if network.is_guarded else None,
+            work, self._readable, urlsplit(network.proxy_url).port if network.is_guarded else None
         )
         (work / "home").mkdir(parents=True)
         authorities, system = work / "authorities.pem", Path(ssl.get_default_verify_paths().cafile or _CA_BUNDLE)
@@ -55,6 +55,11 @@ class Programs:
             "GOMAXPROCS": "1",
             "GOMEMLIMIT": "256MiB",  # collect garbage well before the hard limit
         }
+
+    def confine_caller(self, directory: Path) -> None:
+        """Confine this process and its children to ``directory`` for good, before they write or read a checkout."""
+        with ProgramSandbox(directory, [*self._readable, *map(Path, sys.path)], None).prepared() as confine:
+            confine()
 
     def kustomize(self, directory: str) -> bytes:
         # Flux also lets a kustomization load files from outside its directory. The sandbox is the boundary.
@@ -82,28 +87,25 @@ class Programs:
     def _run(self, directory: str, program: str, *arguments: str) -> bytes:
         if program not in self._request.programs:
             raise _not_installed(program)
-        with (
-            tempfile.TemporaryFile() as output,
-            tempfile.TemporaryFile() as errors,
-            self._sandbox.prepared() as confine,
-        ):
-            done = subprocess.run(
+        output = bytearray()
+
+        def collect(chunk: bytes) -> None:
+            output.extend(chunk)
+            if len(output) > _OUTPUT_FACTOR * self._request.max_bytes:
+                raise too_large(self._request)
+
+        with self._sandbox.prepared() as confine:
+            done = run_program(
                 (self._request.programs[program], *arguments),
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=errors,
+                seconds=limits.SOURCE_RENDER_SECONDS,
+                on_stdout=collect,
                 cwd=self.checkout,
                 env=self._environment,
                 preexec_fn=confine,
-                check=False,
             )
-            if done.returncode:
-                errors.seek(0)
-                raise self._failure(directory or ".", program, errors.read(_ERROR_BYTES).decode(errors="replace"))
-            if output.tell() > _OUTPUT_FACTOR * self._request.max_bytes:
-                raise too_large(self._request)
-            output.seek(0)
-            return output.read()
+        if done.returncode:
+            raise self._failure(directory or ".", program, done.error_text)
+        return bytes(output)
 
     def _failure(self, directory: str, program: str, errors: str) -> RenderError:
         failed = f"{'Helm' if program == 'helm' else 'Kustomize'} cannot render {directory}"

@@ -1,4 +1,4 @@
-"""Confine Kustomize and Helm with Landlock and seccomp, which need no privileges and no user namespace.
+"""Confine the users of a checkout with Landlock and seccomp, which need no privileges and no user namespace.
 
 Landlock limits the files that a program can use, and from ABI 4 (Linux 6.7) the TCP ports that it can connect to.
 seccomp denies every other kind of socket. On an older kernel, a guarded program gets no socket at all.

@@ -1,7 +1,9 @@
 """Tests of what Kustomize and Helm may read, download and consume. Every server is the test's own, on loopback."""
 
+import os
 import socket
 import subprocess
+import tempfile
 import threading
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -9,9 +11,9 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 import trio
 
+from orchestr8 import limits
 from orchestr8.manifests import yaml_values
 from orchestr8.master.policy.address_guard import AddressGuard
-from orchestr8.master.sources import rendering
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.master.sources.render import sandbox
@@ -23,6 +25,10 @@ from tests.support.sources import bundled_programs, chart
 
 pytestmark = pytest.mark.usefixtures("programs")
 ADDRESSES = {"allowed.test": "127.0.0.2", "internal.test": "127.0.0.3"}
+
+GENERATED = {
+    "app/kustomization.yaml": {"configMapGenerator": [{"name": "made", "options": {"disableNameSuffixHash": True}}]}
+}
 
 
 class AllowsOneAddress(AddressGuard, frozen=True):
@@ -39,8 +45,11 @@ def repository(tmp_path, monkeypatch):
         return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (ADDRESSES.get(host, host), port))]
 
     monkeypatch.setattr(trio.socket, "getaddrinfo", getaddrinfo)
+    (scratch := tmp_path / "scratch").mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(scratch))
     with git_server(tmp_path, tls=True, host=ADDRESSES["allowed.test"], name="allowed.test") as served:
         yield served
+    assert not list(scratch.iterdir())
 
 
 @pytest.fixture
@@ -77,7 +86,8 @@ def web(tmp_path):
 
 async def outcome(repository, files, guard=GUARD):
     """Commit the files, and return the names of the objects in the directory app, or the error."""
-    repository.commit(files)
+    if files:
+        repository.commit(files)
     spec, secret = SourceSpec(url=repository.url, path="app"), {"ca.crt": repository.authority_pem}
     try:
         commit = await read_commit(spec, secret, None, guard)
@@ -133,6 +143,40 @@ async def test_files_outside_the_commit_cannot_be_read(repository, tmp_path, gua
     assert "read shared." in await outcome(repository, files, guard)
 
 
+def commit_deep_file(repository, depth):
+    """Commit a file below nested directories without creating them, because pytest could not remove them."""
+    blob = repository.git("rev-parse", "HEAD:app/kustomization.yaml")
+    repository.git("update-index", "--add", "--cacheinfo", f"100644,{blob},{'d/' * depth}file")
+    repository.git("commit", "-q", "-m", "Nest")
+
+
+async def test_depth_of_a_checkout_is_limited(repository):
+    repository.commit(GENERATED)
+    commit_deep_file(repository, 100)
+    assert await outcome(repository, {}) == ["made"]
+    for depth in (101, 1_100):
+        commit_deep_file(repository, depth)
+        assert "nested too deeply: the limit for Kustomize and Helm is 100 levels" in await outcome(repository, {})
+
+
+async def test_long_chain_of_symlinks_is_left_out(repository):
+    for number in range(1_100):
+        (repository.directory / f"link{number}").symlink_to(f"link{number + 1}")
+    assert await outcome(repository, GENERATED) == ["made"]
+
+
+async def test_checkout_cannot_reach_other_files(repository, tmp_path, monkeypatch):
+    """A git that strays while it writes the checkout stands in for one that follows a symlink."""
+    (private := tmp_path / "p").write_text("for masters only")
+    (git := tmp_path / "bin/git").parent.mkdir()
+    stray = f"cat {private} >&2; echo changed >{private}; exit 1"
+    git.write_text(f'#!/bin/sh\ncase "$*" in *read-tree*) {stray};; esac\nexec /usr/bin/git "$@"\n')
+    git.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{git.parent}:{os.environ['PATH']}")
+    assert (await outcome(repository, GENERATED)).count("Permission denied") == 2
+    assert private.read_text() == "for masters only"
+
+
 @pytest.mark.parametrize(
     ("template", "words"),
     [
@@ -144,7 +188,7 @@ async def test_files_outside_the_commit_cannot_be_read(repository, tmp_path, gua
 )
 async def test_memory_output_and_time_are_bounded(repository, monkeypatch, template, words):
     if "timed out" in words:
-        monkeypatch.setattr(rendering, "RENDER_SECONDS", 3)
+        monkeypatch.setattr(limits, "SOURCE_RENDER_SECONDS", 3)
     assert words in await outcome(repository, chart("app") | {"app/templates/map.yaml": template.encode()})
 
 

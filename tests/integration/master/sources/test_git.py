@@ -14,6 +14,7 @@ from orchestr8.master.sources import git, processes
 from orchestr8.master.sources.record import SourceFailure, SourceSpec, checked
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
+from tests.support.volumes.deep_trees import nest_directories
 
 
 @pytest.fixture
@@ -174,6 +175,18 @@ async def test_ssh_connects_to_the_checked_address(nursery, only_we_know):
     with pytest.raises(SourceFailure):
         await git.read_commit(spec, {"ssh-privatekey": b"x", "known_hosts": b"x"}, None, None)
     assert greetings == [b"SSH-"]
+
+
+async def test_directory_is_removed_whatever_rendering_left_in_it(repository, monkeypatch, tmp_path):
+    async def render(directory, *_):
+        nest_directories(directory)  # a remote base has no depth limit
+        (directory / "link").symlink_to(repository.directory)
+        raise SourceFailure("rendering timed out", "")
+
+    monkeypatch.setattr(git, "render", render)
+    repository.commit({"a.yaml": config_map("a")})
+    assert "rendering timed out" in await failure_of(repository)
+    assert not list((tmp_path / "scratch").iterdir()) and (repository.directory / "a.yaml").exists()
 
 
 async def test_a_missing_git_has_a_remedy(repository, monkeypatch, tmp_path):

@@ -6,6 +6,7 @@ from itertools import pairwise
 
 import pytest
 import trio
+from structlog.testing import capture_logs
 
 from orchestr8 import limits
 from orchestr8.master.sources import record, route
@@ -52,7 +53,8 @@ async def cluster(nursery):
     cluster = Cluster()
     await cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-system"}})
     nursery.start_soon(run_sources, cluster.store, cluster.deps, cluster.read_commit, ())
-    return cluster
+    with capture_logs():  # formatting tracebacks is slow
+        yield cluster
 
 
 @pytest.mark.parametrize("error", [RecursionError(), ExceptionGroup("", [KeyError("a")])])
