@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 
-class ProviderLogin(msgspec.Struct, frozen=True):
+class IssuedLogin(msgspec.Struct, frozen=True):
     """The single sign-on provider that vouched for a user's groups, and when, in Unix time by the provider's clock."""
 
     issuer: str
@@ -25,7 +25,7 @@ class Identity(msgspec.Struct, frozen=True, omit_defaults=True):
     groups: tuple[str, ...] = ()
     uid: str = ""
     extra: Mapping[str, tuple[str, ...]] = {}
-    login: ProviderLogin | None = None
+    login: IssuedLogin | None = None
 
     def with_login(self, issuer: str, issued_at: int) -> Identity:
-        return msgspec.structs.replace(self, login=ProviderLogin(issuer, issued_at))
+        return msgspec.structs.replace(self, login=IssuedLogin(issuer, issued_at))

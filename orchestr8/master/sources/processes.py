@@ -34,7 +34,7 @@ class ChildLimits(NamedTuple):
     seconds: float = 60
 
 
-class Finished(NamedTuple):
+class ChildResult(NamedTuple):
     status: int
     output: bytes
     errors: str
@@ -42,7 +42,7 @@ class Finished(NamedTuple):
 
 async def run_limited(
     command: Sequence[str], directory: Path, environment: Mapping[str, str], budget: ChildLimits, stdin: bytes = b""
-) -> Finished:
+) -> ChildResult:
     """Run a command in a private directory. Its descendants end with it.
 
     Raises DiskLimitExceeded, ProgramTimeout and OSError.
@@ -71,7 +71,7 @@ async def run_limited(
                     raise DiskLimitExceeded
                 pause = max(_POLL_SECONDS, 4 * cpu_seconds)
             done = await program.finish()
-    return Finished(done.returncode, await trio.to_thread.run_sync(output_file.read_bytes), done.error_text)
+    return ChildResult(done.returncode, await trio.to_thread.run_sync(output_file.read_bytes), done.error_text)
 
 
 def _measure(directory: Path, stop_bytes: int) -> tuple[int, float]:

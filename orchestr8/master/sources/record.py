@@ -24,7 +24,7 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, OwnerReference
 from orchestr8.errors import BadRequest
-from orchestr8.master.access.identity import ProviderLogin
+from orchestr8.master.access.identity import IssuedLogin
 from orchestr8.master.sources.render.messages import Skipped
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
@@ -99,7 +99,7 @@ class Owner(msgspec.Struct, frozen=True, rename="camel"):
     groups: tuple[str, ...]
     uid: str
     since: dt.datetime
-    login: ProviderLogin | None = None
+    login: IssuedLogin | None = None
     is_login_known: bool = False
 
 

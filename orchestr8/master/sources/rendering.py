@@ -17,7 +17,7 @@ from orchestr8 import limits
 from orchestr8.logs import get_logger
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources import processes
-from orchestr8.master.sources.processes import ChildLimits, DiskLimitExceeded, Finished
+from orchestr8.master.sources.processes import ChildLimits, ChildResult, DiskLimitExceeded
 from orchestr8.master.sources.proxy_relay import connect_checked, relay
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.master.sources.render.messages import DownloadProxy, RenderContext, Rendered, RenderRequest, RenderResult
@@ -56,7 +56,7 @@ async def render(
     return result.rendered
 
 
-async def _run(directory: Path, request: RenderRequest) -> Finished:
+async def _run(directory: Path, request: RenderRequest) -> ChildResult:
     environment = {
         "PATH": processes.SEARCH_PATH,
         **dict.fromkeys(("HOME", "TMPDIR"), str(directory)),
@@ -75,7 +75,7 @@ async def _run(directory: Path, request: RenderRequest) -> Finished:
         raise SourceFailure(f"rendering timed out after {budget.seconds} s", _SPLIT) from error
 
 
-def _result_of(finished: Finished) -> RenderResult:
+def _result_of(finished: ChildResult) -> RenderResult:
     if finished.status == 0:
         return msgspec.msgpack.decode(finished.output, type=RenderResult)
     if finished.status == -signal.SIGSYS:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from orchestr8.master.access.identity import ProviderLogin
+from orchestr8.master.access.identity import IssuedLogin
 from orchestr8.master.access.oidc.claims import OidcUser
 from orchestr8.util.wakeup import Wakeup
 
@@ -12,7 +12,7 @@ _USERS_KEPT = 4_096  # a login is needed only until its groups are stored, which
 
 
 class SeenGroups(NamedTuple):
-    login: ProviderLogin
+    login: IssuedLogin
     groups: tuple[str, ...]
 
 
@@ -32,7 +32,7 @@ class NewestLogins:
                 if groups == known.groups or set(groups).issuperset(known.groups):
                     return
                 groups = tuple(each for each in known.groups if each in groups)
-        seen = SeenGroups(ProviderLogin(user.issuer, user.issued_at), groups)
+        seen = SeenGroups(IssuedLogin(user.issuer, user.issued_at), groups)
         self._users[name] = self._users.pop(name, {}) | {user.issuer: seen}
         if len(self._users) > _USERS_KEPT:
             del self._users[next(iter(self._users))]

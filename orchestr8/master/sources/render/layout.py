@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 
 from orchestr8.manifests.manifest_text import SUFFIXES
 from orchestr8.master.sources.render.messages import RenderError
-from orchestr8.master.sources.render.tree import TreeEntry
+from orchestr8.master.sources.render.tree import GitEntry
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 CHART_FILE = "Chart.yaml"
@@ -23,7 +23,7 @@ class SourceLayout:
     charts: list[str] = field(default_factory=list)
 
 
-def find_layout(entries: Mapping[str, TreeEntry], path: str) -> SourceLayout:
+def find_layout(entries: Mapping[str, GitEntry], path: str) -> SourceLayout:
     """Search ``path`` recursively, except for hidden files. A kustomization or chart stands for its whole directory."""
     if PurePosixPath(path).name in (*KUSTOMIZATION_FILES, CHART_FILE):
         path = directory_of(path)

@@ -17,7 +17,7 @@ _CHECKOUT_DEPTH = 100  # directories above a file
 _SEPARATE_REPOSITORY = "keep the manifests in a separate repository or branch"
 
 
-class TreeEntry(NamedTuple):
+class GitEntry(NamedTuple):
     """A file, a symlink or a submodule."""
 
     mode: str
@@ -35,11 +35,11 @@ class Tree:
     def __init__(self, git: str, repository: str, commit: str) -> None:
         self._command = (git, f"--git-dir={repository}")
         self._commit = commit
-        self.entries: dict[str, TreeEntry] = {}
+        self.entries: dict[str, GitEntry] = {}
         for line in filter(None, self._git("ls-tree", "-r", "-z", "--long", commit).split(b"\0")):
             facts, _, path = line.decode(errors="replace").partition("\t")
             mode, _, blob, size = facts.split()
-            self.entries[path] = TreeEntry(mode, blob, int(size) if size.isdigit() else 0)
+            self.entries[path] = GitEntry(mode, blob, int(size) if size.isdigit() else 0)
 
     def read(self, paths: Sequence[str]) -> dict[str, bytes]:
         wanted = "".join(f"{self.entries[path].blob}\n" for path in paths)

@@ -7,7 +7,7 @@ import sys
 import msgspec
 
 from orchestr8.api.core.configuration import ConfigMap
-from orchestr8.master.access.identity import ProviderLogin
+from orchestr8.master.access.identity import IssuedLogin
 from orchestr8.master.sources import record
 from tests.cluster.faults import previous
 from tests.support.apiserver.samples import config_map
@@ -54,7 +54,7 @@ async def test_release_reads_a_record_with_a_login_and_a_sealed_error(leader, tm
     source, replace = record.read(leader.api.store.view(), record.key_of("default", "shop")), msgspec.structs.replace
     newer = replace(
         source,
-        owner=replace(source.owner, login=ProviderLogin("https://id.example.org", 100)),
+        owner=replace(source.owner, login=IssuedLogin("https://id.example.org", 100)),
         status=replace(source.status, sealed_error=b"sealed"),
     )
     previous.extract_source(tmp_path / "release", previous.ARCHIVE.with_name("961f5a10.tar.xz"))
