@@ -11,12 +11,12 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.errors import BadRequest
+from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.sources import record
 from orchestr8.master.sources.reader import SourceReader
 from orchestr8.master.sources.record import Source, SourceFailure
-from orchestr8.master.sources.rendering import RENDER_SECONDS
 from orchestr8.store.command import Key
 
 
@@ -28,7 +28,7 @@ class Claims:
         self._source = source
         self._readers = readers
         self._keys: dict[str, set[Key] | None] = {}  # None: the source cannot be read
-        self._seconds_left: float = limits.SOURCE_FETCH_SECONDS + RENDER_SECONDS
+        self._seconds_left: float = limits.SOURCE_FETCH_SECONDS + limits.SOURCE_RENDER_SECONDS
 
     async def is_held_by(self, full_name: str, target: ResourceTarget) -> bool:
         """Return whether the source that applied an object still wants it."""
@@ -67,6 +67,8 @@ class Claims:
                         self._keys[other.id] = await reader.newest_keys()
                 except SourceFailure:
                     pass
+                except Exception as error:  # noqa: BLE001 - the other source's own sync reports it
+                    get_logger().error("reading a source failed", source=other.full_name, exc_info=error)
             self._seconds_left -= trio.current_time() - started
         return self._keys[other.id]
 
