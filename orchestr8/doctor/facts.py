@@ -26,7 +26,7 @@ from orchestr8.doctor.model import (
     PodmanApi,
     WorkerFacts,
 )
-from orchestr8.util.programs import Finished, run_program
+from orchestr8.util.programs import ProgramResult, run_program
 
 CGROUPS = Path("/sys/fs/cgroup")
 _SYSTEMD_PODMAN = "/run/podman/podman.sock"  # as in the worker's unit
@@ -201,7 +201,7 @@ def _output(*argv: str, seconds: float = _TIMEOUT_SECONDS) -> str:
     return done.text.strip() if done is not None else ""
 
 
-def _run(*argv: str, seconds: float = _TIMEOUT_SECONDS) -> Finished | None:
+def _run(*argv: str, seconds: float = _TIMEOUT_SECONDS) -> ProgramResult | None:
     """Run a command. Return None if it is not installed or times out."""
     try:
         return run_program(argv, seconds=seconds, env={"PATH": _SBIN, "LC_ALL": "C"})

@@ -13,7 +13,7 @@ from typing import Any
 import trio
 
 from orchestr8.util.confinement import ConfinedView
-from orchestr8.util.programs import CHUNK_BYTES, Command, Finished, ProgramOutput, ProgramTimeout
+from orchestr8.util.programs import CHUNK_BYTES, Command, ProgramOutput, ProgramResult, ProgramTimeout
 
 _KILLED_SECONDS = 5.0
 
@@ -43,7 +43,7 @@ class RunningProgram:
         """Return the next chunk of the program's output, or b"" at its end."""
         return b"" if self.process.stdout is None else bytes(await self.process.stdout.receive_some(CHUNK_BYTES))
 
-    async def finish(self) -> Finished:
+    async def finish(self) -> ProgramResult:
         """Read the remaining output, and wait for the program to exit. Raises ProgramFailed."""
         while chunk := await self.receive():
             self._output.add_stdout(chunk)
@@ -51,7 +51,7 @@ class RunningProgram:
         return self._output.finish(await self.process.wait())
 
 
-async def run_program(command: Command, *, seconds: float, stdin: bytes = b"", **options: Any) -> Finished:
+async def run_program(command: Command, *, seconds: float, stdin: bytes = b"", **options: Any) -> ProgramResult:
     """Run a program to its end. It takes the options of ``open_program``, and raises the same errors."""
     async with open_program(command, seconds=seconds, stdin=PIPE if stdin else DEVNULL, **options) as program:
 

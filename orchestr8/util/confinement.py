@@ -31,7 +31,7 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _REPLACED = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ESTALE)
 
 
-class TreeEntry(NamedTuple):
+class WalkEntry(NamedTuple):
     """An entry of a walk. ``parent`` is a descriptor, and ``parents`` names it. Both change with the next entry."""
 
     parent: int
@@ -68,7 +68,7 @@ class ConfinedDirectory:
         child.descriptor = _open_child(self.descriptor, name)
         return child
 
-    def walk(self, *, one_file_system: bool = True, skip_unreadable: bool = False) -> Iterator[TreeEntry]:
+    def walk(self, *, one_file_system: bool = True, skip_unreadable: bool = False) -> Iterator[WalkEntry]:
         """Yield everything below the directory, each directory after its contents.
 
         The walk neither recurses nor builds paths, and needs three descriptors at any depth. It skips directories that
@@ -165,26 +165,26 @@ class _Walk:
         self._levels = [_Level(os.fstat(root), [])]
         self._names: list[str] = []
 
-    def entries(self) -> Iterator[TreeEntry]:
+    def entries(self) -> Iterator[WalkEntry]:
         try:
             yield from self._list_files()
             while self._levels[-1].unvisited or self._names:
                 if not self._levels[-1].unvisited:
                     name = self._names[-1]
                     if self._ascend():
-                        yield TreeEntry(self._current, name, self._names, is_directory=True)
+                        yield WalkEntry(self._current, name, self._names, is_directory=True)
                 elif self._descend(self._levels[-1].unvisited.pop()):
                     yield from self._list_files()
         finally:
             self._move_to(self._root)
 
-    def _list_files(self) -> Iterator[TreeEntry]:
+    def _list_files(self) -> Iterator[WalkEntry]:
         with self._skipping_errors(), os.scandir(self._current) as entries:
             for entry in entries:
                 if entry.is_dir(follow_symlinks=False):
                     self._levels[-1].unvisited.append(entry.name)
                 else:
-                    yield TreeEntry(self._current, entry.name, self._names, is_directory=False)
+                    yield WalkEntry(self._current, entry.name, self._names, is_directory=False)
 
     def _descend(self, name: str) -> bool:
         with self._skipping_errors():

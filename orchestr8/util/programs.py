@@ -44,7 +44,7 @@ class ProgramTimeout(ProgramFailed):
         super().__init__(command, f"timed out after {seconds:g} s")
 
 
-class Finished(NamedTuple):
+class ProgramResult(NamedTuple):
     """A program's exit code and output. A long ``stderr`` lacks its middle."""
 
     command: Command
@@ -60,7 +60,7 @@ class Finished(NamedTuple):
     def error_text(self) -> str:
         return self.stderr.decode(errors="replace").strip()
 
-    def check(self, also_ok: int = 0) -> Finished:
+    def check(self, also_ok: int = 0) -> ProgramResult:
         """Raise ProgramFailed unless the exit code is 0 or ``also_ok``."""
         if self.returncode in (0, also_ok):
             return self
@@ -87,8 +87,8 @@ class ProgramOutput:
         self._stderr += chunk
         del self._stderr[_STDERR_END_BYTES:-_STDERR_END_BYTES]
 
-    def finish(self, returncode: int) -> Finished:
-        return Finished(self._command, returncode, bytes(self._stdout), bytes(self._stderr))
+    def finish(self, returncode: int) -> ProgramResult:
+        return ProgramResult(self._command, returncode, bytes(self._stdout), bytes(self._stderr))
 
 
 def run_program(
@@ -98,7 +98,7 @@ def run_program(
     stdin: bytes | int | None = DEVNULL,
     on_stdout: Callable[[bytes], None] | None = None,
     **options: Any,
-) -> Finished:
+) -> ProgramResult:
     """Run a program to its end. Raises ProgramTimeout after killing it, and OSError if it cannot start.
 
     ``options`` are those of ``subprocess.Popen``, and both outputs are pipes by default. ``on_stdout`` receives the

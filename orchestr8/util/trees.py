@@ -14,7 +14,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from orchestr8.util.confinement import ConfinedDirectory, TreeEntry
+from orchestr8.util.confinement import ConfinedDirectory, WalkEntry
 
 BLOCK_BYTES = 512  # the unit of st_blocks, stat(2)
 _FILES_MAX = 200_000  # cut the walk short rather than block a thread for minutes
@@ -110,7 +110,7 @@ def _remove_contents(tree: ConfinedDirectory) -> OSError | None:
     return first_error
 
 
-def _remove_entry(entry: TreeEntry) -> None:
+def _remove_entry(entry: WalkEntry) -> None:
     remove = os.rmdir if entry.is_directory else os.unlink
     try:
         remove(entry.name, dir_fd=entry.parent)

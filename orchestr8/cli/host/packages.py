@@ -12,7 +12,7 @@ from orchestr8.cli.display import output, suggested_commands
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import file_failure
 from orchestr8.doctor.model import PACKAGES
-from orchestr8.util.programs import Finished, ProgramTimeout, run_program
+from orchestr8.util.programs import ProgramResult, ProgramTimeout, run_program
 
 # Debian enables and starts a new service unless a preset disables it. Only the ingress proxy's pod should run HAProxy.
 PRESET_FILE, PRESET = "systemd/system-preset/80-orchestr8.preset", "disable haproxy.service\n"
@@ -79,7 +79,7 @@ def _haproxy_service_disabled() -> Iterator[None]:
         path.unlink(missing_ok=True)
 
 
-def run_when_unlocked(deadline: float, *words: str) -> Finished:
+def run_when_unlocked(deadline: float, *words: str) -> ProgramResult:
     """Run apt or dpkg, retrying until the deadline while another process holds a lock (common after first boot).
 
     apt's own DPkg::Lock::Timeout does not cover the locks on the package lists and the download cache.
@@ -99,8 +99,8 @@ def run_when_unlocked(deadline: float, *words: str) -> Finished:
         time.sleep(_RETRY_SECONDS)
 
 
-def _run(*words: str) -> Finished:
+def _run(*words: str) -> ProgramResult:
     try:
         return run_program(words, seconds=_APT_SECONDS)
     except ProgramTimeout:
-        return Finished(words, 1, stderr=f"apt did not finish within {_APT_SECONDS} s".encode())
+        return ProgramResult(words, 1, stderr=f"apt did not finish within {_APT_SECONDS} s".encode())

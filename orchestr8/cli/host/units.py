@@ -18,7 +18,7 @@ from orchestr8.cli.failures import TIMED_OUT, Failure, file_failure, root_hint
 from orchestr8.config import SYSTEMD_DIR
 from orchestr8.release import tree, versions
 from orchestr8.upgrade.systemd import unit_of
-from orchestr8.util.programs import Finished, ProgramTimeout, run_program
+from orchestr8.util.programs import ProgramResult, ProgramTimeout, run_program
 from orchestr8.util.trees import list_tree
 
 ROLES = ("master", "worker")
@@ -132,7 +132,7 @@ def call(*words: str) -> str:
     return done.text
 
 
-def _run(*words: str) -> Finished:
+def _run(*words: str) -> ProgramResult:
     try:
         return run_program(words, seconds=_COMMAND_SECONDS)
     except FileNotFoundError as error:

@@ -31,7 +31,7 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import DENIED, FAILED, TIMED_OUT, UNREACHABLE, Failure
 from orchestr8.cli.remote.cluster_file import Login, SshSection
 from orchestr8.util.names import host_name
-from orchestr8.util.programs import Finished, ProgramTimeout, run_program
+from orchestr8.util.programs import ProgramResult, ProgramTimeout, run_program
 from orchestr8.util.terminal_text import sanitized
 from orchestr8.util.trees import temporary_directory
 
@@ -192,18 +192,18 @@ def is_this_host(login: Login) -> bool:
         return probe.connect_ex((address[0], 22)) == 0 and probe.getsockname()[0] == address[0]
 
 
-def _capture(login: Login, command: Sequence[str], stdin: bytes) -> Finished:
+def _capture(login: Login, command: Sequence[str], stdin: bytes) -> ProgramResult:
     return _run_ssh(login, command, _CAPTURE_SECONDS, stdin=stdin)
 
 
-def _run_ssh(login: Login, command: Sequence[str], seconds: int, **options: Any) -> Finished:
+def _run_ssh(login: Login, command: Sequence[str], seconds: int, **options: Any) -> ProgramResult:
     try:
         return run_program(command, seconds=seconds, **options)
     except ProgramTimeout as error:
         raise Failure(f"{login}: no response within {seconds} s", "", TIMED_OUT) from error
 
 
-def _error_text(result: Finished) -> str:
+def _error_text(result: ProgramResult) -> str:
     """Return why a command failed. A forced command or a login shell such as nologin explains that on stdout."""
     text = (result.stderr.strip() or result.stdout.strip()).decode(errors="replace")[-_LINE_BYTES:]
     return sanitized(text) or f"the command exited with code {result.returncode} and printed nothing"

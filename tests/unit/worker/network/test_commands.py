@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from orchestr8.util.programs import Finished
+from orchestr8.util.programs import ProgramResult
 from orchestr8.worker.network.commands import CommandRunner
 
 
@@ -17,11 +17,11 @@ async def test_own_transaction_in_progress_does_not_hide_a_later_foreign_change(
 ) -> None:
     commands, generation = CommandRunner(), 0
 
-    async def commit_then_exit_late(argv: tuple[str, ...], **options: Any) -> Finished:
+    async def commit_then_exit_late(argv: tuple[str, ...], **options: Any) -> ProgramResult:
         nonlocal generation
         generation += 1
         await trio.sleep(2)
-        return Finished(argv, 0)
+        return ProgramResult(argv, 0)
 
     monkeypatch.setattr("orchestr8.worker.network.commands.run_program", commit_then_exit_late)
     monkeypatch.setattr(commands, "read_generation", lambda: generation)
