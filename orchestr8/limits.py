@@ -230,10 +230,13 @@ WHATIF_PER_USER = 3  # in progress or waiting; 429 above this
 SOURCES = 100
 SOURCES_PER_NAMESPACE = 20
 SOURCES_AT_ONCE = 4  # being fetched and applied
+SOURCE_TURN_SECONDS = 30  # a longer sync lets waiting sources go first; each of its objects can take a minute
+SOURCE_RETRY_SECONDS, SOURCE_RETRY_SECONDS_MAX = 5, 300  # after an unexpected error; doubles each time
 SOURCE_PAUSE_SECONDS = 2  # minimum interval between two syncs of one source
 SOURCE_EVERY_SECONDS_MIN = 10
 SOURCE_FETCH_SECONDS = 60
 SOURCE_FETCH_BYTES = 64 * MIB  # one commit of the whole repository, as git sends it
+SOURCE_RENDER_SECONDS = 90  # includes downloads
 SOURCE_TEXT_BYTES = 4 * MIB  # all manifests below the path
 SOURCE_OBJECTS = 1_000
 
