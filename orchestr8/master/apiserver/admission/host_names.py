@@ -24,7 +24,7 @@ from orchestr8.master.policy.host_names.claims import (
     LISTENER_KINDS,
     ROUTE_KINDS,
     Claim,
-    HostPath,
+    ClaimedPath,
     claims_of,
     names_hosts,
     wider_hosts,
@@ -57,7 +57,7 @@ def warn_about_foreign_hosts(request: AdmissionRequest) -> tuple[str, ...]:
     return tuple(islice(_warnings(new, view), _WARNINGS_MAX))
 
 
-def _permitted(identity: Identity, view: View, own: str, added: Sequence[HostPath]) -> list[str]:
+def _permitted(identity: Identity, view: View, own: str, added: Sequence[ClaimedPath]) -> list[str]:
     """Return the namespaces in which the user may write Ingresses and that may own one of these paths' hosts."""
     spec = cluster_settings(view).spec
     if not (spec.ingress.enabled or spec.gateway.enabled or records.has_started(view)):

@@ -22,7 +22,7 @@ from orchestr8.master.ingress.classic.auth_annotations import HEADERS_CONFIG_MAP
 from orchestr8.master.ingress.classic.nginx import Annotated
 from orchestr8.master.ingress.routes import backends
 from orchestr8.master.ingress.routes.model import AuthUrl, BackendTls, RuleBackend
-from orchestr8.master.policy.host_names.claims import HostPath
+from orchestr8.master.policy.host_names.claims import ClaimedPath
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -31,7 +31,7 @@ _SERVICE_HOST = re.compile(rf"([^.]+)\.([^.]+)\.svc(?:\.{re.escape(OWN_DOMAIN)})
 _CREDENTIALS = frozenset({"authorization", "cookie"})  # an application verifies these itself
 _USE_SERVICE = f"use the URL of the auth Service, http://SERVICE.NAMESPACE.svc.{OWN_DOMAIN}:PORT/PATH"
 
-TrustedPaths = frozenset[tuple[str, HostPath]]  # the namespaces and paths of guests that may answer an auth-url
+TrustedPaths = frozenset[tuple[str, ClaimedPath]]  # the namespaces and paths of guests that may answer an auth-url
 
 
 def auth_hosts(ingress: Ingress) -> list[str]:
@@ -130,7 +130,7 @@ class AuthServices:
         candidates = [each for each in serving if each[1].metadata.namespace in trusted] or [
             (path, ingress, options)
             for path, ingress, options in serving
-            if (ingress.metadata.namespace, HostPath(host, path.path_type or "", path.path or "")) in self._trusted
+            if (ingress.metadata.namespace, ClaimedPath(host, path.path_type or "", path.path or "")) in self._trusted
         ]
         if not candidates:
             return RuleBackend(

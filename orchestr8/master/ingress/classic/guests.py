@@ -8,12 +8,12 @@ from msgspec.structs import replace
 
 from orchestr8.api.network.ingress import HTTPIngressRuleValue, IngressRule
 from orchestr8.master.ingress.classic.summaries import IngressSummary
-from orchestr8.master.ingress.gateway.hosts import Hosts
-from orchestr8.master.policy.host_names.claims import HostPath
+from orchestr8.master.ingress.gateway.hosts import HostAssignment
+from orchestr8.master.policy.host_names.claims import ClaimedPath
 from orchestr8.master.policy.host_names.ownership import Ownership
 
 
-def refused_paths(summary: IngressSummary, ownership: Ownership) -> tuple[tuple[str, HostPath], ...]:
+def refused_paths(summary: IngressSummary, ownership: Ownership) -> tuple[tuple[str, ClaimedPath], ...]:
     """Return the Ingress's name with each of its paths that must not be served."""
     refusals = ownership.refusals
     return tuple(
@@ -30,13 +30,13 @@ def without_refused_paths(summary: IngressSummary, ownership: Ownership) -> Ingr
     return replace(summary, ingress=replace(summary.ingress, spec=replace(spec, rules=tuple(kept))))
 
 
-def _remaining_rule(rule: IngressRule, refused: frozenset[HostPath]) -> IngressRule:
+def _remaining_rule(rule: IngressRule, refused: frozenset[ClaimedPath]) -> IngressRule:
     host, paths = (rule.host or "").lower(), rule.http.paths if rule.http is not None else ()
-    kept = tuple(each for each in paths if HostPath(host, each.path_type or "", each.path or "") not in refused)
+    kept = tuple(each for each in paths if ClaimedPath(host, each.path_type or "", each.path or "") not in refused)
     return replace(rule, http=HTTPIngressRuleValue(paths=kept))
 
 
-def trusted_paths(group: Iterable[IngressSummary], ownership: Ownership) -> frozenset[tuple[str, HostPath]]:
+def trusted_paths(group: Iterable[IngressSummary], ownership: Ownership) -> frozenset[tuple[str, ClaimedPath]]:
     """Return the guests' namespaces and paths that may answer an auth-url: those that someone allowed by name."""
     claims = (claim for each in group for claim in each.claims)
     return frozenset(
@@ -48,7 +48,7 @@ def trusted_paths(group: Iterable[IngressSummary], ownership: Ownership) -> froz
     )
 
 
-def problems(summary: IngressSummary, hosts: Hosts) -> Iterator[str]:
+def problems(summary: IngressSummary, hosts: HostAssignment) -> Iterator[str]:
     """Yield a message for each host that the Ingress may not use as it asks."""
     for claim in summary.claims:
         if (refusal := hosts.ownership.refusals.get(claim)) is not None:

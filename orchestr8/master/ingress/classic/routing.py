@@ -19,7 +19,7 @@ from orchestr8.master.ingress.classic.recording_view import Reads, RecordingView
 from orchestr8.master.ingress.classic.sites import HostRules, MergedGroup, merge_group, wildcard_of
 from orchestr8.master.ingress.classic.summaries import IngressSummary
 from orchestr8.master.ingress.gateway.hosts import KINDS as HOST_KINDS
-from orchestr8.master.ingress.gateway.hosts import Hosts, hosts
+from orchestr8.master.ingress.gateway.hosts import HostAssignment, hosts
 from orchestr8.master.ingress.proxy.pods import node_proxies
 from orchestr8.master.ingress.routes.certificates import read_certificate
 from orchestr8.master.ingress.routes.model import (
@@ -118,7 +118,7 @@ def _merge_ingresses(view: View) -> IngressRoutes:
     )
 
 
-def _covering_rules(host: str, by_host: Mapping[str, HostRules], owners: Hosts) -> HostRules:
+def _covering_rules(host: str, by_host: Mapping[str, HostRules], owners: HostAssignment) -> HostRules:
     """Return the rules for a host that appears only under spec.tls, without those that its owner does not allow."""
 
     def if_allowed(rule: Rule | None) -> Rule | None:
@@ -131,7 +131,9 @@ def _covering_rules(host: str, by_host: Mapping[str, HostRules], owners: Hosts) 
     return replace(site, rules=rules, default=if_allowed(site.default), passthrough=if_allowed(site.passthrough))
 
 
-def _merged_groups(view: View, served: Sequence[IngressSummary], owners: Hosts, https: int) -> list[MergedGroup]:
+def _merged_groups(
+    view: View, served: Sequence[IngressSummary], owners: HostAssignment, https: int
+) -> list[MergedGroup]:
     current = dict(_cached_group(view, group, owners, https) for group in _groups(served))
     _latest.clear()
     _latest.update(current)
@@ -139,7 +141,7 @@ def _merged_groups(view: View, served: Sequence[IngressSummary], owners: Hosts, 
 
 
 def _cached_group(
-    view: View, group: Sequence[IngressSummary], owners: Hosts, https: int
+    view: View, group: Sequence[IngressSummary], owners: HostAssignment, https: int
 ) -> tuple[tuple[object, ...], tuple[Reads, MergedGroup]]:
     """Return a group's key and value for ``_latest``. The group is merged again if its entry is missing or stale."""
     owned, ownership = owners.of_ingresses, owners.ownership

@@ -15,7 +15,7 @@ from orchestr8.master.ingress.gateway import objects
 from orchestr8.master.ingress.gateway.listeners import CheckedListener, HostUse, covering
 from orchestr8.master.ingress.gateway.objects import Parsed
 from orchestr8.master.ingress.gateway.survey import Survey, SurveyedGateway
-from orchestr8.master.policy.host_names.claims import LISTENER, Claim, HostPath, claims_of, names_hosts
+from orchestr8.master.policy.host_names.claims import LISTENER, Claim, ClaimedPath, claims_of, names_hosts
 from orchestr8.store.view import View
 
 
@@ -47,7 +47,7 @@ def _listener_claims(gateway: SurveyedGateway, listener: CheckedListener) -> Ite
             obj=owner.obj,
             namespace=owner.namespace,
             host=host,
-            paths=(HostPath(host, LISTENER),),
+            paths=(ClaimedPath(host, LISTENER),),
             gateway=gateway_key(gateway),
             admitted_by=tuple((gateway.resource.namespace, each) for each in wider),
         )

@@ -19,7 +19,7 @@ _INGRESS_KINDS = summaries.KINDS | records.KINDS | objects.KINDS | {"ClusterSett
 KINDS = READ_KINDS | _INGRESS_KINDS
 
 
-class Hosts:
+class HostAssignment:
     """The owners of all hosts, and what follows from them for Ingresses and Gateways."""
 
     def __init__(self, view: View) -> None:
@@ -91,9 +91,9 @@ class Hosts:
         )
 
 
-def hosts(view: View) -> Hosts:
+def hosts(view: View) -> HostAssignment:
     if cluster_settings.cluster_settings(view).spec.gateway.enabled:
-        return view.derived(KINDS, Hosts)
+        return view.derived(KINDS, HostAssignment)
     return view.derived(_INGRESS_KINDS, _hosts_without_gateways)  # not computed again for every endpoint or Secret
 
 
@@ -102,8 +102,8 @@ def survey(view: View) -> Survey:
     return hosts(view).survey if cluster_settings.cluster_settings(view).spec.gateway.enabled else Survey()
 
 
-def _hosts_without_gateways(view: View) -> Hosts:
-    return Hosts(view)
+def _hosts_without_gateways(view: View) -> HostAssignment:
+    return HostAssignment(view)
 
 
 def _unrestricted_survey(view: View) -> Survey:

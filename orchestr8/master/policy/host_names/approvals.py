@@ -15,7 +15,7 @@ from typing import Any
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.well_known import HOST_APPROVALS
-from orchestr8.master.policy.host_names.claims import HostPath, claims_of
+from orchestr8.master.policy.host_names.claims import ClaimedPath, claims_of
 from orchestr8.store.view import View
 
 EVERY_NAMESPACE = ""
@@ -30,13 +30,13 @@ def namespace_uid(view: View, name: str) -> str:
     return (namespace.metadata.uid if namespace is not None else "") or name
 
 
-def is_approved(view: View, obj: Object, path: HostPath, owner: str) -> bool:
+def is_approved(view: View, obj: Object, path: ClaimedPath, owner: str) -> bool:
     """Return whether the user who added ``path`` to the object could write Ingresses in the namespace ``owner``."""
     entries = _entries(obj.metadata.annotations.get(HOST_APPROVALS, ""))
     return bool(entries) and any(_entry(view, obj, path, each) in entries for each in (EVERY_NAMESPACE, owner))
 
 
-def with_approvals(view: View, old: Any, new: Any, permitted: Callable[[Sequence[HostPath]], Iterable[str]]) -> Any:
+def with_approvals(view: View, old: Any, new: Any, permitted: Callable[[Sequence[ClaimedPath]], Iterable[str]]) -> Any:
     """Return ``new`` with the entries of ``old`` that still apply, and with entries for the paths that it adds.
 
     ``permitted`` returns the namespaces to note for the added paths. Existing paths gain no entry, or an administrator
@@ -56,7 +56,7 @@ def with_approvals(view: View, old: Any, new: Any, permitted: Callable[[Sequence
     return new if annotations == new.metadata.annotations else with_metadata(new, annotations=annotations)
 
 
-def _paths(obj: Any) -> list[HostPath]:
+def _paths(obj: Any) -> list[ClaimedPath]:
     return [path for claim in claims_of(obj) for path in claim.paths]
 
 
@@ -65,10 +65,10 @@ def _entries(text: str) -> frozenset[str]:
     return frozenset(text.split(",") if text else ())
 
 
-def _path_id(path: HostPath) -> str:
+def _path_id(path: ClaimedPath) -> str:
     return path.digest("")[:_PATH_CHARS]
 
 
-def _entry(view: View, obj: Object, path: HostPath, permitted: str) -> str:
+def _entry(view: View, obj: Object, path: ClaimedPath, permitted: str) -> str:
     uid = namespace_uid(view, permitted or "kube-system")
     return _path_id(path) + path.digest(f"{obj.metadata.namespace}/{permitted}/{uid}")

@@ -26,7 +26,7 @@ _URL_HOST = re.compile(r"https?://([^/:?]+)")
 _HOST_WIDE_ANNOTATION = re.compile("regex|rewrite-target|app-root|passthrough|auth-tls|server-snippet|redirect-to")
 
 
-class HostPath(NamedTuple):
+class ClaimedPath(NamedTuple):
     """The unit of sharing. ``type`` is an Ingress's path type, a route's kind, or one of the constants below."""
 
     host: str
@@ -52,7 +52,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     obj: Object
     namespace: str
     host: str
-    paths: tuple[HostPath, ...]
+    paths: tuple[ClaimedPath, ...]
     can_acquire: bool = True  # otherwise it only keeps a host that its namespace already owns
     is_served: bool = True  # false if the feature is disabled, or the object is invalid or not attached
     has_tls: bool = False
@@ -129,13 +129,15 @@ def claims_of(obj: Any, aliases: Iterable[str] = ()) -> list[Claim]:
             for host, paths in _gateway_api_paths(obj)
         ]
     with_tls = dict.fromkeys(host.lower() for tls in obj.spec.tls for host in tls.hosts)
-    by_host: dict[str, list[HostPath]] = {}
+    by_host: dict[str, list[ClaimedPath]] = {}
     for rule in obj.spec.rules:
         host, paths = (rule.host or "").lower(), rule.http.paths if rule.http is not None else ()
-        by_host.setdefault(host, []).extend(HostPath(host, each.path_type or "", each.path or "") for each in paths)
-    named = [(host, by_host.get(host) or [HostPath(host, WHOLE_HOST)]) for host in by_host | with_tls]
-    named += [(host, [HostPath(host, WHOLE_HOST)]) for host in aliases if host not in by_host and host not in with_tls]
-    named += [("", [HostPath("", DEFAULT_BACKEND)])] if obj.spec.default_backend is not None else []
+        by_host.setdefault(host, []).extend(ClaimedPath(host, each.path_type or "", each.path or "") for each in paths)
+    named = [(host, by_host.get(host) or [ClaimedPath(host, WHOLE_HOST)]) for host in by_host | with_tls]
+    named += [
+        (host, [ClaimedPath(host, WHOLE_HOST)]) for host in aliases if host not in by_host and host not in with_tls
+    ]
+    named += [("", [ClaimedPath("", DEFAULT_BACKEND)])] if obj.spec.default_backend is not None else []
     return [
         Claim(obj=obj, namespace=namespace, host=host, paths=tuple(paths), has_tls=host in with_tls)
         for host, paths in named
@@ -156,16 +158,16 @@ class _Spec(msgspec.Struct):
     rules: tuple[_RouteRule, ...] = ()
 
 
-def _gateway_api_paths(obj: CustomObject) -> Iterator[tuple[str, tuple[HostPath, ...]]]:
+def _gateway_api_paths(obj: CustomObject) -> Iterator[tuple[str, tuple[ClaimedPath, ...]]]:
     try:
         spec = msgspec.convert(obj.spec, _Spec)
     except msgspec.ValidationError:  # admission reads the object before it is validated
         return
     if obj.kind in LISTENER_KINDS:
         hosts = dict.fromkeys(each.hostname for each in spec.listeners)
-        yield from ((host, (HostPath(host, LISTENER),)) for host in hosts)
+        yield from ((host, (ClaimedPath(host, LISTENER),)) for host in hosts)
         return
     # A route is served for a host entirely or not at all, so all of its matches count as one path.
     matches = msgspec.json.encode([rule.matches for rule in spec.rules], order="sorted")
     path = hashlib.sha256(matches).hexdigest()
-    yield from ((host, (HostPath(host, obj.kind, path),)) for host in dict.fromkeys(spec.hostnames or ("",)))
+    yield from ((host, (ClaimedPath(host, obj.kind, path),)) for host in dict.fromkeys(spec.hostnames or ("",)))

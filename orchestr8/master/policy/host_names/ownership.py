@@ -20,7 +20,7 @@ from orchestr8.master.policy.host_names.claims import (
     DEFAULT_BACKEND,
     LISTENER_KINDS,
     Claim,
-    HostPath,
+    ClaimedPath,
     wider_hosts,
 )
 from orchestr8.master.policy.host_names.records import HostRecord
@@ -33,7 +33,7 @@ _FORMER_OWNER = "<"  # the first character of the entry of an owner that may tak
 
 
 class Refusal(msgspec.Struct, frozen=True):
-    paths: tuple[HostPath, ...]
+    paths: tuple[ClaimedPath, ...]
     message: str
 
 
@@ -83,7 +83,7 @@ class Ownership:
         if self.owner(host) in ("", namespace):
             return True
         sharing = self.sharing(host)
-        if sharing.lists(namespace) or sharing.has_recorded(namespace, HostPath(host, how)):
+        if sharing.lists(namespace) or sharing.has_recorded(namespace, ClaimedPath(host, how)):
             return True
         wider = [each for name in _covering(host) for each in self._wide_claims.get(name, {}).get((namespace, how), ())]
         return bool(wider) and all(sharing.has_approved(each, path) for each in wider for path in each.paths)
@@ -129,7 +129,9 @@ class Ownership:
 
     def _is_heir(self, claim: Claim) -> bool:
         released = self._stored.get(claim.host)
-        return released is not None and self._digest(claim.namespace, HostPath(claim.host, _GUEST)) in released.shared
+        return (
+            released is not None and self._digest(claim.namespace, ClaimedPath(claim.host, _GUEST)) in released.shared
+        )
 
     def _acquire(self, claim: Claim) -> None:
         host, is_heir = claim.host, self._is_heir(claim)
@@ -184,7 +186,7 @@ class Ownership:
             elif claim.obj.kind in LISTENER_KINDS and not sharing.is_own_gateway(claim):
                 listeners.add((claim.namespace, claim.gateway))
             if not self.is_refused(claim):
-                shared.add(self._digest(claim.namespace, HostPath(host, _GUEST)))
+                shared.add(self._digest(claim.namespace, ClaimedPath(host, _GUEST)))
             # An approval names this owner, so it is recorded in order to survive the owner's departure.
             shared.update(self._digest(claim.namespace, e) for e in claim.paths if sharing.has_approved(claim, e))
         kept = list(islice(sorted(shared), records.SHARED_PATHS_MAX - self._shared_paths[record.namespace]))
@@ -227,7 +229,7 @@ class Ownership:
         return self._former_owner(claim.host, claim.namespace) in self.records[claim.host].shared
 
     def _former_owner(self, host: str, namespace: str) -> str:
-        return _FORMER_OWNER + self._digest(namespace, HostPath(host, _FORMER_OWNER))[1:]
+        return _FORMER_OWNER + self._digest(namespace, ClaimedPath(host, _FORMER_OWNER))[1:]
 
     def _is_provisional(self, host: str) -> bool:
         """Return whether the owner only holds the host for an application that has not named it yet."""
@@ -246,12 +248,12 @@ class Ownership:
         for name in _covering(host):
             for namespace, how in self._wide_claims.get(name, ()):
                 if namespace != but:
-                    yield self._digest(namespace, HostPath(host, how))
+                    yield self._digest(namespace, ClaimedPath(host, how))
 
     def _path_digests(self, claims: Iterable[Claim]) -> frozenset[str]:
         return frozenset(self._digest(each.namespace, path) for each in claims for path in each.paths)
 
-    def _digest(self, namespace: str, path: HostPath) -> str:
+    def _digest(self, namespace: str, path: ClaimedPath) -> str:
         return path.digest(namespace_uid(self._view, namespace))
 
     @cached_property

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import cached_property
 
 from orchestr8.master.policy.host_names.approvals import is_approved, namespace_uid
-from orchestr8.master.policy.host_names.claims import LISTENER_KINDS, SHARE_HOSTS, Claim, HostPath
+from orchestr8.master.policy.host_names.claims import LISTENER_KINDS, SHARE_HOSTS, Claim, ClaimedPath
 from orchestr8.master.policy.host_names.records import HostRecord
 from orchestr8.store.view import View
 
@@ -44,10 +44,10 @@ class Sharing:
     def lists(self, namespace: str) -> bool:
         return namespace == self.owner or namespace in self.listed or "*" in self.listed
 
-    def has_recorded(self, namespace: str, path: HostPath) -> bool:
+    def has_recorded(self, namespace: str, path: ClaimedPath) -> bool:
         return bool(self._shared) and path.digest(namespace_uid(self._view, namespace)) in self._shared
 
-    def has_approved(self, claim: Claim, path: HostPath) -> bool:
+    def has_approved(self, claim: Claim, path: ClaimedPath) -> bool:
         return is_approved(self._view, claim.obj, path, self.owner)
 
     def is_own_gateway(self, claim: Claim) -> bool:
@@ -55,7 +55,7 @@ class Sharing:
         is_listener = claim.obj.kind in LISTENER_KINDS and claim.gateway.startswith(f"{claim.namespace}/")
         return is_listener and claim.gateway in self._gateways
 
-    def refused_paths(self, claim: Claim) -> tuple[HostPath, ...]:
+    def refused_paths(self, claim: Claim) -> tuple[ClaimedPath, ...]:
         """Return the paths that may not be served. The claim is for the host, or for a name below this wildcard."""
         if self.lists(claim.namespace) or (self.owner, self.host) in claim.admitted_by or self.is_own_gateway(claim):
             return ()
@@ -68,7 +68,7 @@ class Sharing:
             and not self.has_approved(claim, each)
         )
 
-    def explain(self, claim: Claim, paths: Sequence[HostPath]) -> str:
+    def explain(self, claim: Claim, paths: Sequence[ClaimedPath]) -> str:
         first = paths[0].path if claim.is_ingress else ""
         more = f" and {len(paths) - 1} more" if len(paths) > 1 else ""
         held = "the host" if claim.host == self.host else self.host
