@@ -15,7 +15,7 @@ from pathlib import Path
 
 from orchestr8.util.confinement import (
     ConfinedDirectory,
-    TreeEntry,
+    WalkEntry,
 )
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership
 
@@ -33,7 +33,7 @@ def apply_fs_group(root: str, ownership: FsGroupOwnership) -> None:
         _set_group_and_mode(f"/proc/self/fd/{volume.descriptor}", os.fstat(volume.descriptor), ownership)
 
 
-def _change_owner(entry: TreeEntry, ownership: FsGroupOwnership) -> None:
+def _change_owner(entry: WalkEntry, ownership: FsGroupOwnership) -> None:
     descriptor = os.open(entry.name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=entry.parent)
     try:
         status = os.fstat(descriptor)
