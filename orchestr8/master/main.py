@@ -31,6 +31,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.kubelet_access import kubelet_access_service
 from orchestr8.master.apiserver.oidc_client import request_provider
+from orchestr8.master.apiserver.owner_groups import ChangeOwner, follow_owner_groups
 from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit.log import open_log
@@ -46,16 +47,18 @@ from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import PodCertificateService
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.tokens import NodeTokenService
+from orchestr8.master.notifications import crash_logs
 from orchestr8.master.notifications.delivery import deliver
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.route_table import ADMIN_ROUTES, route_table
 from orchestr8.master.scheduler.loop import run_scheduler
+from orchestr8.master.sources import record as source_record
 from orchestr8.master.sources.git import read_commit
-from orchestr8.master.sources.owner_groups import follow_owner_groups
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.state.lock import exclusive_state
 from orchestr8.master.state.protocols import MasterStreams
+from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX, SOURCE_PREFIX
 from orchestr8.master.status import report, store_health
 from orchestr8.master.status.cluster_status import ApiPortChecks, ClockChecks, ClusterStatus, probe_port
 from orchestr8.master.status.doctor import ClusterDoctor
@@ -93,6 +96,12 @@ from orchestr8.util.wakeup import next_tick
 
 _QUORUM_WAIT_SECONDS = 10.0  # how long readiness waits for a quorum; the first master must not wait forever
 _STATUS_LINE_SECONDS = 5.0
+
+# The records that name a user in whose name the masters act later.
+OWNER_RECORDS: dict[str, ChangeOwner] = {
+    SOURCE_PREFIX: source_record.change_owner,
+    CHANNEL_OWNER_PREFIX: crash_logs.change_owner,
+}
 
 
 class ServeApi(Protocol):
@@ -248,8 +257,8 @@ async def serve_master(
             await nursery.start(serve, context.network, rpc_address, rpc_service, nodes.on_connection, keeper)
             nursery.start_soon(keeper.run)
             nursery.start_soon(oidc.run)
-            if context.read_commit is not None:
-                nursery.start_soon(follow_owner_groups, deps, oidc.logins)
+            if context.read_commit is not None or context.deliver is not None:
+                nursery.start_soon(follow_owner_groups, deps, oidc.logins, OWNER_RECORDS)
             nursery.start_soon(nodes.run)
             nursery.start_soon(record_store_events, store, context.clock, context.names)
             nursery.start_soon(record_lost_writes, store, context.clock, context.names)

@@ -184,4 +184,6 @@ def _request(cluster: Cluster, method: str, path: str, body: Any = None) -> Any:
 def _row(channel: dict[str, Any]) -> list[str]:
     age = f"{output.age_of(channel['sentAt'])} ago" if channel["sentAt"] else "never"
     state = ": ".join(filter(None, (channel["state"], channel["error"])))
+    if why := channel.get("logsError"):  # absent on older masters
+        state += f"; no log lines, because {why}"
     return [channel["namespace"], channel["name"], channel["target"], channel["hears"], age, state]

@@ -8,66 +8,127 @@ covers one version of the Secret, so that nobody can redirect the logs by editin
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable, Iterator
 from itertools import islice
+from typing import Any
 
 import msgspec
 import trio
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.configuration import ConfigMap
-from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.owners import Owner, new_owner
 from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.notifications.channels import CLUSTER_NAMESPACE, Channel
+from orchestr8.master.notifications.channels import CLUSTER_NAMESPACE, Channel, channels
 from orchestr8.master.notifications.decide import Notice
+from orchestr8.master.state.batches import put, unchanged
 from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX
 from orchestr8.problems import CrashLog
-from orchestr8.store.command import Key, Put, Txn
+from orchestr8.store.command import Key, Txn
 from orchestr8.store.view import View
 from orchestr8.util.log_excerpt import EXCERPT_LINES, EXCERPT_READ_BYTES, log_excerpt
 
 _FIELD = "owner.json"
+_LOST_ACCESS = "has lost access to the cluster"
 _LOGS_PER_NOTICE = 5
 _READ_SECONDS = 3.0  # send the alert without the log rather than late
 
 
-class _Ownership(msgspec.Struct, frozen=True):
-    owner: Identity | None
+class _Ownership(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The record, which older masters read too. ``former_owner`` names an owner who lost access to the cluster."""
+
+    owner: Owner | None
     version: str
+    former_owner: str = ""
 
 
 def log_permission(namespace: str, pod: str = "") -> Attributes:
     return Attributes("get", "", "pods", "log", namespace, pod)
 
 
-def owner_of(view: View, channel: Channel) -> Identity | None:
-    """Return the user whose permissions decide which logs the channel receives, or None if it receives none."""
-    config_map = view.get(ConfigMap, CLUSTER_NAMESPACE, CHANNEL_OWNER_PREFIX + channel.uid)
+def find_log_reader(deps: ApiDeps, channel: Channel) -> tuple[Identity | None, str]:
+    """Return the user whose permissions decide which logs the channel receives, or None if it receives none.
+
+    The second value says why logs that were switched on have stopped.
+    """
+    view = deps.store.view()
+    ownership = _decode(_find_record(view, channel.uid))
+    if ownership is None or ownership.version != channel.version or channel.settings is None:
+        return None, ""
+    if (owner := ownership.owner) is None:
+        return None, ownership.former_owner and f"{ownership.former_owner} {_LOST_ACCESS}"
+    if owner.has_lost_access(view, deps.trust.revoked):
+        return None, f"{owner.user} {_LOST_ACCESS}"
+    if provider := owner.removed_provider(view):
+        return None, f"{owner.user} logged in through {provider}, which is no longer a single sign-on provider"
+    namespaces = channel.settings.namespaces or ("", *(each.name for each in view.stored_list("Namespace")))
+    if not any(is_allowed(owner.identity, log_permission(each), view) for each in namespaces):
+        return None, f"{owner.user} may no longer read logs"
+    return owner.identity, ""
+
+
+async def set_owner(deps: ApiDeps, uid: str, version: str, caller: Identity | None) -> None:
+    """Record the owner of the channel whose Secret has this UID and resource version."""
+    view, now = deps.store.view(), deps.clock.now().replace(microsecond=0)
+    name = CHANNEL_OWNER_PREFIX + uid
+    new = ObjectMeta(name=name, namespace=CLUSTER_NAMESPACE, uid=deps.names.uid(), creation_timestamp=now)
+    record = _find_record(view, uid) or ConfigMap(metadata=new)
+    ownership = _Ownership(new_owner(caller, view, now) if caller else None, version)
+    await deps.store.propose(Txn(deps.names.uid(), (), (put(_with_ownership(record, ownership)),)))
+
+
+def change_owner(view: View, key: Key, change: Callable[[Owner], Owner], uid: str) -> Txn | None:
+    record = view.get(ConfigMap, key.namespace, key.name)
+    if record is None or (ownership := _decode(record)) is None or ownership.owner is None:
+        return None
+    if (owner := change(ownership.owner)) == ownership.owner:
+        return None
+    return _replace_ownership(record, _Ownership(owner, ownership.version), uid)
+
+
+def lost_owner_removals(deps: ApiDeps) -> Iterator[Txn]:
+    """Yield transactions that remove the owners who lost access, so that logs stay off after a revocation expires."""
+    view = deps.store.view()
+    for record in filter(None, (_find_record(view, each.uid) for each in channels(view))):
+        ownership = _decode(record)
+        if ownership and (owner := ownership.owner) and owner.has_lost_access(view, deps.trust.revoked):
+            yield _replace_ownership(record, _Ownership(None, ownership.version, owner.user), deps.names.uid())
+
+
+def _find_record(view: View, channel_uid: str) -> ConfigMap | None:
+    return view.get(ConfigMap, CLUSTER_NAMESPACE, CHANNEL_OWNER_PREFIX + channel_uid)
+
+
+def _decode(record: ConfigMap | None) -> _Ownership | None:
+    if record is None:
+        return None
     try:
-        ownership = msgspec.json.decode(config_map.data.get(_FIELD, "") if config_map else "", type=_Ownership)
+        fields = msgspec.json.decode(record.data.get(_FIELD, ""), type=dict[str, Any])
+        if isinstance(owner := fields.get("owner"), dict):
+            # Older masters store no time. The earliest possible one misses no revocation.
+            owner.setdefault("since", record.metadata.creation_timestamp)
+        return msgspec.convert(fields, _Ownership)
     except msgspec.MsgspecError:
         return None
-    return ownership.owner if ownership.version == channel.version else None
 
 
-async def set_owner(deps: ApiDeps, uid: str, version: str, owner: Identity | None) -> None:
-    """Record the owner of the channel whose Secret has this UID and resource version."""
-    key = Key("ConfigMap", CLUSTER_NAMESPACE, CHANNEL_OWNER_PREFIX + uid)
-    before, now = deps.store.view().get(ConfigMap, key.namespace, key.name), deps.clock.now().replace(microsecond=0)
-    new = ObjectMeta(name=key.name, namespace=key.namespace, uid=deps.names.uid(), creation_timestamp=now)
-    data = {_FIELD: msgspec.json.encode(_Ownership(owner and Identity(owner.user, owner.groups), version)).decode()}
-    config_map = ConfigMap(metadata=before.metadata if before is not None else new, data=data)
-    await deps.store.propose(Txn(deps.names.uid(), (), (Put(key, codec.encode(config_map)),)))
+def _with_ownership(record: ConfigMap, ownership: _Ownership) -> ConfigMap:
+    return ConfigMap(metadata=record.metadata, data={_FIELD: msgspec.json.encode(ownership).decode()})
+
+
+def _replace_ownership(record: ConfigMap, ownership: _Ownership, uid: str) -> Txn:
+    return Txn(uid, (unchanged(record),), (put(_with_ownership(record, ownership)),))
 
 
 async def with_crash_logs(deps: ApiDeps, channel: Channel, notice: Notice) -> Notice:
     """Return the notice with the logs that the channel's owner may read now."""
-    view = deps.store.view()
-    if (owner := owner_of(view, channel)) is None:
+    view, (owner, _) = deps.store.view(), find_log_reader(deps, channel)
+    if owner is None:
         return notice
     readable = (
         (id_, pod, each.log)

@@ -21,7 +21,7 @@ from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.notifications import decide, message, record, webhooks
 from orchestr8.master.notifications.channels import Channel, Settings, channels
-from orchestr8.master.notifications.crash_logs import with_crash_logs
+from orchestr8.master.notifications.crash_logs import lost_owner_removals, with_crash_logs
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.notifications.record import ChannelFailure, NotificationRecord
@@ -188,7 +188,7 @@ class Notifier:
         state.sending = None
 
     async def _save(self, leadership: Leadership, progress: Sequence[_ChannelState]) -> None:
-        """Write the records that have changed, and delete the records of removed channels."""
+        """Write the records that have changed. Delete the records of removed channels, and owners who lost access."""
         deps = self._deps
         # A full store must not stop notifications. The next poll retries the write.
         with contextlib.suppress(Orchestr8Error):
@@ -198,6 +198,8 @@ class Notifier:
                     await leadership.propose(Txn(deps.names.uid(), (), (write,)))
             if orphans := [Delete(key) for key in record.orphaned_keys(deps.store.view())]:
                 await leadership.propose(Txn(deps.names.uid(), (), tuple(orphans[: limits.TXN_WRITES])))
+            for removal in lost_owner_removals(deps):
+                await leadership.propose(removal)
 
 
 def _by_namespace(problems: Mapping[str, Problem]) -> dict[str | None, dict[str, Problem]]:

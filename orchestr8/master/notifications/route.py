@@ -37,7 +37,6 @@ from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.formats import JSON, TEXT
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.master.notifications.responses import describe_unconfirmed
-from orchestr8.store.view import View
 from orchestr8.util.addresses import parse_address
 
 
@@ -124,12 +123,13 @@ async def _list(deps: ApiDeps, call: Call, namespace: str) -> Response:
     if not accepts_stale(call.request):
         await deps.store.read_barrier()
     view = deps.store.view()
-    listed = [_describe_channel(view, each) for each in channels(view) if namespace in ("", each.namespace)]
+    listed = [_describe_channel(deps, each) for each in channels(view) if namespace in ("", each.namespace)]
     return json_response({"channels": listed})
 
 
-def _describe_channel(view: View, channel: Channel) -> dict[str, Any]:
-    settings, state = channel.settings, record.read(view, channel)
+def _describe_channel(deps: ApiDeps, channel: Channel) -> dict[str, Any]:
+    settings, state = channel.settings, record.read(deps.store.view(), channel)
+    reader, why_stopped = crash_logs.find_log_reader(deps, channel)
     described = {
         "namespace": channel.namespace,
         "name": channel.name,
@@ -142,7 +142,8 @@ def _describe_channel(view: View, channel: Channel) -> dict[str, Any]:
         else "Idle",
         "error": channel.unusable or (state.failure.error if state.failure else ""),
         "sentAt": state.sent_at,
-        "logsAs": owner.user if (owner := crash_logs.owner_of(view, channel)) else "",
+        "logsAs": reader.user if reader else "",
+        "logsError": why_stopped and f"{why_stopped}: run `orchestr8 notify logs {channel.typed}`",
         "target": "",
         "hears": "",
     }

@@ -13,8 +13,8 @@ from orchestr8 import limits
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.record_changes import wait_records_changed
 from orchestr8.master.sources import record
-from orchestr8.master.sources.changes import wait_sources_changed
 from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.sources.reader import AccessLost, SourceReader
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
@@ -22,6 +22,7 @@ from orchestr8.master.sources.sealed_errors import with_sealed_error
 from orchestr8.master.sources.sync import Synchronizer
 from orchestr8.master.sources.turns import ShareTurn, SyncTurns
 from orchestr8.master.state.protocols import TransactionProposer
+from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import Compare, Delete, Key, Txn
 from orchestr8.util.clock import to_seconds
 
@@ -76,7 +77,7 @@ async def run_sources(
                     nursery.start_soon(follow, source, tasks.setdefault(source.id, _Task()), runner)
                 elif _is_sync_requested(source):
                     tasks[source.id].woken.set()
-            await wait_sources_changed(deps.store, view.revision)
+            await wait_records_changed(deps.store, view.revision, SOURCE_PREFIX)
 
 
 async def _delete_orphans(leadership: TransactionProposer, deps: ApiDeps) -> None:

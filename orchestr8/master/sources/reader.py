@@ -12,7 +12,6 @@ from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.configuration import Secret
 from orchestr8.errors import BadRequest
-from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import version_info
@@ -24,8 +23,6 @@ from orchestr8.master.sources.git import Commit, ReadCommit
 from orchestr8.master.sources.record import ADD_AGAIN, Source, SourceFailure
 from orchestr8.master.sources.render.messages import RenderContext, RenderedObject
 from orchestr8.master.sources.sealed_errors import age_keys
-from orchestr8.master.state.cluster_settings import cluster_settings
-from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.command import Key
 
 _SECRET_HELP = "orchestr8 source add --help  # shows how to create the Secret"
@@ -40,7 +37,7 @@ class SourceReader:
 
     def __init__(self, deps: ApiDeps, source: Source, read_commit: ReadCommit, ranges: Sequence[str]) -> None:
         self.source = source
-        self._owner = Identity(source.owner.user, source.owner.groups, source.owner.uid)
+        self._owner = source.owner.identity
         self.client = ObjectClient.acting_as(deps, self._owner)
         self._deps = deps
         self._read_commit = read_commit
@@ -95,17 +92,16 @@ class SourceReader:
         return authorization.denial_message(self._owner, attributes, view)
 
     def _authorize(self) -> None:
-        source = self.source
-        self._is_stopped = self._is_stopped or self._has_lost_access()
+        source, view = self.source, self._deps.store.view()
+        self._is_stopped = self._is_stopped or source.owner.has_lost_access(view, self._deps.trust.revoked)
         if self._is_stopped:
             raise AccessLost(
                 f"{source.owner.user}, who added the source, has lost access to the cluster",
                 f"orchestr8 source add --help  # add {source.name} again with --replace",
             )
-        providers = cluster_settings(self._deps.store.view()).spec.authentication.jwt
-        if (login := source.owner.login) is not None and all(each.issuer.url != login.issuer for each in providers):
+        if provider := source.owner.removed_provider(view):
             raise SourceFailure(
-                f"{source.owner.user}, who added the source, logged in through {login.issuer}, which is no longer a "
+                f"{source.owner.user}, who added the source, logged in through {provider}, which is no longer a "
                 "single sign-on provider of this cluster",
                 ADD_AGAIN,
             )
@@ -115,13 +111,6 @@ class SourceReader:
     @property
     def permissions_remedy(self) -> str:
         return f"orchestr8 auth can-i --list -n {self.source.namespace}  # as {self.source.owner.user}"
-
-    def _has_lost_access(self) -> bool:
-        owner = self.source.owner
-        if (named := account_named(owner.user)) is None:
-            return self._deps.trust.revoked.get(owner.user, 0) >= owner.since.timestamp()
-        account = self._deps.store.view().stored("ServiceAccount", *named)
-        return account is None or owner.uid not in ("", account.obj.metadata.uid)
 
     def _reusable_commit(self, context: RenderContext) -> Commit | None:
         """Return the cached commit unless it would render differently now. Only charts see the API versions."""

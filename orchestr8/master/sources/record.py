@@ -13,7 +13,7 @@ from __future__ import annotations
 import datetime as dt
 import functools
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Annotated
 from urllib.parse import urlsplit
 
@@ -24,7 +24,7 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, OwnerReference
 from orchestr8.errors import BadRequest
-from orchestr8.master.access.identity import IssuedLogin
+from orchestr8.master.access.owners import Owner
 from orchestr8.master.sources.render.messages import Skipped
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
@@ -86,21 +86,6 @@ class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         if parts.port == 0:
             raise ValueError("port 0")
         return parts.hostname or "", parts.port or _PORTS[parts.scheme]
-
-
-class Owner(msgspec.Struct, frozen=True, rename="camel"):
-    """The user who added a source, and when.
-
-    ``login`` is the single sign-on that the groups come from. Older masters do not record it, so ``is_login_known`` is
-    false in their records, and a login of a user with the same name is then assumed to be the owner's.
-    """
-
-    user: str
-    groups: tuple[str, ...]
-    uid: str
-    since: dt.datetime
-    login: IssuedLogin | None = None
-    is_login_known: bool = False
 
 
 class AppliedObject(msgspec.Struct, frozen=True, order=True, rename="camel"):
@@ -281,6 +266,12 @@ def write(view: View, source: Source, uid: str) -> Txn:
         data={field: msgspec.json.encode(source).decode()},
     )
     return Txn(uid, (Compare(key, stored.revision if stored else ABSENT),), (Put(key, codec.encode(record)),))
+
+
+def change_owner(view: View, key: Key, change: Callable[[Owner], Owner], uid: str) -> Txn | None:
+    if (source := read(view, key)) is None or (owner := change(source.owner)) == source.owner:
+        return None
+    return write(view, msgspec.structs.replace(source, owner=owner), uid)
 
 
 def _read_all(view: View) -> tuple[Source, ...]:

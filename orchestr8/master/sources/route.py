@@ -22,6 +22,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.access.rules import ALL, Attributes
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
+from orchestr8.master.access.owners import new_owner
 from orchestr8.master.apiserver.authentication import WAKE_PATH
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
@@ -29,11 +30,9 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.sources import record
-from orchestr8.master.sources.record import Owner, Source, SourceSpec, SourceStatus
+from orchestr8.master.sources.record import Source, SourceSpec, SourceStatus
 from orchestr8.master.sources.sealed_errors import with_unsealed_error
-from orchestr8.pki.bearer_tokens import account_named
 from orchestr8.store.command import Delete, Txn
-from orchestr8.util.clock import to_seconds
 
 _ATTEMPTS = 8
 _CATALOG = KindCatalog()
@@ -89,11 +88,7 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
         )
     for secret in filter(None, (spec.secret, spec.decryption_secret)):
         call.require(_secret_permission(namespace, secret))
-    caller, token = call.identity, deps.names.uid().replace("-", "")
-    named = account_named(caller.user)  # --as supplies the name but not the UID
-    account = deps.store.view().stored("ServiceAccount", *named) if named else None
-    uid = caller.uid or (account.obj.metadata.uid if account is not None else "")
-    owner = Owner(caller.user, caller.groups, uid, to_seconds(deps.clock.now()), caller.login, is_login_known=True)
+    owner, token = new_owner(call.identity, deps.store.view(), deps.clock.now()), deps.names.uid().replace("-", "")
 
     def added(before: Source | None) -> Source:
         view = deps.store.view()

@@ -54,6 +54,18 @@ async def test_logs_reach_only_the_channels_of_users_who_may_read_them(operating
         assert (await run("get configmaps -n kube-system")).count(CHANNEL_OWNER_PREFIX) == 1
 
 
+async def test_revoking_a_user_stops_the_logs_that_a_group_allowed(operating, autojump_clock):
+    async with operating(prepare=(received := Receivers()).install) as operator:
+        await operator.run("create rolebinding ops --clusterrole=edit --group=ops")
+        for user in ("jo", "kim"):
+            await operator.run(f"notify add {user} https://chat.test/{user} -n default --as {user} --as-group ops")
+        await operator.run("certificate revoke kim")
+        await operator.apply(workload(command=CRASH))
+        await operator.until(lambda _: len(received) == 2)
+        assert {name for name, body in received.items() if "SMTP_HOST" in body} == {"jo"}
+        assert "no log lines, because kim has lost access" in await operator.run("notify list")
+
+
 async def test_only_administrators_can_write_the_owner_of_a_channel(operating, autojump_clock):
     async with operating(workers=0) as operator:
         await operator.run("create role maps --verb=* --resource=configmaps -n kube-system")

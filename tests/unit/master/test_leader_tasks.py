@@ -27,7 +27,7 @@ NOT_QUEUED = {
         *("nodes.run", "history.run", "context.audit.run"),
     },
     "it polls the cached status, for a limited number of channels": {"notifier.lead"},
-    "it follows logins, for a limited number of sources, and requests must not delay it": {"follow_owner_groups"},
+    "it follows logins, for a limited number of owners, and requests must not delay it": {"follow_owner_groups"},
 }
 
 

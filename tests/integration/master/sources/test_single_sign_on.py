@@ -10,10 +10,11 @@ from orchestr8.api.cluster.settings import DEFAULTS
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.errors import Unavailable
 from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
+from orchestr8.master.apiserver import owner_groups
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.main import with_oidc
-from orchestr8.master.sources import owner_groups, record
+from orchestr8.master.main import OWNER_RECORDS, with_oidc
+from orchestr8.master.sources import record
 from tests.support.apiserver.object_paths import collection_of, role_binding
 from tests.support.apiserver.samples import config_map
 from tests.support.oidc_issuer import Issuer
@@ -39,7 +40,7 @@ class Masters:
         api.handler = ApiHandler(with_oidc(api.deps, first))
         for each in (first, self.follower):
             nursery.start_soon(each.run)
-            nursery.start_soon(owner_groups.follow_owner_groups, api.deps, each.logins)
+            nursery.start_soon(owner_groups.follow_owner_groups, api.deps, each.logins, OWNER_RECORDS)
         return self
 
     async def _request(self, method, url, _authority):

@@ -43,3 +43,9 @@ def test_errors_suggest_a_fix(cli, api):
         result = cli("notify test chat")
         assert result.exit_code != 0 and words in result.stderr
     assert "come before the URL" in cli("notify add https://chat/KEY chat").stderr
+
+
+def test_list_says_why_log_lines_stopped(cli, api):
+    older = {"namespace": "a", "name": "b", "target": "", "hears": "", "sentAt": None, "state": "Idle", "error": ""}
+    api.canned["GET", PATH] = 200, {"channels": [older, older | {"logsError": "jo has lost access"}]}
+    assert cli("notify list").stdout.count("Idle; no log lines, because jo has lost access") == 1

@@ -1,10 +1,12 @@
-"""Keep the groups of a source's owner equal to those in the owner's newest ID token.
+"""Keep the groups of each stored owner equal to those in the owner's newest ID token.
 
 A provider tells the cluster about a user's groups only in tokens, and a user can present those to any master. Every
-master therefore compares the logins that it has seen with the sources. The newest token wins, so the masters agree.
+master therefore compares the logins that it has seen with the owners. The newest token wins, so the masters agree.
 """
 
 from __future__ import annotations
+
+from collections.abc import Callable, Mapping
 
 import msgspec
 import trio
@@ -13,13 +15,15 @@ from orchestr8.api.cluster.authentication_validation import RESERVED_PREFIX
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.access.oidc.newest_logins import NewestLogins, SeenGroups
+from orchestr8.master.access.owners import Owner
 from orchestr8.master.apiserver.authentication import AUTHENTICATED
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.sources import record
-from orchestr8.master.sources.changes import wait_sources_changed
-from orchestr8.master.sources.record import Owner
-from orchestr8.store.command import Key
+from orchestr8.master.apiserver.record_changes import RECORDS, wait_records_changed
+from orchestr8.store.command import Key, Txn
+from orchestr8.store.view import View
 
+# Applies a function to the owner in a record. Returns a conditional transaction with the given ID, or None.
+ChangeOwner = Callable[[View, Key, Callable[[Owner], Owner], str], Txn | None]
 _RETRY_SECONDS = 2
 
 
@@ -40,39 +44,44 @@ def updated_owner(owner: Owner, seen: SeenGroups) -> Owner:
     return msgspec.structs.replace(owner, groups=groups, login=seen.login)
 
 
-async def follow_owner_groups(deps: ApiDeps, logins: NewestLogins) -> None:
-    """Update the owners of all sources until cancelled."""
+async def follow_owner_groups(deps: ApiDeps, logins: NewestLogins, records: Mapping[str, ChangeOwner]) -> None:
+    """Update all owners until cancelled. ``records`` is keyed by the prefix of the records' names."""
 
-    async def watch_sources() -> None:
+    async def watch_records() -> None:
         while True:
             revision = deps.store.revision
             logins.changed.set()
-            await wait_sources_changed(deps.store, revision)
+            await wait_records_changed(deps.store, revision, *records)
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(watch_sources)
+        nursery.start_soon(watch_records)
         while True:
             await logins.changed.wait()
-            stored = [await _store_owner(deps, logins, each.key) for each in record.all_sources(deps.store.view())]
+            stored = [
+                await _store_owner(deps, logins, each.key, change_owner)
+                for prefix, change_owner in records.items()
+                for each in deps.store.view().stored_list(RECORDS.kind, RECORDS.namespace)
+                if each.name.startswith(prefix)
+            ]
             if not all(stored):
                 await trio.sleep(_RETRY_SECONDS)
                 logins.changed.set()
 
 
-async def _store_owner(deps: ApiDeps, logins: NewestLogins, key: Key) -> bool:
-    """Return whether the source's owner is up to date."""
-    view = deps.store.view()
-    if (source := record.read(view, key)) is None:
-        return True
-    try:
-        owner = source.owner
+async def _store_owner(deps: ApiDeps, logins: NewestLogins, key: Key, change_owner: ChangeOwner) -> bool:
+    """Return whether the record's owner is up to date."""
+
+    def apply_logins(owner: Owner) -> Owner:
         for seen in logins.find(owner.user):
             owner = updated_owner(owner, seen)
-        if owner != source.owner:
-            await deps.store.propose(record.write(view, msgspec.structs.replace(source, owner=owner), deps.names.uid()))
+        return owner
+
+    try:
+        if txn := change_owner(deps.store.view(), key, apply_logins, deps.names.uid()):
+            await deps.store.propose(txn)
     except Orchestr8Error:  # a concurrent write, or no quorum
         return False
-    except Exception as error:  # noqa: BLE001 - one source must not stop the master
-        get_logger().error("updating the owner of a source failed", source=source.full_name, exc_info=error)
+    except Exception as error:  # noqa: BLE001 - one record must not stop the master
+        get_logger().error("updating the groups of an owner failed", record=key.name, exc_info=error)
         return False
     return True
