@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import FOR_EVER
 from tests.cluster.space import Object, Space
-from tests.cluster.volumes.objects import claim, ended, event_when, gone, inside, node_of, runs, user, volume_of
+from tests.cluster.space import space as new_space
+from tests.cluster.volumes.objects import claim, ended, event_when, gone, inside, node_of, output, runs, user, volume_of
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 CLAIM = "PersistentVolumeClaim"
@@ -69,6 +72,45 @@ def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, sp
     event_when(space, "other", "UndeleteWaiting", "not in the trash")
     assert cluster.cli("volume", "purge", "data", "-n", space.name, "--yes").split() == ["purged", item["entry"]["id"]]
     assert "EMPTY" in cluster.cli("revert", "pvc/data", "-n", space.name, "--dry-run")
+
+
+@pytest.mark.cannot("get the deleted data of an earlier namespace of the same name")
+def test_new_namespace_gets_the_data_of_its_predecessor_only_from_an_administrator(cluster: Cluster) -> None:
+    def create_as_editor(name: str, volume: str) -> None:
+        wanted = claim(name, volumeName=volume)
+        wanted["metadata"]["annotations"] = {"orchestr8.io/undelete": volume}
+        (file := cluster.lab.directory / "claim.json").write_text(json.dumps(wanted))
+        cluster.kubectl("create", "rolebinding", "ed", "-n", "reused", "--clusterrole=edit", "--user=ed")
+        cluster.kubectl("create", "--as=ed", "-n", "reused", "-f", str(file))
+
+    def delete_claim(here: Space) -> None:
+        here.delete(CLAIM, "data")
+        gone(here, CLAIM, "data")
+
+    def read_marker(here: Space) -> list[str]:
+        here.create(user("reader", "data", "cat /data/marker", restartPolicy="Never"))
+        lines = output(cluster, here, "reader")
+        ended(here, "reader")
+        return lines
+
+    with new_space(cluster.api, "reused") as first:
+        first.create(claim("data"), user("writer", "data", "echo first-team >/data/marker", restartPolicy="Never"))
+        output(cluster, first, "writer")
+        volume = volume_of(first, "data")["metadata"]["name"]
+        ended(first, "writer")
+        delete_claim(first)
+        create_as_editor("data", volume)
+        assert read_marker(first) == ["first-team"], "the same attempt works in the namespace that owns the data"
+    (item,) = until("the data is in the trash", lambda: trashed(cluster, first), holds=bool)
+
+    with new_space(cluster.api, "reused") as second:
+        create_as_editor("data", volume)
+        event_when(second, "data", "UndeleteWaiting", "not known to belong to this namespace")
+        assert second.get(CLAIM, "data")["status"]["phase"] == "Pending" and trashed(cluster, second) != []
+        delete_claim(second)
+        second.create(claim("data"))
+        cluster.cli("volume", "restore", "data", "-n", "reused", "--from", item["entry"]["id"], "--yes")
+        assert read_marker(second) == ["first-team"]
 
 
 def test_disk_pressure_empties_the_trash_with_an_event(cluster: Cluster, space: Space) -> None:

@@ -34,6 +34,7 @@ def with_certificate(made: dict[str, Any], *hosts: str) -> dict[str, Any]:
     return made
 
 
+@pytest.mark.cannot("get the requests or certificates of another namespace's host names")
 @pytest.mark.usefixtures("neighbour")
 def test_editor_cannot_take_a_neighbours_host(ingress_on: Cluster, kubectl: Program) -> None:
     def apply_as(user: str, *objects: dict[str, Any]) -> str:

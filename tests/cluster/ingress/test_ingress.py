@@ -98,7 +98,6 @@ def test_forward_authentication_and_its_problems(ingress_on: Cluster, kubectl: P
     wait_for_response(address, "login.lab", "/healthz", status=503)
 
 
-@pytest.mark.cannot("claim other namespaces' hostnames and certificates")
 def test_certificates_are_selected_by_sni(ingress_on: Cluster, kubectl: Program) -> None:
     apply(kubectl, *web("a"))
     for name in ("one", "two"):

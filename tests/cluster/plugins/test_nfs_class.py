@@ -7,12 +7,13 @@ import json
 
 import pytest
 
-from tests.cluster.api import until
+from tests.cluster.api import Refused, until
 from tests.cluster.lab.segment import LabFailed
+from tests.cluster.manifests import container, pod
 from tests.cluster.plugins.drivers import wait_for_text
 from tests.cluster.space import space
 from tests.cluster.volumes.attacks import swap_attack
-from tests.cluster.volumes.objects import ended, event_when, output, user, volume_of
+from tests.cluster.volumes.objects import ended, event_when, mount, output, user, volume_of
 from tests.support.volumes.nfs_class import check_backup_and_trash, shared_claim
 
 HELPER = """#!/bin/sh
@@ -76,6 +77,7 @@ def test_another_node_takes_over_from_one_that_the_server_denies(cluster, here, 
     event_when(here, "later", "ProvisioningFailed", "access denied by server")
     wait_for_text(cluster, "from NFS server nas.example failed: access denied by server", "status")
     assert (export / "orchestr8" / volume_of(here, "later")["metadata"]["name"] / "data").is_dir()
+    (export / "denied-w1").unlink()
 
 
 def test_swapped_directories_lead_no_operation_out_of_the_export(cluster, export, backup_target, tmp_path):
@@ -85,3 +87,16 @@ def test_swapped_directories_lead_no_operation_out_of_the_export(cluster, export
         attack.read_live_files()
         attack.replace_files()
         attack.end()
+
+
+@pytest.mark.cannot("mount the export of an NFS class")
+def test_pod_cannot_name_the_export_where_a_security_level_is_set(cluster, export):
+    (export / "marker").write_text("all namespaces\n")
+    volumes = [{"name": "data", "nfs": {"server": "nas.example", "path": str(export)}}]
+    main = container("cat /data/marker", volumeMounts=[mount("data", "/data")])
+    with space(cluster.api, "inline") as namespace:
+        namespace.create(pod("unrestricted", main, volumes=volumes, restartPolicy="Never"))
+        assert output(cluster, namespace, "unrestricted") == ["all namespaces"]
+        cluster.kubectl("label", "namespace", "inline", "pod-security.kubernetes.io/enforce=baseline")
+        with pytest.raises(Refused, match="may overlap"):
+            namespace.create(pod("restricted", main, volumes=volumes))

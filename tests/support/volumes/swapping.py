@@ -56,7 +56,7 @@ class SwapAttack:
         self._claim = claim
         self._create(claim)
         self._deepest = "/data" + "/d" * depth
-        self._run("victim", f"{_SEED}; mkdir -p {self._deepest}")
+        self._run(f"{_SEED}; mkdir -p {self._deepest}")
         self._start_intruder()
         self.cli("volume", "backup", "victim")
         name = self.kubectl("get", "pvc", "victim", "-o", "jsonpath={.spec.volumeName}").strip()
@@ -75,8 +75,21 @@ class SwapAttack:
             if is_written:
                 assert self.on_node(f"grep -c {MARKER} {self.scratch}/live.tar || true").strip() == "0"
         self.cli("volume", "list")
+        self._mount_with_fs_group_and_sub_path()
+
+    def _mount_with_fs_group_and_sub_path(self):
+        """Whether the subPath is a link at that moment is a matter of chance, so the pod may be rejected."""
+
+        def outcome():
+            status = self.kubectl("get", "pod", "script", "-o", "jsonpath={.status}")
+            return next((each for each in ("Succeeded", "resolves outside its volume") if each in status), "")
+
         mounts = [{"name": "data", "mountPath": "/data", "subPath": "swapped"}]
-        assert self._run("victim", "cat /data/second", mounts, securityContext={"fsGroup": 4242}) == "own"
+        context = {"fsGroup": 4242}
+        self._create(self._pod("script", "cat /data/second", _claim_source("victim"), mounts, securityContext=context))
+        if self.wait("the pod has run or was rejected", outcome) == "Succeeded":
+            assert self.kubectl("logs", "script").strip() == "own"
+        self.kubectl("delete", "pod", "script")
 
     def clone_live_files(self):
         source = {"kind": "PersistentVolumeClaim", "name": "victim"}
@@ -102,7 +115,7 @@ class SwapAttack:
         self.kubectl("delete", "pod", "intruder")
         self.cli("volume", "restore", "victim", "--from", "latest", "--yes")
         script = f"cat /data/leased/second /data/swapped*/second 2>/dev/null; ls -d {self._deepest} | wc -l"
-        assert set(self._run("victim", script).split()) == {"own", "1"}
+        assert set(self._run(script).split()) == {"own", "1"}
         assert self.on_node(f"grep -rlI --exclude='*.img' {MARKER} {self.volumes} || true") == ""
         if with_trash:
             self._start_intruder()
@@ -161,8 +174,8 @@ class SwapAttack:
         spec |= {"nodeSelector": {"kubernetes.io/hostname": self.node}, "restartPolicy": "Never"}
         return pod(name, main, volumes=[{"name": "data", **source}], **spec)
 
-    def _run(self, claim, script, *mounts, **spec):
-        self._create(self._pod("script", script, _claim_source(claim), *mounts, **spec))
+    def _run(self, script):
+        self._create(self._pod("script", script, _claim_source("victim")))
         return self._output("script")
 
     def _output(self, name):
