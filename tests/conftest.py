@@ -17,6 +17,7 @@ from hypothesis import HealthCheck, settings
 from trio._core import _run as trio_run
 
 from tests.kubernetes.server import Server
+from tests.support.errors import UnexpectedErrors, recording_errors
 from tests.support.go import QUICK_START
 
 collect_ignore = ["vm"]  # these run only when selected explicitly: make test-vm
@@ -50,6 +51,13 @@ def seeded_task_order(monkeypatch: pytest.MonkeyPatch) -> None:
     """
     monkeypatch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
     trio_run._r.seed(int(os.environ.get("O8_TRIO_SEED", "0")))
+
+
+@pytest.fixture(autouse=True)
+def unexpected_errors() -> Iterator[UnexpectedErrors]:
+    """Fail a test in which an error boundary has caught an error. A test that injects one must ``take`` it."""
+    with recording_errors() as errors:
+        yield errors
 
 
 @pytest.fixture

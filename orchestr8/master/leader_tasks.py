@@ -9,6 +9,7 @@ from typing import Any
 import trio
 
 from orchestr8.config import MasterSettings
+from orchestr8.error_boundary import run_with_restarts
 from orchestr8.master.apiserver.admission.controller_pods import admit_pods
 from orchestr8.master.apiserver.aggregation.availability import check_availability
 from orchestr8.master.apiserver.aggregation.client import ExtensionClient
@@ -91,7 +92,10 @@ def leader_tasks(
 
 
 async def _run_queued(deps: ApiDeps, job: Callable[..., Coroutine[Any, Any, None]], *arguments: object) -> None:
-    """Run a job that scans users' objects in its own fair queue, so that it takes turns with requests."""
+    """Run a job that scans users' objects in its own fair queue, so that it takes turns with requests.
+
+    An error that the job has not confined to one object restarts the job.
+    """
     assert deps.executor is not None
     flow = RequestFlow(PriorityLevel.CONTROLLERS, f"system:job:{job.__qualname__}")
-    await deps.executor.run(flow, job(*arguments), refusable=False)
+    await deps.executor.run(flow, run_with_restarts(job.__qualname__, job, *arguments), refusable=False)

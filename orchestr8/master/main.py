@@ -2,7 +2,8 @@
 
 ``run_master`` sets up the host resources (certificates, TLS, disk, clock, randomness). ``serve_master`` runs the same
 task tree in production and in simulation. When the service is stopped, both return after leadership has been
-transferred and in-flight requests have completed. Any unexpected error propagates and terminates the process.
+transferred and in-flight requests have completed. An unexpected error terminates the process, unless a task that
+handles users' objects confines it (error_boundary.py).
 """
 
 from __future__ import annotations

@@ -87,33 +87,32 @@ async def open_store(
     driver.send_snapshot = snapshots.SnapshotSender(driver.snapshots, transport, driver.wake).start
     store = ReplicatedStore(settings, driver, transport, clock)
     await store.kept_logs.refresh()
-    service.include(
-        RpcService(
-            methods={
-                proposer.PROPOSE: store.proposer.serve_propose,
-                proposer.BARRIER: store.proposer.serve_read_index,
-                CHANGE: store.serve_change,
-                audit.DIGEST: store.auditor.serve_digest,
-                audit.RESULT: store.auditor.serve_result,
-                disk_reserve.REPORT: store.disk_reserve.serve_report,
-                LEVEL: transport.serve_level,
-            },
-            streams={
-                peer_sender.STREAM: transport.serve,
-                snapshots.STREAM: snapshots.SnapshotReceiver(
-                    driver.snapshots, transport, driver.install, driver.fail
-                ).serve,
-            },
-            roles=(MASTERS,),
-        )
+    raft = RpcService(
+        methods={
+            proposer.PROPOSE: store.proposer.serve_propose,
+            proposer.BARRIER: store.proposer.serve_read_index,
+            CHANGE: store.serve_change,
+            audit.DIGEST: store.auditor.serve_digest,
+            audit.RESULT: store.auditor.serve_result,
+            disk_reserve.REPORT: store.disk_reserve.serve_report,
+            LEVEL: transport.serve_level,
+        },
+        streams={
+            peer_sender.STREAM: transport.serve,
+            snapshots.STREAM: snapshots.SnapshotReceiver(
+                driver.snapshots, transport, driver.install, driver.fail
+            ).serve,
+        },
+        roles=(MASTERS,),
     )
-    service.include(store.admin.service())
-    service.include(store.write_pauses.service())
-    service.include(store.stale_disks.service())
-    service.include(store.longer_log.service())
-    service.include(
+    raft.include(store.admin.service())
+    raft.include(store.write_pauses.service())
+    raft.include(store.stale_disks.service())
+    raft.include(store.longer_log.service())
+    raft.include(
         rejoin.RejoinService(lambda: not replica.journal.is_pristine, store.members, store.change_members).service()
     )
+    service.include(raft, critical=True)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(driver.run)
         nursery.start_soon(_save_commit_index, driver, disk, recovered.founding)

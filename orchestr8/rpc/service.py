@@ -3,13 +3,15 @@
 A handler receives the peer, whose name and roles come from its certificate, and the caller's params. The params can be
 any msgpack value, so validate them with ``msgspec.convert(params, Shape)``. A ValidationError is returned to the caller
 as BadRequest. The errors in errors.py are returned with their code, even if they come from the handler's own nursery.
-Any other exception is a bug: it propagates and terminates the process.
+Any other exception is a bug. It is logged, and the caller receives an internal error. Only a bug in a critical service
+propagates and terminates the process.
 
 Each handler runs in its own task, which is cancelled when the caller cancels or the connection closes.
 """
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol
@@ -18,6 +20,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import BadRequest, DeadlineExceeded, Forbidden, LocalProtocolError, NotFound, Orchestr8Error
 from orchestr8.rpc.protocol import RpcProtocol
 
@@ -84,7 +87,8 @@ StreamMethod = Callable[[RpcPeer, Any, MessageStream], Awaitable[None]]
 class RpcService:
     """A set of methods and streams, by name.
 
-    Peers with one of the ``roles`` may use them. Those listed in ``public`` need no certificate.
+    Peers with one of the ``roles`` may use them. Those listed in ``public`` need no certificate. ``critical``
+    holds the names whose handlers the process cannot outlive.
     """
 
     def __init__(
@@ -99,8 +103,9 @@ class RpcService:
         self.streams: dict[str, StreamMethod] = dict(streams or {})
         self._roles: dict[str, frozenset[str]] = dict.fromkeys([*self.methods, *self.streams], frozenset(roles))
         self._public = set(public)
+        self.critical: set[str] = set()
 
-    def include(self, other: RpcService) -> None:
+    def include(self, other: RpcService, *, critical: bool = False) -> None:
         """Add the methods and streams of ``other``, keeping their roles.
 
         Raises ValueError if a name is already registered.
@@ -112,6 +117,7 @@ class RpcService:
         self.streams.update(other.streams)
         self._roles.update(other._roles)
         self._public |= other._public
+        self.critical |= other._roles.keys() if critical else other.critical
 
     def allows(self, peer: RpcPeer, name: str) -> bool:
         return name in self._public or not peer.roles.isdisjoint(self._roles.get(name, ()))
@@ -178,7 +184,7 @@ class Handlers:
         try:
             while wire.outbox_bytes >= self._unsent_bytes and not self._closed:
                 await self._sent.park()
-            with scope:
+            with scope, self._boundary(number, method):
                 try:
                     wire.answer(number, await work(method, *args))
                 except LocalProtocolError:
@@ -198,6 +204,13 @@ class Handlers:
             del self._scopes[number]
             self._ended.unpark_all()
             self._done(number)
+
+    def _boundary(self, number: int, method: str) -> contextlib.AbstractContextManager[object]:
+        if method in self._service.critical:
+            return contextlib.nullcontext()
+        return ErrorBoundary(
+            method, lambda message: self._wire.fail(number, Orchestr8Error(message)), peer=self._peer.name
+        )
 
     async def _call(self, method: str, params: Any) -> Any:
         handler = self._service.methods.get(method)

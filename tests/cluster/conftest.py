@@ -1,4 +1,4 @@
-"""Lab and cluster fixtures for the cluster tests. Every lab is checked for leaks at teardown."""
+"""Fixtures for the cluster tests. Every lab is checked for leaks and caught errors at teardown."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.leaks import machine_state
 from tests.support.backup.servers import Garage
+from tests.support.errors import check_logs
 
 MakeLab = Callable[..., AbstractContextManager[Lab]]
 FAILED = pytest.StashKey[bool]()
@@ -54,6 +55,7 @@ def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
     """Yield the shared cluster, and restore it to health after the test."""
     yield shared_cluster
     shared_cluster.repair()
+    check_logs(shared_cluster.lab.directory)
 
 
 @pytest.fixture
@@ -81,5 +83,6 @@ def pytest_runtest_makereport(
 def _lab_without_trace(*hosts: str, **options: Any) -> Iterator[Lab]:
     with Lab(hosts=hosts, **options) as lab:
         yield lab
+        check_logs(lab.directory)
     left = traces(lab.id)
     assert not left, "the lab left behind:\n" + "\n".join(left)

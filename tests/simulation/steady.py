@@ -18,6 +18,8 @@ import trio
 from trio._core import _run as trio_run
 from trio.testing import MockClock
 
+from tests.support.errors import recording_errors
+
 T = TypeVar("T")
 
 
@@ -41,7 +43,8 @@ def run(life: Callable[[], Awaitable[T]], seed: int) -> T:
     gc.collect()
     gc.disable()
     try:
-        return trio.run(life, clock=MockClock(autojump_threshold=0))
+        with recording_errors():
+            return trio.run(life, clock=MockClock(autojump_threshold=0))
     finally:
         gc.enable()
         factories.update(sets)

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 import structlog
 import trio
 
+from orchestr8.error_boundary import ErrorBoundary, raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
@@ -19,7 +20,7 @@ from orchestr8.master.autoscaler.decide import ScalingHistory, adapter_queries, 
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.nodes.usage import NodeUsage
-from orchestr8.master.state.events import record_events
+from orchestr8.master.state.events import record_events, report_error
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.pki.bearer_tokens import account_groups, account_user
 from orchestr8.store.command import Key
@@ -60,8 +61,12 @@ async def run_autoscaler(
         for stored in store.view().stored_list(_KIND):
             uid, now = stored.obj.metadata.uid, Moment(clock.now(), clock.monotonic_seconds())
             history = previous.get(uid, ScalingHistory())
-            plan, histories[uid] = decide(store.view(), stored.key, now, node_usage, history, answers)
-            await _execute(leadership, store, stored.key, plan, now, names)
+            with ErrorBoundary("an autoscaler", key=stored.key) as boundary:
+                plan, histories[uid] = decide(store.view(), stored.key, now, node_usage, history, answers)
+                await _execute(leadership, store, stored.key, plan, now, names)
+            if boundary.message:
+                view = store.view()
+                await report_error(leadership.propose, view, stored.key, _COMPONENT, boundary.message, now.wall, names)
             await trio.lowlevel.checkpoint()  # an empty plan does not wait for anything
 
 
@@ -73,7 +78,8 @@ async def _query_adapters(get: GetFromAdapter, queries: Iterable[AdapterQuery]) 
 
     async def fetch(query: AdapterQuery) -> None:
         try:
-            answers[query] = await get(query.api_service, query.path, _IDENTITY)
+            with raising(Orchestr8Error, "a metrics query", path=query.path):
+                answers[query] = await get(query.api_service, query.path, _IDENTITY)
         except Orchestr8Error as error:
             answers[query] = error.message
 

@@ -23,6 +23,7 @@ import structlog
 import trio
 
 from orchestr8 import limits
+from orchestr8.error_boundary import UNFORESEEN_ERROR, ErrorBoundary, run_with_restarts
 from orchestr8.errors import (
     AlreadyExists,
     Conflict,
@@ -49,7 +50,6 @@ from orchestr8.util.names import NameGenerator
 
 FULL_PASS_SECONDS = 300.0
 KEYS_AT_ONCE = 64
-UNFORESEEN_ERROR = "UnforeseenError"  # event reason
 _ROUND_SECONDS = 0.02  # time limit for one round, so that other tasks in this process can run
 _SLICE_SECONDS = 0.01  # CPU time that a warm-up or the watch uses before it yields
 _WARM_UP_PASSES = 3
@@ -86,8 +86,8 @@ async def run(
         context = _Context(leadership, store, clock, names, event_sender, admit or _admit_unchanged, eviction_seconds)
         workers = [_Worker(controller, context) for controller in selected]
         for worker in workers:
-            nursery.start_soon(worker.run)
-        nursery.start_soon(_write_events, context, event_receiver)
+            nursery.start_soon(run_with_restarts, "a controller", worker.run)
+        nursery.start_soon(run_with_restarts, "the controllers' events", _write_events, context, event_receiver)
         nursery.start_soon(_resync_periodically, workers, store)
         await _watch_changes(workers, store, clock)
 
@@ -227,13 +227,15 @@ class _Worker:
         return (kinds is None or kind in kinds) and (not subjects or any(each in present for each in subjects))
 
     def queue_change(self, change: Change, view: View) -> None:
-        for key in self._controller.affected(change, view):
-            self._queue.add(key)
-            self._woken.set()
+        with self._boundary(change.key):  # the next resync queues the keys
+            for key in self._controller.affected(change, view):
+                self._queue.add(key)
+                self._woken.set()
 
     def queue_all_keys(self, view: View) -> None:
-        for key in self._controller.all_keys(view):
-            self._queue.add(key)
+        with ErrorBoundary(f"the {self._controller.name} controller"):
+            for key in self._controller.all_keys(view):
+                self._queue.add(key)
         self._woken.set()
 
     async def run(self) -> None:
@@ -282,15 +284,12 @@ class _Worker:
             key = self._queue.pop(now.monotonic_seconds)
             if key is None:
                 break
-            try:
-                with self._measuring(key):
-                    plan = within_namespace_limits(view, key, self._controller.decide(view, key, now), now.wall)
-                    txns = lazy_transactions(
-                        view, key, plan, now.wall, self._context.names, self._context.eviction_seconds
-                    )
-                    first = next(txns, None)  # encoding all of a large plan at once would block the event loop
-            except Exception as error:  # noqa: BLE001 - see the module docstring
-                self._record_error(view, key, now, error)
+            with self._boundary(key) as boundary, self._measuring(key):
+                plan = within_namespace_limits(view, key, self._controller.decide(view, key, now), now.wall)
+                txns = lazy_transactions(view, key, plan, now.wall, self._context.names, self._context.eviction_seconds)
+                first = next(txns, None)  # encoding all of a large plan at once would block the event loop
+            if boundary.message:
+                self._retry_later(key, now)
                 continue
             self._queue.done(key, now.monotonic_seconds)
             if plan.wake_at is not None:
@@ -304,26 +303,31 @@ class _Worker:
                 else:
                     self._succeeded(key, plan)
 
-    def _record_error(self, view: View, key: Key, now: Moment, error: Exception) -> None:
-        name, subject = self._controller.name, view.stored(*key)
-        _log.error("unexpected error during reconcile", controller=name, key="/".join(key), exc_info=error)
-        if subject is not None:
-            self._context.record_event(
-                name, PlannedEvent(subject.obj, "Warning", UNFORESEEN_ERROR, f"{type(error).__name__}: {error}")
-            )
+    def _boundary(self, key: Key) -> ErrorBoundary:
+        name = self._controller.name
+
+        def report(message: str) -> None:
+            if (subject := self._context.store.view().stored(*key)) is not None:
+                self._context.record_event(name, PlannedEvent(subject.obj, "Warning", UNFORESEEN_ERROR, message))
+
+        return ErrorBoundary(f"the {name} controller", report, key=key)
+
+    def _retry_later(self, key: Key, now: Moment) -> None:
         self._queue.done(key, now.monotonic_seconds)
         self._queue.add_at(key, now.monotonic_seconds + _BACKOFF_SECONDS_MAX)
+        self._woken.set()
 
     async def _execute(self, key: Key, plan: Plan, txns: Iterator[Txn], now: Moment) -> None:
+        with self._boundary(key) as boundary:
+            await self._propose(key, plan, txns)
+        if boundary.message:
+            self._retry_later(key, now)
+
+    async def _propose(self, key: Key, plan: Plan, txns: Iterator[Txn]) -> None:
         try:
             while True:
-                try:
-                    with self._measuring(key):
-                        txn = next(txns, None)
-                except Exception as error:  # noqa: BLE001 - see the module docstring
-                    self._record_error(self._context.store.view(), key, now, error)
-                    self._woken.set()
-                    return
+                with self._measuring(key):
+                    txn = next(txns, None)
                 if txn is None:
                     break
                 await self._context.propose(await self._context.admit(self._controller.name, txn))

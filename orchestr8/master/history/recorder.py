@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import CorruptState, Expired, Forbidden, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.history.file import Batch, Gap, HistoryFile, decoded, encoded
@@ -123,10 +124,9 @@ class History:
         self.revision = change.revision
         if not change.unix_millis:
             return  # proposed by an older master, so its time and author are unknown
-        try:
+        with ErrorBoundary("recording a write in the history", key=change.key) as boundary:
             entries = (self.revisions, revision_of(change)), (self.notes, note_of(change))
-        except Exception as error:  # noqa: BLE001 - otherwise this write would crash every master, on every start
-            get_logger().error("failed to record a write in the history", key=change.key, exc_info=error)
+        if boundary.message:
             return
         for ledger, entry in entries:
             if entry is not None:

@@ -32,6 +32,7 @@ from orchestr8.api.storage import replication
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import ZONE_LABEL
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.master.nodes.network_policies import NodePolicySelection, PolicyPeerSets
 from orchestr8.master.nodes.reports import must_remove_directory
 from orchestr8.master.state import cluster_settings
@@ -151,7 +152,10 @@ class NodeAssignments:
         elif (pod := view.get(Pod, key.namespace, key.name)) is not None and self._is_assigned(view, pod):
             # Logs of deleted pods are stored under the namespace's uid, so that a re-created namespace cannot read
             # them.
-            self._pods[key] = new = needed_objects(view, pod) | {Key("Namespace", "", key.namespace)}
+            new = old | {Key("Namespace", "", key.namespace)}
+            with ErrorBoundary("the references of a pod", key=key):  # the node reports the missing objects on the pod
+                new = needed_objects(view, pod) | {Key("Namespace", "", key.namespace)}
+            self._pods[key] = new
         for reference in new - old:
             self.refers_to[reference] = self.refers_to.get(reference, 0) + 1
         for reference in old - new:

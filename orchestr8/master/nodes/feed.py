@@ -16,6 +16,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.pods.status import PodStatus
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import Expired
 from orchestr8.master.nodes.assignments import NodeAssignments, affected_nodes, is_own_report
 from orchestr8.master.nodes.network_policies import PolicyPeerSets
@@ -91,7 +92,8 @@ class Feeds:
                     self._resync_all()  # covers changes from before the watch started
                     while True:
                         for change in await anext(changes):
-                            self._mark(change)
+                            with ErrorBoundary("the assignments feed", lambda _: self._resync_all(), key=change.key):
+                                self._mark(change)
             except Expired:
                 _log.info("the assignments watch expired; resending the full state")
 

@@ -22,7 +22,8 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
 from orchestr8.api.storage import csi_messages, replication
-from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid, NotFound, Unavailable
+from orchestr8.error_boundary import ErrorBoundary
+from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.nodes import csi_grants, csi_reports, registration, reports
 from orchestr8.master.nodes.feed import Feeds
 from orchestr8.master.nodes.heartbeats import Heartbeats
@@ -261,7 +262,7 @@ class NodeService:
     async def _write_all(self, deciders: Sequence[tuple[str, StepDecider]]) -> list[RejectedReport]:
         """Write the step for each uid, in batches if possible and one at a time after conflicts."""
         rejected: list[RejectedReport] = []
-        remaining = list(deciders)
+        remaining = [(uid, _rejecting_on_error(uid, decide)) for uid, decide in deciders]
         for _ in range(_BATCH_ATTEMPTS):
             view = self._store.view()
             steps: list[tuple[tuple[str, StepDecider], TransactionStep]] = []
@@ -328,6 +329,17 @@ class NodeService:
     def _check_registered(self, name: str) -> None:
         if self._store.view().get(Node, "", name) is None:
             raise NotFound(f"node {name} is not registered: register first")
+
+
+def _rejecting_on_error(uid: str, decide: StepDecider) -> StepDecider:
+    """Reject a report that causes an unexpected error, so that the node's other reports are still written."""
+
+    def decide_or_reject(view: View) -> TransactionStep | RejectedReport | None:
+        with ErrorBoundary("a node's report", uid=uid) as boundary:
+            return decide(view)
+        return RejectedReport(uid, Orchestr8Error.code, boundary.message)
+
+    return decide_or_reject
 
 
 def _node_step(existing: Node | None, sent: Node, nat: str, now: dt.datetime, uid: str) -> TransactionStep | None:

@@ -16,6 +16,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.error_boundary import ErrorBoundary, raising, run_with_restarts
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -75,15 +76,9 @@ class Notifier:
             envelope = message.Envelope(id=id_, master=self.me, page=self._page, at=self._deps.clock.now())
             write = message.mail if settings.address.is_mail else webhooks.build_request
             guard = None if channel.is_trusted else self.guard()
-            try:
+            with raising(Unavailable, "a notification", Unavailable, channel=channel.typed):
                 notice = await with_crash_logs(self._deps, channel, notice)
                 return await self._deliver(settings, write(settings, notice, envelope), guard)
-            except Unavailable:
-                raise
-            # Users choose the receiver, so its response must not be able to crash one leader after another.
-            except Exception as error:
-                get_logger().error("unexpected error", channel=channel.typed, exc_info=error)
-                raise Unavailable("an internal error occurred; the master's log has the details") from error
 
     async def lead(self, leadership: Leadership) -> None:
         """Report all problems until cancelled."""
@@ -91,7 +86,7 @@ class Notifier:
         async def problems() -> Mapping[str, Problem]:
             return (await self._deps.recent_status_fn()).problems
 
-        await self._run(problems, leadership)
+        await run_with_restarts("the notifier", self._run, problems, leadership)
 
     async def watch_quorum(self, quorum_problem: Callable[[], Problem | None]) -> None:
         """Report when this master has no quorum, until cancelled."""
@@ -106,7 +101,7 @@ class Notifier:
             problem = msgspec.structs.replace(problem, hurts=f"master {self.me}", since=since)
             return {problem.id: problem}
 
-        await self._run(problems, None)
+        await run_with_restarts("the notifier", self._run, problems, None)
 
     async def _run(self, find: Callable[[], Awaitable[Mapping[str, Problem]]], leadership: Leadership | None) -> None:
         """Poll for problems and send notifications. Without ``leadership``, records are kept only in memory."""
@@ -115,10 +110,9 @@ class Notifier:
             while True:
                 await trio.sleep_until(next_tick(POLL_SECONDS))
                 progress = self._channel_states(progress, is_persistent=leadership is not None)
-                try:
+                with ErrorBoundary("listing the problems for notifications") as boundary:
                     problems = _by_namespace(await find() if progress else {})
-                except Exception as error:  # noqa: BLE001 - a bad user object must not crash one leader after another
-                    get_logger().error("cannot list problems, so no notifications are sent", exc_info=error)
+                if boundary.message:
                     continue
                 for state in progress.values():
                     if notice := self._due_notice(state, problems):

@@ -97,6 +97,7 @@ class SchedulerCache:
         self.revision = revision
         self.pods: dict[tuple[str, str], PodInfo] = {}
         self.nominated_pods: dict[tuple[str, str], PodInfo] = {}  # pending pods with a nominated node
+        self.unreadable: set[Key] = set()  # objects that caused an unexpected error; loop.py adds them again
         self.affinity = AffinityIndex(self.pods)
         self._families = PodFamilies()
         self._nodes: dict[str, NodeInfo] = {}

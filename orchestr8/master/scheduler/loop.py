@@ -5,6 +5,8 @@ scheduler's last commit. Changes during a round are handled by the next one, whi
 
 A commit succeeds only while this master is still the leader. A conflicting transaction is bisected until the offending
 decision is isolated, and that pod is retried against newer state.
+
+An unexpected error is reported on the object that caused it, which is tried again in the next full pass.
 """
 
 from __future__ import annotations
@@ -18,10 +20,12 @@ import structlog
 import trio
 
 from orchestr8 import limits
+from orchestr8.error_boundary import ErrorBoundary, run_with_restarts
 from orchestr8.errors import AlreadyExists, Conflict, Expired, NotFound, Orchestr8Error
 from orchestr8.master.policy.cpu_shares import CpuShares
 from orchestr8.master.scheduler.cache import SchedulerCache, in_dependency_order
 from orchestr8.master.scheduler.decisions import (
+    COMPONENT,
     ReservedVolumes,
     SchedulingDecision,
     binding_decisions,
@@ -31,9 +35,10 @@ from orchestr8.master.scheduler.decisions import (
 from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import PodInfo
 from orchestr8.master.scheduler.queue import SchedulingQueue
-from orchestr8.master.scheduler.rounds import ROUND_PODS, RoundMeter, plan_round, pod_weight
+from orchestr8.master.scheduler.rounds import RETRY_AFTER_ERROR, ROUND_PODS, RoundMeter, plan_round, pod_weight
 from orchestr8.master.state import protocols
 from orchestr8.master.state.batches import TransactionStep, batches, step_batches, transaction
+from orchestr8.master.state.events import report_error
 from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
@@ -64,11 +69,15 @@ async def schedule_while_leading(
     leadership: TransactionProposer, *, store: LeaderStore, clock: Clock, names: NameGenerator
 ) -> None:
     """Schedule pods for one leadership term, until cancelled."""
-    while True:
-        try:
-            await _Scheduler(leadership, store, clock, names, await read_cache(store.view())).run()
-        except Expired:
-            _log.info("scheduler fell behind the watch; resyncing from the full state")
+
+    async def run() -> None:
+        while True:
+            try:
+                await _Scheduler(leadership, store, clock, names, await read_cache(store.view())).run()
+            except Expired:
+                _log.info("scheduler fell behind the watch; resyncing from the full state")
+
+    await run_with_restarts("the scheduler", run)
 
 
 async def read_cache(view: View) -> SchedulerCache:
@@ -78,9 +87,14 @@ async def read_cache(view: View) -> SchedulerCache:
         in_dependency_order(view), lambda each: (1, each.weight), (_READ_BATCH_SIZE, limits.TXN_BYTES)
     ):
         for stored in batch:
-            cluster.put(stored.obj)
+            with _cache_boundary(cluster, stored.key):
+                cluster.put(stored.obj)
         await trio.lowlevel.checkpoint()
     return cluster
+
+
+def _cache_boundary(cluster: SchedulerCache, key: Key) -> ErrorBoundary:
+    return ErrorBoundary("the scheduler's cache", lambda _: cluster.unreadable.add(key), key=key)
 
 
 class _Scheduler:
@@ -121,6 +135,8 @@ class _Scheduler:
                 if now >= full_pass_at:
                     self._queue.retry_all()
                     full_pass_at = now + FULL_PASS_SECONDS
+                    await self._retry_unreadable()
+                    continue  # the cache may have fallen behind meanwhile
                 if self._queue or self._due_reports(now):
                     await self._run_round()
                     continue
@@ -134,7 +150,8 @@ class _Scheduler:
         for change in changes:
             if change.revision <= self._cluster.revision:
                 continue
-            events |= self._cluster.apply(change)
+            with _cache_boundary(self._cluster, change.key):
+                events |= self._cluster.apply(change)
             if change.key.kind == "Pod":
                 key = (change.key.namespace, change.key.name)
                 pod = self._cluster.pods.get(key)
@@ -148,6 +165,21 @@ class _Scheduler:
                 if pod.is_pending:
                     self._enqueue(pod)
         self._queue.retry_after(events)
+
+    async def _retry_unreadable(self) -> None:
+        """Add the objects that the cache failed to read, or report them. The cache must have caught up first."""
+        keys, self._cluster.unreadable = sorted(self._cluster.unreadable), set()
+        failures = {}
+        for stored in filter(None, (self._store.view().stored(*key) for key in keys)):
+            with _cache_boundary(self._cluster, stored.key) as boundary:
+                self._cluster.put(stored.obj)
+            if boundary.message:
+                failures[stored.key] = boundary.message
+        for pod in self._cluster.pending_pods() if keys else ():
+            self._enqueue(pod)
+        for key, message in failures.items():
+            view, now = self._store.view(), self._clock.now()
+            await report_error(self._leadership.propose, view, key, COMPONENT, message, now, self._names)
 
     def _enqueue(self, pod: PodInfo) -> None:
         if pod.gates:
@@ -229,15 +261,19 @@ class _Scheduler:
         """Propose the decisions, and return whether all but the obsolete ones were committed."""
         view, now = self._store.view(), self._clock.now()
         reserved = ReservedVolumes()
-        steps = [
-            (each, step)
-            for each in decisions
-            if (step := transaction_step(each, view, now, self._names, reserved)) is not None
-        ]
+        steps = []
+        for each in decisions:
+            with ErrorBoundary("a scheduling decision", functools.partial(self._park, each.pod), pod=each.pod.key):
+                if (step := transaction_step(each, view, now, self._names, reserved)) is not None:
+                    steps.append((each, step))
         for batch in step_batches(steps):
             if not await self._propose(batch):
                 return False
         return True
+
+    def _park(self, pod: PodInfo, message: str) -> None:
+        self._queue.add_unschedulable(pod, RETRY_AFTER_ERROR)
+        self._to_report[pod.key] = SchedulingDecision(pod, reason="Unschedulable", message=message)
 
     async def _propose(self, batch: list[tuple[SchedulingDecision, TransactionStep]]) -> bool:
         try:

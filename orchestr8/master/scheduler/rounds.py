@@ -12,9 +12,12 @@ from datetime import datetime
 from functools import partial
 
 from orchestr8 import limits
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.master.policy.disruption import EvictionAllowance, eviction_allowance
 from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.cycle import SchedulingPlan, schedule
+from orchestr8.master.scheduler.explain import FitFailure
+from orchestr8.master.scheduler.framework import ClusterEvent
 from orchestr8.master.scheduler.info import PodInfo
 from orchestr8.master.scheduler.queue import SchedulingQueue
 from orchestr8.store.view import View
@@ -26,6 +29,8 @@ _ROUND_COMPARISONS = 50_000  # pods times nodes per round with inter-pod constra
 _ROUND_CPU_SECONDS = 0.03
 _INLINE_POD_WEIGHT = 8 * limits.KIB  # at most about 40 ms on 50 nodes
 _INLINE_AFFINITY_TERMS = 200  # of all pods, because they can slow down the search for any other pod
+
+RETRY_AFTER_ERROR = ClusterEvent.NODE_ADDED  # a rare event, so that the periodic full pass retries the pod
 
 RunInThread = Callable[[Callable[[], SchedulingPlan]], Awaitable[SchedulingPlan]]
 
@@ -63,7 +68,14 @@ async def plan_round(
 
     def run(protection: Callable[[], EvictionAllowance]) -> SchedulingPlan:
         meter.start()
-        return schedule(pods, cluster, cursor, protection, meter.charge)
+        tried = pods
+        while True:  # after an error, halve the round until it succeeds or only the offending pod is left
+            with ErrorBoundary("the scheduling of a pod", pods=[pod.key for pod in tried[:3]]) as boundary:
+                return schedule(tried, cluster, cursor, protection, meter.charge)
+            if len(tried) <= 1:
+                failure = FitFailure(boundary.message, RETRY_AFTER_ERROR)
+                return SchedulingPlan((), tuple((pod, failure) for pod in tried), cursor)
+            tried = tried[: len(tried) // 2]
 
     if not meter.clock.is_simulated and _may_be_slow(pods, cluster, view):
         # A thread must not read the view, so compute the disruption budgets here if a pod could preempt another.

@@ -7,9 +7,10 @@ Source: Kubernetes, Event v1 (involvedObject, count, firstTimestamp, lastTimesta
 
 from __future__ import annotations
 
+import contextlib
 import datetime as dt
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from datetime import datetime
 
 import msgspec
@@ -18,6 +19,8 @@ from orchestr8.api.core.events import Event, EventSource
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, ObjectMeta, ObjectReference
+from orchestr8.error_boundary import UNFORESEEN_ERROR, ErrorBoundary
+from orchestr8.errors import Orchestr8Error
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
 from orchestr8.store.plan import PlannedEvent
@@ -120,6 +123,22 @@ def record_events(view: View, notes: Iterable[tuple[str, PlannedEvent]], now: da
         if step is not None:
             steps[step.writes[0].key] = step
     return transaction(names.uid(), list(steps.values()))
+
+
+async def report_error(
+    propose: Callable[[Txn], Awaitable[object]],
+    view: View,
+    key: Key,
+    component: str,
+    message: str,
+    now: datetime,
+    names: NameGenerator,
+) -> None:
+    """Record the message of an error boundary as an event on the object. If that fails, the next attempt reports it."""
+    if (stored := view.stored(*key)) is not None:
+        event = PlannedEvent(stored.obj, "Warning", UNFORESEEN_ERROR, message)
+        with ErrorBoundary("an error report", key="/".join(key)), contextlib.suppress(Orchestr8Error):
+            await propose(record_events(view, [(component, event)], now, names))
 
 
 def _regarding(obj: Object) -> EventSubject:

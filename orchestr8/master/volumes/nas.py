@@ -21,6 +21,7 @@ from orchestr8.api.storage.transfer_messages import ReplaceRequest
 from orchestr8.api.storage.trash_entry import DELETED, origin_of
 from orchestr8.api.storage.trash_messages import TRASH_CHECK_SECONDS, TrashListRequest
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume
+from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, Expired, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -118,9 +119,10 @@ async def _settle(deps: ApiDeps, volume: PersistentVolume) -> bool:
 
     request = ReplaceRequest(name=meta.name, layout=layout_of(volume), origin=origin_of(volume, DELETED))
     try:
-        if record(deps.store.view()) is not None:  # the volume may have changed while others were being settled
-            await _call(deps, node_serving(deps.store.view(), volume), method, request)
-            await VolumeLocks(deps.store, deps.clock, deps.names).propose(record)
+        with raising(Orchestr8Error, "the provisioning of an NFS volume", volume=meta.name):
+            if record(deps.store.view()) is not None:  # the volume may have changed while others were being settled
+                await _call(deps, node_serving(deps.store.view(), volume), method, request)
+                await VolumeLocks(deps.store, deps.clock, deps.names).propose(record)
     except Orchestr8Error as error:
         view, reason = deps.store.view(), "VolumeFailedDelete" if meta.deletion_timestamp else "ProvisioningFailed"
         event = "nfs-provisioner", PlannedEvent(claim_of(view, volume) or volume, "Warning", reason, error.message)

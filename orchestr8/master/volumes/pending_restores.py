@@ -16,6 +16,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.backup.restic.address import volume_repository
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -65,7 +66,8 @@ async def run_pending_restores(deps: ApiDeps) -> None:
             if trio.current_time() < retry_at.get(attempt, 0):
                 continue
             try:
-                await _record(deps, volume, "Normal", "VolumeRestored", await _restore(deps, volume, ready))
+                with raising(Orchestr8Error, "a pending restore", volume=volume.metadata.name):
+                    await _record(deps, volume, "Normal", "VolumeRestored", await _restore(deps, volume, ready))
             except Orchestr8Error as error:
                 retry_at[attempt] = trio.current_time() + _RETRY_SECONDS
                 await _record(deps, volume, "Warning", "VolumeRestoreFailed", error.message)

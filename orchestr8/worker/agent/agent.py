@@ -19,15 +19,16 @@ started until the agent knows which containers are already running.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, TypeVarTuple
 
 import trio
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.doctor.exchange import Instruments
+from orchestr8.error_boundary import ErrorBoundary, run_with_restarts
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.clock import Clock
@@ -67,6 +68,8 @@ from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, VolumeTransf
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork
 from orchestr8.worker.runtime.base import Runtime
+
+Ts = TypeVarTuple("Ts")
 
 
 async def run_on(
@@ -190,6 +193,7 @@ class _Agent:
         self._node = node
         self._pods = pods
         self._names = names
+        self._report_error = core.context.outbox.node_error_reporter(core.context.settings.node_name)
 
     def reconcile(self, before: Assignments, *, confirmed: bool) -> None:
         """Notify every component that the assignments have changed. ``confirmed`` means that a master sent them."""
@@ -199,21 +203,27 @@ class _Agent:
         if own is not None:
             network.use(pod_cidrs=own.spec.pod_ranges)
             node.status.compare(own)
-        network.changed()
-        node.image_collector.settings_changed()
-        node.newest_images.changed.set()
-        node.loaded_images.changed()
-        core.services_due.set()
-        core.limit_due.set()
-        self._networking.policies.changed()
         addresses = self._networking.addresses
-        self._names.update(dns_data(assignments(), node_name, network.node_ips(), network.service_cidr, addresses))
-        self._pods.reconcile(before=before, confirmed=confirmed)
-        core.plugins.on_assignments()
-        node.volume_cleanup.changed()
-        node.replication.changed(confirmed=confirmed)
-        node.prefetcher.changed()
-        core.static_pods.changed.set()
+        for notify in (
+            network.changed,
+            node.image_collector.settings_changed,
+            node.newest_images.changed.set,
+            node.loaded_images.changed,
+            core.services_due.set,
+            core.limit_due.set,
+            self._networking.policies.changed,
+            lambda: self._names.update(
+                dns_data(assignments(), node_name, network.node_ips(), network.service_cidr, addresses)
+            ),
+            lambda: self._pods.reconcile(before=before, confirmed=confirmed),
+            core.plugins.on_assignments,
+            node.volume_cleanup.changed,
+            lambda: node.replication.changed(confirmed=confirmed),
+            node.prefetcher.changed,
+            core.static_pods.changed.set,
+        ):
+            with ErrorBoundary("an update of the assignments", self._report_error):
+                notify()
 
     def on_static_pods(self, pods: Mapping[str, Pod]) -> None:
         before = self._core.store.assignments()
@@ -267,36 +277,42 @@ class _Agent:
         nursery.start_soon(networking.network.follow_addresses)
         nursery.start_soon(networking.network.probe)
         nursery.start_soon(networking.fitness.run)
-        nursery.start_soon(networking.services.run)
-        nursery.start_soon(networking.policies.run)
-        nursery.start_soon(self._names.run, context.host.resolv_conf)
         nursery.start_soon(node.runtime_health.run)
-        nursery.start_soon(node.status.run)
-        nursery.start_soon(node.status.list_images_periodically)
-        nursery.start_soon(node.eviction.run, tasks)
-        nursery.start_soon(enforce_allocatable, context, core.limit_due)
-        nursery.start_soon(pods.admit_periodically)
-        nursery.start_soon(LocalStorageEviction(context.host, runtime).run, tasks)
-        nursery.start_soon(node.usage.run)
-        nursery.start_soon(node.history.save_periodically)
-        nursery.start_soon(node.deleted_logs.run)
+        nursery.start_soon(self._names.run, context.host.resolv_conf)  # it restarts itself, to keep its sockets
+        nursery.start_soon(node.replication.run)  # it restarts itself, unless the host is shutting down
+
+        def start(name: str, work: Callable[[*Ts], Awaitable[None]], *arguments: *Ts) -> None:
+            """Start a task that handles users' objects or files, and must therefore not end the worker."""
+            nursery.start_soon(lambda: run_with_restarts(name, work, *arguments, report=self._report_error), name=name)
+
+        start("the Service rules", networking.services.run)
+        start("the network policy rules", networking.policies.run)
+        start("the node status", node.status.run)
+        start("the image list", node.status.list_images_periodically)
+        start("eviction", node.eviction.run, tasks)
+        start("the allocatable limit", enforce_allocatable, context, core.limit_due)
+        start("pod admission", pods.admit_periodically)
+        start("local storage eviction", LocalStorageEviction(context.host, runtime).run, tasks)
+        start("usage measurement", node.usage.run)
+        start("the usage history", node.history.save_periodically)
+        start("the logs of deleted pods", node.deleted_logs.run)
         if context.settings.kubelet_port:
-            nursery.start_soon(node.kubelet_server.run, context.settings.kubelet_port)
-        nursery.start_soon(rotate_logs_periodically, runtime, context.assignments)
-        nursery.start_soon(core.store.save_changes)
-        nursery.start_soon(node.volume_cleanup.run)
-        nursery.start_soon(node.snapshots.run)
-        nursery.start_soon(node.replication.run)
-        nursery.start_soon(node.prefetcher.run)
-        nursery.start_soon(node.trash.run)
-        nursery.start_soon(core.static_pods.follow, self.on_static_pods)
-        nursery.start_soon(core.static_pods.keep_mirrors)
-        nursery.start_soon(node.credentials.run, tasks)
-        nursery.start_soon(runtime_events.follow_events, runtime, tasks)
-        nursery.start_soon(runtime_events.list_periodically, runtime, context.clock, tasks, pods.handle_unknown_sandbox)
-        nursery.start_soon(node.loaded_images.run)
+            start("the kubelet API", node.kubelet_server.run, context.settings.kubelet_port)
+        start("log rotation", rotate_logs_periodically, runtime, context.assignments)
+        start("saving the assignments", core.store.save_changes)
+        start("volume cleanup", node.volume_cleanup.run)
+        start("snapshot cleanup", node.snapshots.run)
+        start("image prefetching", node.prefetcher.run)
+        start("the volume trash", node.trash.run)
+        start("static pods", core.static_pods.follow, self.on_static_pods)
+        start("mirror pods", core.static_pods.keep_mirrors)
+        start("pod credentials", node.credentials.run, tasks)
+        start("runtime events", runtime_events.follow_events, runtime, tasks)
+        on_stray = pods.handle_unknown_sandbox
+        start("the container listing", runtime_events.list_periodically, runtime, context.clock, tasks, on_stray)
+        start("loaded images", node.loaded_images.run)
         if node.builds is not None:
-            nursery.start_soon(node.builds.prune_periodically)
-        nursery.start_soon(node.newest_images.run)
-        nursery.start_soon(session.run)
-        nursery.start_soon(pods.adopt_running_pods, node.runtime_health.record_listing)
+            start("build cache cleanup", node.builds.prune_periodically)
+        start("the check for newer images", node.newest_images.run)
+        start("the master session", session.run)
+        start("pod adoption", pods.adopt_running_pods, node.runtime_health.record_listing)

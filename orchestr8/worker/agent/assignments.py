@@ -28,6 +28,7 @@ from orchestr8.api.pods.pod import Pod, PodStatus
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import BASIC_AUTH_SECRET, DOCKER_CFG_SECRET, DOCKER_CONFIG_JSON_SECRET
+from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.pki.encryption_keys import FIRST
@@ -97,7 +98,8 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
             if item["kind"] not in KINDS:
                 continue
             try:
-                obj = codec.decode(item["kind"], bytes(item["data"]))
+                with raising(BadRequest, "decoding an object", BadRequest, kind=item["kind"]):
+                    obj = codec.decode(item["kind"], bytes(item["data"]))
             except BadRequest as error:
                 name, obj = self._previous_version(item["kind"], bytes(item["data"]))
                 undecodable[name] = error.message

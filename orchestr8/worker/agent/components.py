@@ -133,8 +133,11 @@ class NetworkComponents:
             in_touch=core.link.in_touch,
             ready=network.ready,
             woken=core.services_due,
+            report_error=core.context.outbox.node_error_reporter(settings.node_name),
         )
-        self.policies = NodeNetworkPolicies(pod_network, gate, assignments, addresses, network.node_ips, masters)
+        self.policies = NodeNetworkPolicies(
+            pod_network, gate, assignments, addresses, network.node_ips, masters, core.context.outbox
+        )
 
     def report(self) -> NodeNetworkReport:
         return self.fitness.with_findings(self.network.report())

@@ -16,6 +16,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.pods.log_lines import default_container
 from orchestr8.api.pods.pod import Pod
+from orchestr8.error_boundary import raising
 from orchestr8.logs import get_logger
 from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import next_tick
@@ -111,8 +112,9 @@ class DeletedLogs:
     async def run(self) -> None:
         """Index the existing files, then periodically remove the expired ones."""
         try:
-            for uid, size_bytes in (await self._directory.sizes()).items():
-                await self._load(uid, size_bytes)
+            with raising(VolumeFailed, "loading the logs of deleted pods", VolumeFailed):
+                for uid, size_bytes in (await self._directory.sizes()).items():
+                    await self._load(uid, size_bytes)
         except VolumeFailed as error:
             get_logger().warning("failed to read the logs of deleted pods", why=error.message)
         self._loaded.set()

@@ -7,7 +7,7 @@ then send it again.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol
 
@@ -15,6 +15,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.pods.pod import Pod
+from orchestr8.error_boundary import UNFORESEEN_ERROR, Report
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.util.workqueue import Generation, WorkQueue
@@ -68,7 +69,7 @@ class Outbox:
         self._node = Generation(current=0)  # tracks whether the latest node status has been sent
         self._volumes = WorkQueue[VolumeReport]()
         self._usage: Mapping[str, Any] | None = None
-        self._events: deque[dict[str, Any]] = deque(maxlen=EVENTS_KEPT)
+        self._events: deque[dict[str, Any]] = deque()
         self._woken = trio.Event()
         self._urgent = trio.Event()
 
@@ -116,7 +117,11 @@ class Outbox:
         self._woken.set()
 
     def event(self, regarding: Mapping[str, str], type_: str, reason: str, message: str) -> None:
-        """Queue an Event. If the queue is full, the oldest is dropped."""
+        """Queue an Event. If the queue is full, the namespace with the most events loses its oldest."""
+        if len(self._events) >= EVENTS_KEPT:
+            namespaces = [event["regarding"].get("namespace") for event in self._events]
+            ((noisiest, _),) = Counter(namespaces).most_common(1)
+            del self._events[namespaces.index(noisiest)]
         self._events.append({"regarding": dict(regarding), "type": type_, "reason": reason, "message": message})
         self._woken.set()
 
@@ -124,6 +129,14 @@ class Outbox:
         """Queue a warning about this node."""
         regarding = {"apiVersion": "v1", "kind": "Node", "name": node_name, "uid": node_name}
         self.event(regarding, "Warning", reason, message)
+
+    def pod_error_reporter(self, pod: Pod) -> Report:
+        """Return the function with which an error boundary reports on a pod."""
+        return lambda message: pod_event_recorder(self)(pod, "Warning", UNFORESEEN_ERROR, message)
+
+    def node_error_reporter(self, node_name: str) -> Report:
+        """Return the function with which an error boundary reports on this node."""
+        return lambda message: self.node_warning(node_name, UNFORESEEN_ERROR, message)
 
     @property
     def is_empty(self) -> bool:

@@ -7,6 +7,7 @@ exists.
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import socket
 import struct
@@ -17,6 +18,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.cluster.dns_settings import DnsSettings
+from orchestr8.error_boundary import ErrorBoundary, run_with_restarts
 from orchestr8.logs import get_logger
 from orchestr8.supervise import KeptSockets
 from orchestr8.util.wakeup import next_tick
@@ -31,6 +33,7 @@ _BIND_RETRY_SECONDS = 2.0
 _BACKLOG = 128
 _QUERY_BYTES = 4_096
 _SOCKET_NAMES = {socket.SOCK_DGRAM: "dns-udp", socket.SOCK_STREAM: "dns-tcp"}
+_CONNECTION_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError)
 _IP_FREEBIND = 15  # ip(7); Python has no constant for it
 
 
@@ -65,7 +68,7 @@ class DnsServer:
 
     async def run(self, resolv_conf: Callable[[], Awaitable[str]]) -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._poll_resolv_conf, resolv_conf)
+            nursery.start_soon(run_with_restarts, "reading resolv.conf", self._poll_resolv_conf, resolv_conf)
             await self._serve()
 
     @property
@@ -86,8 +89,8 @@ class DnsServer:
         with await self._bind(socket.SOCK_DGRAM) as udp, await self._bind(socket.SOCK_STREAM) as tcp:
             get_logger().info("serving cluster DNS", address=self._own_address[0], port=self._own_address[1])
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._serve_udp, udp, nursery)
-                nursery.start_soon(self._serve_tcp, tcp, nursery)
+                nursery.start_soon(run_with_restarts, "the DNS server", self._serve_udp, udp, nursery)
+                nursery.start_soon(run_with_restarts, "the DNS server", self._serve_tcp, tcp, nursery)
 
     async def _bind(self, kind: socket.SocketKind) -> trio.socket.SocketType:
         """Return a bound socket. While another program is using the port, log an error and retry."""
@@ -130,18 +133,20 @@ class DnsServer:
             wire, client = await sock.recvfrom(_QUERY_BYTES)
             if not self.is_allowed(client[0]):
                 continue
-            answer = self._resolver.answer_now(wire, tcp=False, client=self._docker_client(client[0]))
-            if isinstance(answer, bytes):
-                await _send(sock, answer, client)
-            elif answer is not None and self._in_flight.available_tokens:
-                self._in_flight.acquire_on_behalf_of_nowait(answer)
-                nursery.start_soon(self._wait_and_send, sock, answer, client)
+            with ErrorBoundary("a DNS query", client=client[0]):
+                answer = self._resolver.answer_now(wire, tcp=False, client=self._docker_client(client[0]))
+                if isinstance(answer, bytes):
+                    await _send(sock, answer, client)
+                elif answer is not None and self._in_flight.available_tokens:
+                    self._in_flight.acquire_on_behalf_of_nowait(answer)
+                    nursery.start_soon(self._wait_and_send, sock, answer, client)
 
     async def _wait_and_send(
         self, sock: trio.socket.SocketType, waiting: PendingQuery, client: tuple[object, ...]
     ) -> None:
         try:
-            await _send(sock, await self._resolver.answer_later(waiting), client)
+            with ErrorBoundary("a DNS query", client=client[0]):
+                await _send(sock, await self._resolver.answer_later(waiting), client)
         finally:
             self._in_flight.release_on_behalf_of(waiting)
 
@@ -165,11 +170,10 @@ class DnsServer:
         """Answer queries in sequence until the client disconnects or is idle for too long."""
         stream = trio.SocketStream(connection)
         try:
-            async with stream:
-                while await self._answer_one(stream, address):
-                    pass
-        except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
-            return
+            with ErrorBoundary("a DNS query", client=address), contextlib.suppress(*_CONNECTION_ERRORS):
+                async with stream:
+                    while await self._answer_one(stream, address):
+                        pass
         finally:
             self._connections.release_on_behalf_of(connection)
 

@@ -22,6 +22,7 @@ from orchestr8.api.meta import Object
 from orchestr8.api.network.dns_service import DNS_SERVICE, dns_service
 from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointSlice, Service
 from orchestr8.api.well_known import DNS_ALIASES, RESOLVES_TO
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.util.addresses import parse_address
 from orchestr8.worker.dns.base import ADDRESS, DockerClient
 
@@ -66,9 +67,11 @@ class Zone:
         gone = [name for name in self._objects if name not in relevant]
         new = [name for name, obj in relevant.items() if self._objects.get(name) is not obj]
         for name in (*gone, *new):
-            self._remove(name)
+            with ErrorBoundary("a DNS record", object=name):
+                self._remove(name)
         for name in new:
-            self._add(name, relevant[name])
+            with ErrorBoundary("a DNS record", object=name):
+                self._add(name, relevant[name])
         if gone or new:
             self.generation += 1
 

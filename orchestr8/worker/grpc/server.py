@@ -12,6 +12,7 @@ import h2.events
 import h2.exceptions
 import trio
 
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.util.protobuf_wire import MalformedMessage
 from orchestr8.worker.grpc.protocol import STATUS_NAMES, GrpcError, frame, take_message
 
@@ -31,6 +32,7 @@ async def serve(listener: trio.SocketListener, method: str, handler: Handler) ->
         connection = _Connection(method, handler)
         async with slots:
             with (
+                ErrorBoundary("a gRPC connection"),
                 trio.move_on_after(_CONNECTION_SECONDS),
                 contextlib.suppress(trio.BrokenResourceError, h2.exceptions.H2Error),
             ):

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator
 import trio
 
 from orchestr8 import limits
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.runtime.base import ExecSpec, RuntimeUnavailable
 from orchestr8.worker.runtime.processes import end_exec_monitor
@@ -73,12 +74,16 @@ class _ExecOwner:
         self._scope.deadline = min(self._scope.deadline, trio.current_time() + seconds)
 
     async def _run_shielded(self) -> None:
-        with self._scope:
+        with self._scope, ErrorBoundary("an exec session", self._fail):
             with contextlib.suppress(Orchestr8Error):  # the container or the service is gone
                 await self._run_session()
             await trio.to_thread.run_sync(end_exec_monitor, self._session_id)
         self._started.set()
         self._finished.set()
+
+    def _fail(self, message: str) -> None:
+        if not self._started.is_set():
+            self._result = RuntimeUnavailable(message)
 
     async def _run_session(self) -> None:
         async with contextlib.AsyncExitStack() as stack:

@@ -21,6 +21,7 @@ from pathlib import Path
 
 import trio
 
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.worker.runtime.exit_command import cancel_cleanup, has_own_pid_namespace
 
 _MONITOR_SECONDS = 2.0
@@ -109,10 +110,11 @@ class ProcessWatcher:
             finally:
                 if self._descriptors.get(container_id) == descriptor:
                     del self._descriptors[container_id]
-            if not scope.cancel_called:
-                self._oom_kills[container_id] = _read_oom_kills(counter)
-            if cleanup_parent and container_id in self.to_be_removed:
-                await cancel_cleanup(container_id, cleanup_parent)
+            with ErrorBoundary("a container's exit", container=container_id):
+                if not scope.cancel_called:
+                    self._oom_kills[container_id] = _read_oom_kills(counter)
+                if cleanup_parent and container_id in self.to_be_removed:
+                    await cancel_cleanup(container_id, cleanup_parent)
         if scope.cancel_called:  # ``forget`` was called, possibly just as the process exited
             return
         self._processes.pop(container_id, None)

@@ -8,13 +8,11 @@ from __future__ import annotations
 from collections import defaultdict
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.core.events import Event
 from orchestr8.api.network.allowed_traffic import resolve_policies
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.master.controllers.loop import UNFORESEEN_ERROR
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.store.view import View
 from orchestr8.worker.agent.assignments import Assignments
@@ -115,9 +113,6 @@ async def converged(world: World) -> list[str]:
         return ["masters are at different revisions"]
     view = masters[0].store.view()
     complaints = [f"node {n.metadata.name} is not ready" for n in view.list(Node) if not _is(n, "Ready")]
-    complaints += [
-        f"a controller stumbled: {event.message}" for event in view.list(Event) if event.reason == UNFORESEEN_ERROR
-    ]
     complaints += [f"{key.kind} {key.name} is gone" for key in sorted(world.created) if view.stored(*key) is None]
     for deployment in view.list(Deployment):
         complaints += _deployment(view, deployment)

@@ -12,8 +12,11 @@ from orchestr8 import limits
 from orchestr8.master import leader_tasks, main
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
+from orchestr8.master.volumes import nas
+from orchestr8.raft import proposer
 from tests.simulation.cluster.world import world_of
 from tests.support.controllers.counting_clock import CountingClock
+from tests.support.errors import Bug
 
 # Start a job that scans users' objects with ``start_queued``. Any other job needs a reason here.
 NOT_QUEUED = {
@@ -74,3 +77,22 @@ async def test_queued_jobs_can_send_requests_to_a_busy_master(autojump_clock):
         for flow in (RequestFlow(PriorityLevel.CONTROLLERS, user) for user in "abc"):
             nursery.start_soon(executor.run, flow, job(flow))
     assert sorted(finished) == ["a", "b", "c"]
+
+
+@pytest.mark.usefixtures("inline_threads")
+async def test_exception_restarts_only_its_job(autojump_clock, monkeypatch, unexpected_errors):
+    bug = Bug(monkeypatch, nas, "known_exports")
+    async with world_of(seed=1, masters=1, workers=0) as world:
+        await trio.sleep(10)
+        assert world.masters["m1"].deps.store.leads
+    assert [round(at - bug.times[0]) for at in bug.times] == [0, 1, 3, 7]
+    assert set(unexpected_errors.take()) == {"run_nfs_volumes"}
+
+
+@pytest.mark.usefixtures("inline_threads")
+async def test_exception_in_a_raft_handler_still_ends_the_master(autojump_clock, monkeypatch):
+    Bug(monkeypatch, proposer.LocalProposer, "serve_read_index")
+    with pytest.raises(ExceptionGroup) as raised:
+        async with world_of(seed=1, masters=3, workers=0):
+            await trio.sleep(10)
+    assert raised.group_contains(RecursionError)

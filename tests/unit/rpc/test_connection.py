@@ -11,6 +11,7 @@ from orchestr8.errors import (
     Forbidden,
     LimitExceeded,
     NotFound,
+    Orchestr8Error,
     OutcomeUnknown,
     TooManyRequests,
     Unavailable,
@@ -78,12 +79,36 @@ async def test_params_of_the_wrong_shape_get_bad_request():
             await asking.call("strict", {"name": 3})
 
 
-async def test_bug_in_a_handler_propagates_through_the_nursery():
-    async def bug(peer, params):
-        raise KeyError("oops")
+async def bug(peer, params, stream=None):
+    raise KeyError("oops")
 
+
+async def test_bug_in_a_handler_fails_only_its_call_or_stream(unexpected_errors):
+    async def grouped(peer, params, stream):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(bug, peer, params)
+
+    async def unencodable(peer, params):
+        return object()
+
+    service = RpcService({"bug": bug, "unencodable": unencodable, "echo": echo}, {"grouped": grouped})
+    async with pair(service) as (asking, _):
+        with pytest.raises(Orchestr8Error, match=r"internal error occurred in bug \(KeyError\)"):
+            await asking.call("bug")
+        with pytest.raises(Orchestr8Error, match="internal error occurred in unencodable"):
+            await asking.call("unencodable")
+        with pytest.raises(Orchestr8Error, match=r"internal error occurred in grouped \(KeyError\)"):
+            async with asking.stream("grouped") as stream:
+                await stream.receive()
+        assert (await asking.call("echo", 1))[1] == 1
+    assert unexpected_errors.take() == ["bug", "unencodable", "grouped"]
+
+
+async def test_bug_in_a_critical_handler_propagates_through_the_nursery():
+    service = RpcService()
+    service.include(RpcService({"bug": bug}), critical=True)
     with pytest.raises(KeyError):
-        async with pair(RpcService({"bug": bug})) as (asking, _):
+        async with pair(service) as (asking, _):
             await asking.call("bug")
 
 

@@ -13,6 +13,7 @@ import trio
 
 from orchestr8.api.cluster.api_services import APIService
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service
+from orchestr8.error_boundary import raising, run_with_restarts
 from orchestr8.errors import Expired, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.aggregation.client import AGGREGATOR, ExtensionClient
@@ -50,7 +51,7 @@ async def check_availability(leadership: TransactionProposer, deps: ApiDeps, cli
     watched: set[tuple[str, str]] = set()
 
     async def monitor(key: tuple[str, str]) -> None:
-        await _monitor(leadership, deps, client, key)
+        await run_with_restarts("an APIService's monitor", _monitor, leadership, deps, client, key)
         watched.remove(key)
 
     async with trio.open_nursery() as nursery:
@@ -118,7 +119,8 @@ async def _probe(client: ExtensionClient, api_service: APIService) -> Availabili
     for _ in range(_ATTEMPTS):
         with trio.move_on_after(_TIMEOUT_SECONDS):
             try:
-                await client.get(api_service.metadata.name, path, AGGREGATOR)
+                with raising(Orchestr8Error, "an APIService's probe", name=api_service.metadata.name):
+                    await client.get(api_service.metadata.name, path, AGGREGATOR)
                 return _PASSED
             except Orchestr8Error as error:
                 failure = error.message

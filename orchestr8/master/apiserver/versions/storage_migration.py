@@ -22,6 +22,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.fields import change, fill
 from orchestr8.api.machinery.conditions import find_condition, has_condition, replace_condition, transition_time
 from orchestr8.api.meta import Condition
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, Expired, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.versions.conversion import convert
@@ -57,7 +58,8 @@ def _has_finished(migration: StorageVersionMigration) -> bool:
 async def _attempt(leadership: TransactionProposer, deps: ApiDeps, name: str) -> bool:
     """Run the migration and return whether it finished. If not, its condition reports the error."""
     try:
-        await _migrate(leadership, deps, name)
+        with raising(Orchestr8Error, "a storage migration", name=name):
+            await _migrate(leadership, deps, name)
     except Orchestr8Error as error:
         with suppress(Orchestr8Error):  # the next attempt reports it
             await _report(leadership, deps, name, RUNNING, f"will be retried: {error.message}")

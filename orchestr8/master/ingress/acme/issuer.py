@@ -24,6 +24,7 @@ from orchestr8.api.cluster.dns01_settings import covering_solver
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, AcmeSettings, IngressSettings
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.error_boundary import raising
 from orchestr8.errors import (
     AlreadyExists,
     CorruptState,
@@ -169,7 +170,8 @@ class _Issuer:
         for order in cluster_ca.requested_orders(self._store.view()):
             await trio.lowlevel.checkpoint()
             try:
-                await self._sign_if_due(order)
+                with raising(Orchestr8Error, "a certificate order", secret=order.name):
+                    await self._sign_if_due(order)
             except Orchestr8Error as error:  # retried at the next check
                 message = f"{', '.join(order.hosts)}: {error.message}"
                 await self._record_event(order, "Warning", "CertificateFailed", message)
@@ -228,7 +230,8 @@ class _Issuer:
         if failures is not None and trio.current_time() < failures.retry_at:
             return
         try:
-            await self._obtain(order, settings)
+            with raising(Orchestr8Error, "a certificate order", secret=order.name):
+                await self._obtain(order, settings)
         except Orchestr8Error as error:
             failures = failures or backoff.Failures(addresses=await self._addresses(order, settings))
             now, retry_after = trio.current_time(), error.retry_after_seconds if isinstance(error, AcmeError) else 0.0

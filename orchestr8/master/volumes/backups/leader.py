@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import trio
 
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -22,19 +23,17 @@ async def run_volume_backups(leadership: TransactionProposer, deps: ApiDeps) -> 
 
     async def perform(run: Run) -> None:
         try:
-            runner = BackupRunner(deps, leadership.propose, run.bound)
-            if run.is_verification:
-                await runner.verify()
-            else:
-                await runner.back_up(Progress(), is_manual=False)
-                await runner.prune()
+            with raising(Orchestr8Error, "a volume backup", volume=run.bound.volume.metadata.name):
+                runner = BackupRunner(deps, leadership.propose, run.bound)
+                if run.is_verification:
+                    await runner.verify()
+                else:
+                    await runner.back_up(Progress(), is_manual=False)
+                    await runner.prune()
         except Orchestr8Error as error:
             get_logger().warning("cannot back up a volume", volume=run.bound.volume.metadata.name, why=error.message)
             if run.is_verification:  # it is still due, and has no backoff of its own
                 await trio.sleep(_PAUSE_SECONDS)
-        except Exception:  # noqa: BLE001 - one malformed response must not stop the leader's other tasks
-            get_logger().exception("a volume backup crashed", volume=run.bound.volume.metadata.name)
-            await trio.sleep(_PAUSE_SECONDS)
         finally:
             busy_nodes.discard(run.bound.node.metadata.name)
 

@@ -24,6 +24,7 @@ from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, BackupRequest, PruneRequest, Repository, VerifyRequest
+from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.state.backup_target import BackupTarget, read_target, target_repository
@@ -61,7 +62,8 @@ class BackupRunner:
         self._check_available()
         started = self._deps.clock.now()
         try:
-            backup = await self._create(progress, is_manual)
+            with raising(Orchestr8Error, "a volume backup", volume=self._bound.volume.metadata.name):
+                backup = await self._create(progress, is_manual)
         except Orchestr8Error as error:
             why, now = error.message, self._deps.clock.now()
             await self._record(lambda status: with_failure(status, now, why))

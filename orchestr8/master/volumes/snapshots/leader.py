@@ -8,6 +8,7 @@ from contextlib import suppress
 import msgspec
 import trio
 
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.controllers.storage.snapshots.binding import NAME
@@ -79,9 +80,12 @@ class _Runner:
     async def _attempt(self, operation: Operation) -> None:
         key = (operation.node, operation.method)
         try:
-            async with self._limiters.setdefault(key, trio.CapacityLimiter(_REQUESTS_PER_METHOD)):
-                response = await call_node(self._deps.sessions, operation.node, operation.method, operation.request)
-            await self._record(operation, lambda view: operations.plan_success(view, operation, response))
+            with raising(
+                Orchestr8Error, "a volume operation", (Orchestr8Error, msgspec.ValidationError), key=operation.subject
+            ):
+                async with self._limiters.setdefault(key, trio.CapacityLimiter(_REQUESTS_PER_METHOD)):
+                    response = await call_node(self._deps.sessions, operation.node, operation.method, operation.request)
+                await self._record(operation, lambda view: operations.plan_success(view, operation, response))
         except (Orchestr8Error, msgspec.ValidationError) as error:
             reason, now = error.message if isinstance(error, Orchestr8Error) else str(error), self._deps.clock.now()
             with suppress(Orchestr8Error):  # the next attempt reports it

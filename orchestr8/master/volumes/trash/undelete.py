@@ -9,6 +9,7 @@ directory, and the next leader continues from the volume's annotation.
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Awaitable
 
 import msgspec
 import trio
@@ -24,7 +25,8 @@ from orchestr8.api.storage.transfer_messages import UndeleteRequest
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
-from orchestr8.errors import Orchestr8Error
+from orchestr8.error_boundary import raising
+from orchestr8.errors import Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.controllers.storage.new_volumes import provision_local_volume, provision_nfs_volume
@@ -105,10 +107,19 @@ class Undeleter:
             return False
         survey = await survey_trash(view, self._deps.sessions)
         for claim in claims:
-            await self._create_volume(claim, survey)
+            await self._attempt(claim, self._create_volume(claim, survey))
         for volume in self._unfinished_volumes():
-            await self._fill_volume(volume, survey)
+            await self._attempt(volume, self._fill_volume(volume, survey))
         return bool(self._reported)
+
+    async def _attempt(self, obj: Object, step: Awaitable[None]) -> None:
+        try:
+            with raising(Orchestr8Error, "a restore from the trash", name=obj.metadata.name):
+                await step
+        except (Conflict, OutcomeUnknown, Unavailable):
+            raise  # the next pass starts from newer state
+        except Orchestr8Error as error:
+            await self._warn(obj, error.message)
 
     def _unfinished_volumes(self) -> list[PersistentVolume]:
         volumes = self._deps.store.view().list(PersistentVolume)

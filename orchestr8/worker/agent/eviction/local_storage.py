@@ -57,15 +57,16 @@ class LocalStorageEviction:
         while True:
             await trio.sleep_until(next_tick(CHECK_SECONDS))
             for uid, task in list(tasks.items()):
-                if not is_limited(task.pod) or not task.observed.running():
-                    continue
-                try:
-                    why = await self._check(uid, task)
-                except (RuntimeUnavailable, RuntimeFailed) as error:
-                    get_logger().info("failed to measure a pod's ephemeral storage usage", why=error.message)
-                    continue
-                if why:
-                    task.fail(EVICTED, why, GRACE_SECONDS)
+                with task.error_boundary("a measurement of ephemeral storage"):
+                    if not is_limited(task.pod) or not task.observed.running():
+                        continue
+                    try:
+                        why = await self._check(uid, task)
+                    except (RuntimeUnavailable, RuntimeFailed) as error:
+                        get_logger().info("failed to measure a pod's ephemeral storage usage", why=error.message)
+                        continue
+                    if why:
+                        task.fail(EVICTED, why, GRACE_SECONDS)
 
     async def _check(self, uid: str, task: PodTask) -> str:
         containers = await container_bytes(self._runtime, task.observed)

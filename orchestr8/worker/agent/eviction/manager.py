@@ -192,7 +192,11 @@ class EvictionManager:
         for uid, task in list(tasks.items()):
             if task.status.has_finished:
                 continue
-            amounts = await self._storage_used(uid, task) if short.threshold.condition == DISK else used.get(uid, {})
+            amounts = used.get(uid, {})
+            if short.threshold.condition == DISK:
+                amounts = {}
+                with task.error_boundary("a measurement of ephemeral storage"):
+                    amounts = await self._storage_used(uid, task)
             candidates.append(Candidate(pod=task.pod, used=amounts))
         return candidates
 

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 import trio
 
 from orchestr8.api.cluster.image_settings import RegistrySettings
+from orchestr8.error_boundary import run_with_restarts
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
@@ -49,9 +50,9 @@ class ImageGarbageCollector:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._images.shared_pulls.run)
             task_status.started()
-            nursery.start_soon(self._apply_registry_settings)
-            nursery.start_soon(self._save_records)
-            nursery.start_soon(self._collect_periodically)
+            nursery.start_soon(run_with_restarts, "the registry settings", self._apply_registry_settings)
+            nursery.start_soon(run_with_restarts, "saving the pull records", self._save_records)
+            nursery.start_soon(run_with_restarts, "image garbage collection", self._collect_periodically)
 
     async def free(self, needed_bytes: int) -> int:
         """Remove ``needed_bytes`` of unused images to relieve disk pressure, regardless of the thresholds.

@@ -16,12 +16,12 @@ import trio
 
 from orchestr8.api.images.loaded_image import FAILED, FETCHING, LOADED, ImageBlob, LoadedImage, LoadedOn
 from orchestr8.api.images.names import normalize
-from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
+from orchestr8.error_boundary import raising
+from orchestr8.errors import Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images.loaded_blobs import archive
 from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.runtime.base import RuntimeFailed, RuntimeUnavailable
@@ -101,12 +101,13 @@ class LoadedImages:
     async def _sync_image(self, image: LoadedImage) -> bool:
         """Load the image on this node and report its state. Return whether nothing is left to do."""
         try:
-            await self._load_with_progress(image)
+            with raising(RuntimeFailed, "an image load", (Orchestr8Error, trio.TooSlowError), image=image.spec.names):
+                await self._load_with_progress(image)
             return await self._report(image, LOADED)
         except (Unavailable, NotFound, Conflict, RuntimeUnavailable, trio.TooSlowError) as error:
             get_logger().info("waiting for an image's blobs", image=image.spec.names, why=str(error) or "timed out")
             await self._report(image, FETCHING)
-        except (BadRequest, ImagePullFailed, RuntimeFailed, VolumeFailed) as error:
+        except Orchestr8Error as error:
             get_logger().error("failed to load an image", image=image.spec.names, why=str(error))
             await self._report(image, FAILED, str(error))
         return False

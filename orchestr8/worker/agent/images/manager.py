@@ -2,7 +2,7 @@
 
 Pods that need the same image with the same pull secrets share one pull, which is cancelled only when no pod is waiting
 for it. This module only reports failures; backoff is per pod (pods/backoff.py). A pull has no overall timeout, but is
-aborted after ``pullProgressDeadlineSeconds`` without progress.
+aborted after ``pullProgressDeadlineSeconds`` without progress. Namespaces take turns for the ``parallelPulls``.
 """
 
 from __future__ import annotations
@@ -18,8 +18,10 @@ from orchestr8 import limits
 from orchestr8.api.cluster.image_settings import RegistrySettings
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.names import Reference, complete, parse
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.util.clock import Clock
+from orchestr8.util.fair_limiter import FairLimiter
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -38,6 +40,7 @@ from orchestr8.worker.runtime.image_store import (
 _TAG_CHARS = 12
 _CHUNK_BYTES = 256 * 1024
 _POLL_SECONDS = 0.5
+OVERFLOW_SECONDS = 60.0  # the longest that other namespaces' slow registries can delay a namespace's first pull
 
 # Returns the archive of an image that nodes build locally, or None for any other image.
 MakeOwnImage = Callable[[str], Awaitable[bytes | None]]
@@ -71,7 +74,7 @@ class ImageManager:
         self._unrecorded: set[str] = set()
         self._locks: dict[str, trio.Lock] = {}
         self._building = trio.Lock()
-        self._limiter = trio.CapacityLimiter(1)
+        self._limiter = FairLimiter(1, OVERFLOW_SECONDS)
         self._released_for: Sequence[RegistrySettings] | None = None
         self._released = trio.Event()
 
@@ -96,13 +99,16 @@ class ImageManager:
             raise ImageNeverPulled(f'Container image "{image}" is not present with pull policy of Never')
         return "missing"
 
-    async def pull(self, image: str, policy: str, secrets: Sequence[Secret], on_progress: OnPullProgress) -> PullResult:
+    async def pull(
+        self, image: str, policy: str, secrets: Sequence[Secret], on_progress: OnPullProgress, namespace: str
+    ) -> PullResult:
         """Pull an image with the pod's pull secrets. Raises InvalidImageName or ImagePullFailed."""
         reference = parse(image)
         sources = self._pull_sources(reference, secrets)
 
         async def work(on_progress: OnPullProgress) -> PullResult:
-            return await self._pull_when_free(reference, policy, secrets, sources, on_progress)
+            with raising(ImagePullFailed, "an image pull", image=image):
+                return await self._pull_when_free(reference, policy, secrets, sources, on_progress, namespace)
 
         return await self.shared_pulls.join((reference.exact, policy == "Always", sources), work, on_progress)
 
@@ -176,13 +182,14 @@ class ImageManager:
         secrets: Sequence[Secret],
         sources: Sequence[PullSource],
         on_progress: OnPullProgress,
+        namespace: str,
     ) -> PullResult:
         if policy != "Always" and (image := await self._wait_for_loaded_image(reference)) is not None:
             return PullResult(image=image, seconds=0.0)
         lock = self._locks.setdefault(reference.exact, trio.Lock())
-        self._limiter.total_tokens = self._assignments().settings().spec.images.parallel_pulls
+        self._limiter.resize(self._assignments().settings().spec.images.parallel_pulls)
         try:
-            async with lock, self._limiter:
+            async with lock, self._limiter.slot(namespace):
                 await self._wait_for_registry_settings()
                 image = await self._store.find(reference.exact)
                 started_at = self._clock.monotonic_seconds()

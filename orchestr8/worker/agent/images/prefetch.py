@@ -9,6 +9,7 @@ import trio
 
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.storage.replication import read_replication, read_status
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup
@@ -41,9 +42,10 @@ class ImagePrefetcher:
                 await self._woken.wait()
             for image, secrets in self._wanted if not self._has_disk_pressure() else ():
                 try:
-                    if await self._images.ensure(image, "IfNotPresent", secrets, had_it=False) == "missing":
-                        await self._images.pull(image, "IfNotPresent", secrets, lambda progress: None)
-                        get_logger().info("pulled an image for a failover", image=image)
+                    with raising(Orchestr8Error, "an image prefetch", image=image):
+                        if await self._images.ensure(image, "IfNotPresent", secrets, had_it=False) == "missing":
+                            await self._images.pull(image, "IfNotPresent", secrets, lambda progress: None, namespace="")
+                            get_logger().info("pulled an image for a failover", image=image)
                 except Orchestr8Error as error:
                     get_logger().warning("failed to pull an image for a failover", image=image, why=error.message)
 

@@ -13,6 +13,7 @@ import trio
 
 from orchestr8.api.cluster.image_settings import NewestImage, RegistrySettings
 from orchestr8.api.images.names import InvalidImageName, Reference, parse
+from orchestr8.error_boundary import raising
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.images.registries import PullSource, pull_sources, trust
@@ -74,7 +75,8 @@ class NewestImages:
         with trio.move_on_after(_TIMEOUT_SECONDS):
             for name, login, _ in sources:
                 try:
-                    digest = await self._store.tag_digest(f"{name}:{reference.tag}", trusted, login)
+                    with raising(ImagePullFailed, "a tag lookup", ImagePullFailed, image=name):
+                        digest = await self._store.tag_digest(f"{name}:{reference.tag}", trusted, login)
                 except ImagePullFailed as failure:
                     error = failure.message
                 else:

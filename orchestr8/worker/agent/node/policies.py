@@ -12,11 +12,20 @@ import msgspec
 import trio
 
 from orchestr8.api.meta import Object
-from orchestr8.api.network.allowed_traffic import PodPolicies, resolve_policies, with_masters, with_terminating_pods
+from orchestr8.api.network.allowed_traffic import (
+    PodPolicies,
+    PodPolicy,
+    policy_of,
+    resolve_policies,
+    with_masters,
+    with_terminating_pods,
+)
 from orchestr8.api.storage.replication import REPLICATION
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.network import families
 from orchestr8.worker.network.base import NetworkFailed, PodNetwork
@@ -25,6 +34,7 @@ from orchestr8.worker.network.ipam import node_address
 LOAD_SECONDS = 0.05  # minimum interval between loads
 RESYNC_SECONDS = 10.0  # rules that another program flushed are restored within this time
 _RETRY_SECONDS = 1.0
+_RESOLUTION = "the translation of network policies"
 _KINDS = ("Node", "PersistentVolume", "Pod", "NetworkPolicy", "PeerSet")
 
 
@@ -43,6 +53,7 @@ class NodeNetworkPolicies:
         addresses: Addresses,
         node_ips: Callable[[], tuple[str, ...]],
         masters: Callable[[], tuple[str, ...]],
+        outbox: Outbox,
     ) -> None:
         self._network = network
         self._gate = gate
@@ -50,6 +61,7 @@ class NodeNetworkPolicies:
         self._addresses = addresses
         self._node_ips = node_ips
         self._masters = masters
+        self._outbox = outbox
         self._relevant: tuple[bool, Mapping[str, Object], Mapping[tuple[str, str, str], Object]] | None = None
         self._woken = Wakeup()
 
@@ -77,11 +89,8 @@ class NodeNetworkPolicies:
                 # There are no assignments yet, not even saved ones, so keep the existing rules.
                 await self._woken.wait()
                 continue
-            pods = assignments.pods()
-            leaving = self._addresses.by_pod().keys() - pods.keys()
-            policies = with_terminating_pods(
-                resolve_policies(pods.values(), assignments.policies(), assignments.peer_sets()), last, leaving
-            )
+            leaving = self._addresses.by_pod().keys() - assignments.pods().keys()
+            policies = with_terminating_pods(self._resolve(assignments), last, leaving)
             policies = with_masters(policies, self._masters(), self._node_ips())
             policies = msgspec.structs.replace(policies, node_addresses=_node_addresses(assignments))
             try:
@@ -95,6 +104,21 @@ class NodeNetworkPolicies:
                 applied = None
                 await trio.sleep(_RETRY_SECONDS)
             await trio.sleep(LOAD_SECONDS)
+
+    def _resolve(self, assignments: Assignments) -> PodPolicies:
+        """Resolve the policies of all pods. A pod whose policies cannot be resolved is denied all traffic."""
+        pods, policies, peer_sets = assignments.pods(), assignments.policies(), assignments.peer_sets()
+        with ErrorBoundary(_RESOLUTION):
+            return resolve_policies(pods.values(), policies, peer_sets)
+        denied = []
+        for uid, pod in list(pods.items()):
+            with ErrorBoundary(_RESOLUTION, self._outbox.pod_error_reporter(pod), uid=uid) as boundary:
+                policy_of(pod, policies)
+            if boundary.message:
+                denied.append(PodPolicy(uid, ingress=(), egress=()))
+                del pods[uid]
+        others = resolve_policies(pods.values(), policies, peer_sets)
+        return msgspec.structs.replace(others, pods=tuple(sorted((*others.pods, *denied), key=lambda pod: pod.pod_uid)))
 
 
 def _node_addresses(assignments: Assignments) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ import trio
 
 from orchestr8.api.network import reservations
 from orchestr8.api.well_known import ZONE_LABEL
+from orchestr8.error_boundary import Report, run_with_restarts
 from orchestr8.logs import get_logger
 from orchestr8.rpc.network import split_address
 from orchestr8.util.wakeup import Wakeup, next_tick
@@ -50,6 +51,7 @@ class NodeServices:
         in_touch: Callable[[], bool],
         ready: trio.Event,
         woken: Wakeup,
+        report_error: Report = lambda message: None,
     ) -> None:
         self._settings = settings
         self._host = host
@@ -59,6 +61,7 @@ class NodeServices:
         self._masters = masters
         self._ready = ready
         self._woken = woken
+        self._report_error = report_error
         self._ssh_ports: frozenset[int] = frozenset()
         self._translation = ports.ProxyState(self._local_node())
         self._external = ExternalTraffic(in_touch)
@@ -70,7 +73,7 @@ class NodeServices:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._network.serve_external_traffic, self._external)
             nursery.start_soon(self._api_forwarder.run)
-            await self._sync_rules()
+            await run_with_restarts("the Service rules", self._sync_rules, report=self._report_error)
 
     async def _sync_rules(self) -> None:
         applied: object = None
@@ -109,7 +112,7 @@ class NodeServices:
         host_ports = ports.host_ports(assignments.pods().values(), self._addresses.by_pod(), node.reserved)
         api = self._api_relay(assignments)
         slices = ports.with_api_relay(api, assignments.slices()) if api is not None else assignments.slices()
-        self._translation = ports.translate(assignments.services(), slices, before, host_ports)
+        self._translation = ports.translate(assignments.services(), slices, before, host_ports, self._report_error)
         announced = (*ports.announced_addresses(self._translation), *api_addresses)
         self._external.update(announced, ports.health_checks(self._translation), api)
         return self._translation.ports

@@ -15,6 +15,7 @@ from typing import Annotated, NamedTuple, Protocol
 
 import trio
 
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Invalid, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import next_tick
@@ -93,7 +94,8 @@ class PluginRegistry:
         with scope:
             while True:
                 try:
-                    await self._keep_registered(path)
+                    with raising(Orchestr8Error, "a plugin registration", socket=path):
+                        await self._keep_registered(path)
                 except ConnectFailed as error:  # a dead socket, or a plugin that is not listening yet
                     get_logger().debug("cannot reach a plugin", socket=path, why=error.message)
                 except Orchestr8Error as error:

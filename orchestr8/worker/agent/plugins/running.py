@@ -10,6 +10,7 @@ import trio
 
 from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Pod
+from orchestr8.error_boundary import run_with_restarts
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import volume_failures
@@ -54,8 +55,8 @@ class RunningPlugins:
                 self.csi.start(nursery)
                 self.dra.start(nursery)
                 nursery.start_soon(self.devices.endpoints.run, listening)
-                nursery.start_soon(self.devices.save_changes)
-                nursery.start_soon(self._registry.run)
+                nursery.start_soon(run_with_restarts, "saving the device assignments", self.devices.save_changes)
+                nursery.start_soon(run_with_restarts, "the plugin registry", self._registry.run)
                 task_status.started()
 
     def pod_uids(self) -> frozenset[str]:

@@ -294,7 +294,7 @@ class ImageStep:
 
         secrets = self._assignments().pull_secrets(pod)
         self._warn_missing_secrets(pod, name, secrets)
-        pulled = await self._images.pull(image, policy, secrets, on_progress)
+        pulled = await self._images.pull(image, policy, secrets, on_progress, pod.metadata.namespace)
         took = clock.monotonic_seconds() - started_at
         return (
             f'Successfully pulled image "{image}" in {pulled.seconds:.3f}s ({took:.3f}s including waiting).'

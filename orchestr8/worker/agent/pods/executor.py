@@ -14,6 +14,7 @@ from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.api.cluster.runtime_class import HANDLERS, RuntimeClass
 from orchestr8.api.network.allowed_traffic import policy_of
 from orchestr8.api.pods.pod import Pod
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import LimitExceeded, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.worker.agent.context import AgentContext
@@ -227,7 +228,8 @@ class PodSteps:
 
     async def _remove(self, pod: Pod, observed: ObservedPod) -> None:
         self._remember_namespace_uid()
-        await self._node.deleted_logs.keep(pod, self._namespace_uid, observed.containers)
+        with ErrorBoundary("saving a deleted pod's log", uid=self._uid):  # the pod must be removed regardless
+            await self._node.deleted_logs.keep(pod, self._namespace_uid, observed.containers)
         await self._node.network.detach(self._uid)
         if observed.sandbox is not None:
             await self._context.runtime.remove_sandbox(observed.sandbox.id)

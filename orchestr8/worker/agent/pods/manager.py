@@ -15,6 +15,7 @@ from collections.abc import Callable
 import trio
 
 from orchestr8.api.pods.pod import Pod, PodStatus
+from orchestr8.error_boundary import ErrorBoundary, RetryBackoff, raising, run_with_restarts
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
@@ -75,6 +76,7 @@ class PodManager:
         self._confirmed = False
         self._shutting_down = False
         self._swept = False
+        self._backoff = RetryBackoff()  # of pods whose admission failed unexpectedly
 
     async def adopt_running_pods(self, listed: Callable[[RuntimeUnavailable | RuntimeFailed | None], None]) -> None:
         """List our sandboxes in the runtime, retrying indefinitely, and only then start managing pods.
@@ -99,11 +101,12 @@ class PodManager:
 
     def _adopt(self, sandboxes: list[Sandbox]) -> None:
         for sandbox in sandboxes:
-            self._sandboxes_at_start[sandbox.pod_uid] = sandbox
-            if ips := from_label(sandbox.labels.get(LABEL_POD_IP, "")):
-                self._node.addresses.adopt(sandbox.pod_uid, ips)
-            for state in sandbox.containers:
-                self._node.devices.adopt(sandbox.pod_uid, state.name, state.labels)
+            with ErrorBoundary("the adoption of a pod", uid=sandbox.pod_uid):
+                self._sandboxes_at_start[sandbox.pod_uid] = sandbox
+                if ips := from_label(sandbox.labels.get(LABEL_POD_IP, "")):
+                    self._node.addresses.adopt(sandbox.pod_uid, ips)
+                for state in sandbox.containers:
+                    self._node.devices.adopt(sandbox.pod_uid, state.name, state.labels)
 
     def reconcile(self, *, before: Assignments, confirmed: bool) -> None:
         """Reconcile the tasks with the assignments, which have changed since ``before``.
@@ -119,19 +122,20 @@ class PodManager:
         self._waiting = {uid: since for uid, since in self._waiting.items() if uid in assigned}
         changed = _changed_namespaces(before, assignments)
         for uid, task in self.tasks.items():
-            if uid in assigned:
-                task.update(assigned[uid])
-            elif uid not in self._leaving:
-                self._leaving.add(uid)
-                task.stop_orphan()
-            if task.name.namespace in changed:
-                task.configuration_changed()
+            with task.error_boundary("a pod update"):
+                if uid in assigned:
+                    task.update(assigned[uid])
+                elif uid not in self._leaving:
+                    self._leaving.add(uid)
+                    task.stop_orphan()
+                if task.name.namespace in changed:
+                    task.configuration_changed()
         if self._confirmed:
             for uid in self._sandboxes_at_start.keys() - assigned.keys() - self.tasks.keys():
                 self._remove_orphan(self._sandboxes_at_start[uid])
             if not self._swept:
                 self._swept = True
-                self._nursery.start_soon(self._remove_leftover_files)
+                self._nursery.start_soon(run_with_restarts, "the cleanup of pod files", self._remove_leftover_files)
         for uid, pod in assigned.items():
             if uid in self._done:
                 self._context.outbox.finished(PodName.of(pod))
@@ -165,15 +169,22 @@ class PodManager:
         for uid, since in list(self._waiting.items()):
             if uid in self._leaving:  # its old containers are still being removed
                 continue
-            sandbox = self._sandboxes_at_start.pop(uid, None)
+            sandbox = self._sandboxes_at_start.get(uid)
             if sandbox is None and old_pods_run and now - since < OLD_PODS_SECONDS:
                 continue
-            del self._waiting[uid]
-            task = self._new_task(assigned[uid], sandbox)
-            if sandbox is None:
-                self._reject_if_unfit(task)
-            self.tasks[uid] = task
-            self._nursery.start_soon(self._run, task)
+            if self._backoff.is_due(uid):
+                report = self._context.outbox.pod_error_reporter(assigned[uid])
+                with self._backoff.attempt(uid, "the admission of a pod", report, uid=uid):
+                    self._start_task(assigned[uid], sandbox)
+
+    def _start_task(self, pod: Pod, sandbox: Sandbox | None) -> None:
+        task = self._new_task(pod, sandbox)
+        if sandbox is None:
+            self._reject_if_unfit(task)
+        del self._waiting[task.name.uid]
+        self._sandboxes_at_start.pop(task.name.uid, None)
+        self.tasks[task.name.uid] = task
+        self._nursery.start_soon(self._run, task)
 
     def _new_task(self, pod: Pod, sandbox: Sandbox | None) -> PodTask:
         return PodTask(
@@ -203,7 +214,7 @@ class PodManager:
             task.fail(reason, why, 0.0)
 
     async def _run(self, task: PodTask) -> None:
-        await task.run()
+        await run_with_restarts("a pod's task", task.run, report=task.report_error)
         uid = task.name.uid
         del self.tasks[uid]
         self._leaving.discard(uid)
@@ -217,19 +228,20 @@ class PodManager:
 
     def _resize(self) -> None:
         """Grant pending resizes where capacity allows, oldest first."""
-        resizing = [uid for uid, task in self.tasks.items() if task.wants_resize]
-        for uid in resizing:
-            others = [
-                task.allocated_amounts() for other, task in self.tasks.items() if other != uid and task.holds_resources
-            ]
-            self.tasks[uid].request_resize(others, self._node.allocatable())
+        for task in self.tasks.values():
+            with task.error_boundary("a pod resize"):
+                if task.wants_resize:
+                    others = [each for each in self.tasks.values() if each is not task and each.holds_resources]
+                    task.request_resize([each.allocated_amounts() for each in others], self._node.allocatable())
 
     def _remove_orphan(self, sandbox: Sandbox) -> None:
         uid = sandbox.pod_uid
         self._sandboxes_at_start.pop(uid, None)
         if uid not in self._leaving:
             self._leaving.add(uid)
-            self._nursery.start_soon(self._tear_down_orphan, sandbox)
+            self._nursery.start_soon(
+                run_with_restarts, "the removal of an orphaned pod", self._tear_down_orphan, sandbox
+            )
 
     async def _remove_leftover_files(self) -> None:
         """Remove leftover files and mounts of pods that are gone from the runtime. Runs once per agent start."""
@@ -243,7 +255,8 @@ class PodManager:
                 continue
             self._node.plugins.release(uid)
             try:
-                await self._context.host.remove_pod(uid)
+                with raising(VolumeFailed, "the cleanup of pod files", VolumeFailed, uid=uid):
+                    await self._context.host.remove_pod(uid)
                 get_logger().info("removed the leftover files of a pod", uid=uid)
             except VolumeFailed as error:
                 get_logger().warning("failed to remove the leftover files of a pod", uid=uid, why=error.message)

@@ -14,15 +14,17 @@ import trio
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import Container, Pod, PodStatus, Probe
+from orchestr8.error_boundary import ErrorBoundary, RetryBackoff, raising
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
+from orchestr8.worker.agent.host.base import ProbeFailed
 from orchestr8.worker.agent.outbox import PodName
 from orchestr8.worker.agent.pods import allocation, decision, sync, termination
 from orchestr8.worker.agent.pods.addresses import from_label
 from orchestr8.worker.agent.pods.executor import StepExecutor
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod, PodEnding, ProbeState
-from orchestr8.worker.agent.pods.probes import ContainerProbes, run_handler
+from orchestr8.worker.agent.pods.probes import ContainerProbes, ProbeErrored, run_handler
 from orchestr8.worker.agent.pods.status import new_backoffs, pod_status
 from orchestr8.worker.agent.volumes.content import follows_pod_fields
 from orchestr8.worker.agent.volumes.plan import follows_configuration
@@ -67,6 +69,7 @@ class PodTask:
         self._probes = ContainerProbes(self._run_probe, self._store_probe_state, self._record_probe_failure)
         self._containers_to_inspect: set[str] = set()
         self._woken = Wakeup()
+        self._backoff = RetryBackoff()  # after unexpected errors
         self._changed_at = -math.inf
         # None once its start is timed
         self._admitted_at = context.clock.monotonic_seconds() if sandbox is None else None
@@ -179,6 +182,14 @@ class PodTask:
             self._executor.record_event(self.pod, "Warning", reason, message)
             self._woken.set()
 
+    def report_error(self, message: str) -> None:
+        """Record an unexpected error as an event."""
+        self._context.outbox.pod_error_reporter(self.pod)(message)
+
+    def error_boundary(self, task: str) -> ErrorBoundary:
+        """Return a boundary that reports on this pod."""
+        return ErrorBoundary(task, self.report_error, pod=self.name)
+
     def halt(self, grace_seconds: float) -> None:
         """Stop the pod's containers for a host shutdown, but keep the pod for the next boot."""
         if self._observed.halting is None:
@@ -216,9 +227,11 @@ class PodTask:
     async def run(self) -> None:
         """Reconcile the pod until nothing of it is left."""
         async with trio.open_nursery() as nursery:
+            self._probes.follow({}, self._status, nursery)  # after a restart, the earlier probes have ended
             while not self._observed.removed:
-                wake_at = self._advance(nursery)
-                with trio.move_on_at(wake_at):
+                with self._backoff.attempt(None, "a pod's reconcile", self.report_error, pod=self.name) as boundary:
+                    wake_at = self._advance(nursery)
+                with trio.move_on_at(self._backoff.retry_at(None) if boundary.message else wake_at):
                     await self._woken.wait()
             nursery.cancel_scope.cancel()
         if self.pod.metadata.deletion_timestamp is not None:
@@ -240,7 +253,11 @@ class PodTask:
         for key in decided.cancel:
             if key in self._scopes:
                 self._scopes[key].cancel()
+        wake_at = math.inf if decided.wake_at is None else decided.wake_at
         for step in decided.steps:
+            if not self._backoff.is_due(_backoff_key(step)):
+                wake_at = min(wake_at, self._backoff.retry_at(_backoff_key(step)))
+                continue
             self._busy[step.key] = step
             self._scopes[step.key] = trio.CancelScope()
             nursery.start_soon(self._run_step, step)
@@ -251,7 +268,6 @@ class PodTask:
         will_not_run = self._status.has_finished or self._observed.halting is not None
         if will_not_run and not self._busy and not self._observed.running():
             self._node.plugins.release(self.name.uid, only_volumes=not self._status.has_finished)
-        wake_at = math.inf if decided.wake_at is None else decided.wake_at
         if serves_until > now:
             wake_at = min(wake_at, serves_until, now + termination.POLL_SECONDS)
         return min(wake_at, now + left_seconds) if left_seconds > 0 else wake_at
@@ -264,6 +280,15 @@ class PodTask:
         return self._serving_until
 
     async def _run_step(self, step: decision.PodStep) -> None:
+        task = f"the pod step {type(step).__name__}"
+        try:
+            with self._backoff.attempt(_backoff_key(step), task, self.report_error, pod=self.name):
+                await self._execute_and_apply(step)
+        finally:
+            del self._busy[step.key], self._scopes[step.key]
+            self._woken.set()
+
+    async def _execute_and_apply(self, step: decision.PodStep) -> None:
         change: ObservedChange | None = None
         before, sizes = self._observed, self._allocated
         # The hook must run only once, even if the step is repeated.
@@ -276,7 +301,6 @@ class PodTask:
             change = await self._execute_in_turn(step, before)
         if change is None and isinstance(step, decision.StartContainer):  # cancelled in its hook, so it is running
             change = await self._executor.inspect(self.pod, step.container_id)
-        del self._busy[step.key], self._scopes[step.key]
         self._apply(change)
         if self._observed.files.current != before.files.current:  # missing configuration may have arrived meanwhile
             self._observed = self._observed.with_immediate_retry()
@@ -287,7 +311,7 @@ class PodTask:
         """Execute the step, after waiting in the node's queue if it is part of a start or a removal."""
         pod = self.allocated_pod
         if sync.is_queued_start(pod, step):
-            async with self._node.steps.start_slot():
+            async with self._node.steps.start_slot(self.name.namespace):
                 if self.is_terminating and self._serving_until <= self._context.clock.monotonic_seconds():
                     return lambda now: now  # the pod was deleted while it waited
                 return await self._executor.execute(step, pod, observed)
@@ -297,12 +321,13 @@ class PodTask:
         if isinstance(step, decision.RemovePod) and observed.sandbox is not None:
             self._node.devices.release(self.name.uid)
             self._on_stopped()
-            async with self._node.steps.removal_slot():
+            async with self._node.steps.removal_slot(self.name.namespace):
                 return await self._executor.execute(step, pod, observed)
         return await self._executor.execute(step, pod, observed)
 
     async def _inspect_container(self, container_id: str) -> None:
-        self._apply(await self._executor.inspect(self.pod, container_id))
+        with self.error_boundary("a container inspection"):  # the next listing catches up
+            self._apply(await self._executor.inspect(self.pod, container_id))
 
     def _apply(self, change: ObservedChange | None) -> None:
         if change is not None:
@@ -369,7 +394,8 @@ class PodTask:
 
     async def _run_probe(self, probe: Probe, container: Container, container_id: str) -> None:
         ip, host, runtime = self._observed.ip, self._context.host, self._context.runtime
-        await run_handler(probe, container, container_id, ip=ip, host=host, runtime=runtime)
+        with raising(ProbeErrored, "a probe", ProbeFailed, pod=self.name):
+            await run_handler(probe, container, container_id, ip=ip, host=host, runtime=runtime)
 
     def _store_probe_state(self, container: Container, state: ProbeState) -> None:
         probes = {**self._observed.probes, container.name: state}
@@ -383,3 +409,8 @@ class PodTask:
         """Show the progress of an image pull in the container's waiting message."""
         self._observed = msgspec.structs.replace(self._observed, pulls={**self._observed.pulls, container: text})
         self._woken.set()
+
+
+def _backoff_key(step: decision.PodStep) -> tuple[type, str]:
+    """Include the type, so that a container whose start keeps failing can still be stopped at once."""
+    return type(step), step.key

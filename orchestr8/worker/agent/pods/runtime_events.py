@@ -53,7 +53,8 @@ async def list_periodically(
             get_logger().warning("failed to list containers", why=error.message)
             continue
         for uid, task in list(tasks.items()):
-            task.apply_listing(sandboxes.get(uid), began_at)
+            with task.error_boundary("a container listing"):
+                task.apply_listing(sandboxes.get(uid), began_at)
         for uid, sandbox in sandboxes.items():
             if uid not in tasks:
                 on_stray(sandbox)

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator
 import trio
 
 from orchestr8 import limits
+from orchestr8.util.fair_limiter import FairLimiter
 
 STARTS_AT_ONCE = limits.PODMAN_CALLS_AT_ONCE
 REMOVALS_AT_ONCE = 3  # fewer than the concurrent network commands, so that a start can always run one
@@ -21,31 +22,31 @@ _POLL_SECONDS = 0.05
 
 
 class StepQueue:
-    """Hands out slots for steps, in order of arrival."""
+    """Hands out slots for steps, to the namespaces in turn."""
 
     def __init__(self) -> None:
-        self._starts = trio.CapacityLimiter(STARTS_AT_ONCE)
-        self._removals = trio.CapacityLimiter(REMOVALS_AT_ONCE)
+        self._starts = FairLimiter(STARTS_AT_ONCE)
+        self._removals = FairLimiter(REMOVALS_AT_ONCE)
 
-    def start_slot(self) -> contextlib.AbstractAsyncContextManager[None]:
-        return self._slot(self._starts, 0.0)
+    def start_slot(self, namespace: str) -> contextlib.AbstractAsyncContextManager[None]:
+        return self._slot(self._starts, namespace, 0.0)
 
-    def removal_slot(self) -> contextlib.AbstractAsyncContextManager[None]:
-        return self._slot(self._removals, REMOVAL_DELAY_SECONDS)
+    def removal_slot(self, namespace: str) -> contextlib.AbstractAsyncContextManager[None]:
+        return self._slot(self._removals, namespace, REMOVAL_DELAY_SECONDS)
 
     @contextlib.asynccontextmanager
-    async def _slot(self, slots: trio.CapacityLimiter, yield_seconds: float) -> AsyncIterator[None]:
+    async def _slot(self, slots: FairLimiter, namespace: str, yield_seconds: float) -> AsyncIterator[None]:
         async with trio.open_nursery() as nursery:
-            await nursery.start(self._hold_slot, slots, trio.current_time() + yield_seconds)
+            await nursery.start(self._hold_slot, slots, namespace, trio.current_time() + yield_seconds)
             yield
             nursery.cancel_scope.cancel()
 
     async def _hold_slot(
-        self, slots: trio.CapacityLimiter, yield_until: float, *, task_status: trio.TaskStatus[None]
+        self, slots: FairLimiter, namespace: str, yield_until: float, *, task_status: trio.TaskStatus[None]
     ) -> None:
-        async with slots:
+        async with slots.slot(namespace):
             # Poll, because an event would also fire in the instant between two steps of a starting pod.
-            while self._starts.borrowed_tokens and trio.current_time() < yield_until:  # noqa: ASYNC110
+            while self._starts.is_in_use and trio.current_time() < yield_until:  # noqa: ASYNC110
                 await trio.sleep(_POLL_SECONDS)
             task_status.started()
             await trio.sleep(SLOT_SECONDS)

@@ -17,6 +17,7 @@ from orchestr8.api.access.pod_certificates import ISSUED, PENDING
 from orchestr8.api.access.trust_projections import certificate_projections
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volumes import PodCertificateProjection
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.pki.pod_certificates import new_key_and_stub
@@ -109,9 +110,10 @@ class PodCredentials:
     async def _poll_signer(self, certificate: _Certificate) -> bool:
         """Poll once for the signer's decision, and return whether it has decided."""
         projection, pod_name = certificate.projection, certificate.pod.metadata.name
-        key, stub = certificate.next_key = certificate.next_key or await _new_key(projection.key_type)
         try:
-            state, message, chain, refresh_seconds = await self._call(certificate, stub)
+            with raising(Orchestr8Error, "a pod certificate request", pod=pod_name):
+                key, stub = certificate.next_key = certificate.next_key or await _new_key(projection.key_type)
+                state, message, chain, refresh_seconds = await self._call(certificate, stub)
         except Orchestr8Error as error:
             state, certificate.state = PENDING, f"cannot be requested: {error.message}"
         else:

@@ -17,6 +17,7 @@ from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.trash_entry import DELETED, MOVED, origin_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.error_boundary import raising
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
@@ -95,7 +96,8 @@ class VolumeDirectoryCleanup:
         if volume is None or report not in self._tasks((volume,), ()).remove:
             return
         try:
-            await self._context.host.volumes.remove(origin_of(volume, MOVED if report.what == "left" else DELETED))
+            with raising(VolumeFailed, "the removal of a volume", VolumeFailed, volume=report.name):
+                await self._context.host.volumes.remove(origin_of(volume, MOVED if report.what == "left" else DELETED))
         except VolumeFailed as error:
             get_logger().error("failed to remove a volume directory", volume=report.name, why=error.message)
             regarding = {"kind": "PersistentVolume", "name": report.name, "uid": report.uid, "apiVersion": "v1"}

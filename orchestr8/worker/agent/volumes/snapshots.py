@@ -17,6 +17,7 @@ from orchestr8.api.storage.snapshot_messages import (
     SnapshotReference,
     SnapshotRequest,
 )
+from orchestr8.error_boundary import raising
 from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.worker.agent.context import AgentContext
@@ -70,7 +71,8 @@ class SnapshotService:
     async def _trim(self, volume: storage.PersistentVolume) -> None:
         name = volume.metadata.name
         try:
-            deleted = await self._disks.trim_automatic(name)
+            with raising(VolumeFailed, "snapshot cleanup", VolumeFailed, volume=name):
+                deleted = await self._disks.trim_automatic(name)
         except VolumeFailed as error:
             get_logger().warning("failed to delete automatic snapshots", volume=name, why=error.message)
             return

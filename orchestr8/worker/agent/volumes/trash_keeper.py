@@ -28,6 +28,7 @@ from orchestr8.api.storage.trash_messages import (
     TrashListResponse,
     TrashPurgeRequest,
 )
+from orchestr8.error_boundary import raising
 from orchestr8.errors import NotFound
 from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
@@ -105,7 +106,8 @@ class TrashKeeper:
 
     async def _delete(self, entry: TrashEntry) -> bool:
         try:
-            await self._trash.purge(entry.id)
+            with raising(VolumeFailed, "the deletion of a trash entry", VolumeFailed, entry=entry.id):
+                await self._trash.purge(entry.id)
         except VolumeFailed as error:
             get_logger().error("failed to delete a trash entry", entry=entry.id, why=error.message)
             return False

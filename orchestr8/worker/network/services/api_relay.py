@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 import trio
 
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.logs import get_logger
 from orchestr8.worker.network.base import ApiRelayConfig, ExternalTraffic
 
@@ -59,13 +60,14 @@ class ApiRelay:
                 await trio.sleep(_RETRY_SECONDS)
 
     async def _handle_connection(self, pod: trio.SocketStream) -> None:
-        async with pod, self._connections:
-            master = await self._connect()
-            if master is None:
-                return
-            async with master, trio.open_nursery() as nursery:
-                nursery.start_soon(_pump, pod, master)
-                nursery.start_soon(_pump, master, pod)
+        with ErrorBoundary("a relayed API connection"):
+            async with pod, self._connections:
+                master = await self._connect()
+                if master is None:
+                    return
+                async with master, trio.open_nursery() as nursery:
+                    nursery.start_soon(_pump, pod, master)
+                    nursery.start_soon(_pump, master, pod)
 
     async def _connect(self) -> trio.SocketStream | None:
         """Connect to the first master that responds, moving unresponsive ones to the end of the list."""

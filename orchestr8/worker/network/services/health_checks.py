@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 import trio
 
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.logs import get_logger
 from orchestr8.worker.network.base import ExternalTraffic, HealthCheck
 
@@ -44,7 +45,8 @@ class HealthCheckServer:
 
     async def _serve(self, port: int, scope: trio.CancelScope) -> None:
         async def handle(stream: trio.SocketStream) -> None:
-            await self._respond(stream, port)
+            with ErrorBoundary("a health check", port=port):
+                await self._respond(stream, port)
 
         with scope:
             while True:

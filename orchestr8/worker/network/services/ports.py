@@ -1,4 +1,4 @@
-"""Computes the addresses that this node must translate, from Services, EndpointSlices and its own pods. Pure.
+"""Computes the addresses that this node must translate, from Services, EndpointSlices and its own pods.
 
 Addresses and ports reserved for hosts and masters (api/network/reservations.py) are always excluded. Unchanged Services
 reuse the previous result, so one change among a thousand Services is cheap. This module selects the addresses, and
@@ -19,6 +19,7 @@ from orchestr8.api.network.dns_service import DNS_SERVICE
 from orchestr8.api.network.reservations import API_SERVICE, HostReservations
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import ALL_PORTS
+from orchestr8.error_boundary import ErrorBoundary, Report
 from orchestr8.util.addresses import parse_network
 from orchestr8.worker.network.base import ANY_PROTOCOL, ApiRelayConfig, Backend, HealthCheck, ProxyPort
 from orchestr8.worker.network.pod_links import GATEWAY
@@ -67,11 +68,13 @@ def translate(
     slices: Iterable[api.EndpointSlice],
     before: ProxyState,
     host_ports: tuple[ProxyPort, ...] = (),
+    report: Report = lambda message: None,
 ) -> ProxyState:
     """Return everything that the node ``before.node`` must translate.
 
     Headless and ExternalName Services are skipped, as are those with no address yet or labelled for another proxy. If
     two Services claim the same address or node port, the first by name wins. A Service wins over a pod's hostPort.
+    A Service whose translation fails gets no ports until it changes, and is passed to ``report``.
     """
     by_service: dict[Name, list[api.EndpointSlice]] = {}
     for part in slices:
@@ -85,7 +88,7 @@ def translate(
         own_slices = tuple(by_service.get(name, ()))
         entry = before.services.get(name)
         if entry is None or entry.service is not service or not _are_identical(entry.slices, own_slices):
-            entry = ServiceTranslation(service, own_slices, tuple(_service_ports(service, own_slices, before.node)))
+            entry = _translate_service(service, own_slices, before.node, report)
         translated[name] = entry
     ports = [port for name in sorted(translated) for port in translated[name].ports]
     return ProxyState(before.node, _without_conflicts([*ports, *host_ports]), translated)
@@ -143,13 +146,19 @@ def host_ports(
 
     ``addresses`` is keyed by pod UID. Host-network pods are skipped because they listen on the node directly.
     """
-    return tuple(
-        port
-        for pod in sorted(pods, key=lambda each: each.metadata.uid)
-        if not pod.spec.host_network
-        for address in addresses.get(pod.metadata.uid, ())
-        for port in _pod_ports(pod, address, reserved)
-    )
+    ports: list[ProxyPort] = []
+    for pod in sorted(pods, key=lambda each: each.metadata.uid):
+        for address in () if pod.spec.host_network else addresses.get(pod.metadata.uid, ()):
+            with ErrorBoundary("the translation of host ports", uid=pod.metadata.uid):
+                ports += _pod_ports(pod, address, reserved)
+    return tuple(ports)
+
+
+def _translate_service(service: api.Service, slices: Slices, node: LocalNode, report: Report) -> ServiceTranslation:
+    name, ports = f"{service.metadata.namespace}/{service.metadata.name}", tuple[ProxyPort, ...]()
+    with ErrorBoundary("the translation of a Service", lambda why: report(f"Service {name}: {why}"), service=name):
+        ports = tuple(_service_ports(service, slices, node))
+    return ServiceTranslation(service, slices, ports)
 
 
 def _are_identical(before: Slices, now: Slices) -> bool:

@@ -120,8 +120,8 @@ class VipAnnouncer:
                         with trio.move_on_after(seconds) if external_traffic.addresses else trio.CancelScope():
                             await external_traffic.addresses_changed.wait()
             finally:
-                for sock in self._sockets.values():
-                    sock.close()
+                while self._sockets:  # a restart opens new ones
+                    self._sockets.popitem()[1].close()
 
     async def _tick(self, external_traffic: ExternalTraffic, node_ips: Sequence[str], nursery: trio.Nursery) -> None:
         now, masters_reachable = trio.current_time(), external_traffic.masters_reachable()

@@ -10,12 +10,14 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.autoscaler import loop
 from orchestr8.master.autoscaler.loop import SYNC_PERIOD_SECONDS, run_autoscaler
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.util.clock import Clock
 from tests.support.autoscaler.adapters import QUEUE, registered, values
 from tests.support.autoscaler.decide import Cluster
 from tests.support.controllers.cluster import LocalStore
+from tests.support.errors import Bug
 
 
 async def no_adapter(api_service: str, path: str, identity: Identity) -> bytes:
@@ -62,3 +64,22 @@ async def test_adapters_get_the_autoscaler_identity_and_cannot_block_the_loop(au
         await run_autoscaler(store, store, clock, cluster.names, usage, get)
     assert cluster.get(Deployment, "web").spec.replicas == 4
     assert users == {"system:serviceaccount:kube-system:horizontal-pod-autoscaler"}
+
+
+async def test_exception_is_reported_on_the_autoscaler_and_retried(autojump_clock, monkeypatch, unexpected_errors):
+    cluster, bug = Cluster(1.0, 1.0), Bug(monkeypatch, loop, "decide")
+    store = LocalStore(cluster.state)
+
+    async def usage() -> Mapping[str, NodeUsage]:
+        return cluster.uses()
+
+    async with trio.open_nursery() as nursery:
+        clock = Clock(cluster.now.wall.timestamp() - trio.current_time())
+        nursery.start_soon(run_autoscaler, store, store, clock, cluster.names, usage, no_adapter)
+        await trio.sleep(1.5 * SYNC_PERIOD_SECONDS)
+        assert [event.reason for event in cluster.list(Event)] == ["UnforeseenError"]
+        bug.is_fixed = True
+        await trio.sleep(SYNC_PERIOD_SECONDS)
+        assert cluster.get(Deployment, "web").spec.replicas == 4
+        nursery.cancel_scope.cancel()
+    assert unexpected_errors.take() == ["an autoscaler"]

@@ -317,7 +317,7 @@ async def settled(store, world):
     raise AssertionError("does not settle")
 
 
-async def test_exception_in_a_reconcile_is_retried_without_stopping_the_loop(autojump_clock):
+async def test_exception_in_a_reconcile_is_retried_without_stopping_the_loop(autojump_clock, unexpected_errors):
     def plan():
         if bug:
             raise ValueError(bug.pop())
@@ -328,6 +328,43 @@ async def test_exception_in_a_reconcile_is_retried_without_stopping_the_loop(aut
     async with running(World(), recording):
         await trio.sleep(20)
         assert recording.looks == [("default", 0.0), ("default", 10.0)]
+    assert unexpected_errors.take() == ["the recording controller"]
+
+
+@pytest.mark.parametrize("stage", ["affected", "decide", "admit"])
+async def test_exception_for_one_object_is_reported_on_it_and_spares_the_others(
+    autojump_clock, unexpected_errors, stage
+):
+    def check(current, name):
+        if (current, name) == (stage, "bad"):
+            raise RecursionError
+
+    def affected(change, view):
+        check("affected", change.key.name)
+        return [change.key]
+
+    def decide(view, key, now):
+        check("decide", key.name)
+        return Plan(()) if view.stored("Pod", "default", key.name) else Plan((Create(pod(key.name)),))
+
+    async def admit(controller, txn):
+        check("admit", txn.writes[0].key.name)
+        return txn
+
+    world = World()
+    store = LocalStore(world.state)
+    controller = Controller("buggy", affected, lambda view: (), decide, kinds=frozenset({"Deployment"}))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(loop.run, [controller], store, store, Clock(EPOCH.timestamp()), world.names, admit)
+        await trio.sleep(1)
+        world.put(with_metadata(deployment(), name="bad"))
+        world.put(with_metadata(deployment(), name="good"))
+        store.notify()
+        await trio.sleep(1)
+        nursery.cancel_scope.cancel()
+    assert [each.metadata.name for each in world.list(Pod)] == ["good"]
+    assert [(each.reason, each.involved_object.name) for each in world.list(Event)] == [("UnforeseenError", "bad")]
+    assert unexpected_errors.take() == ["the buggy controller"]
 
 
 async def test_large_plan_is_encoded_one_transaction_at_a_time(autojump_clock, monkeypatch):

@@ -110,8 +110,9 @@ async def test_rollouts_record_author_and_healthy_time(api, autojump_clock):
     assert ("Degraded", "", "1 of 2 pods are available") in await api.lines("timeline", WEB)
 
 
-async def test_exception_while_recording_skips_only_that_entry(api, monkeypatch):
+async def test_exception_while_recording_skips_only_that_entry(api, monkeypatch, unexpected_errors):
     monkeypatch.setattr(recorder, "note_of", lambda change: 1 / 0 if change.key.name == "odd" else None)
     for name in ("odd", "web"):
         await api.request("POST", DEPLOYMENTS, deployment(name))
     assert await api.lines("timeline", fields=["name"]) == [("web",)]
+    assert unexpected_errors.take() == ["recording a write in the history"]

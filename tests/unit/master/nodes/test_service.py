@@ -17,7 +17,9 @@ from orchestr8.api.pods.pod import Container, Pod, PodSpec
 from orchestr8.api.pods.status import PodCondition, PodStatus
 from orchestr8.api.storage.volume import LEFT_ON, PersistentVolume
 from orchestr8.errors import BadRequest, Forbidden, Invalid, NotFound, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.master.nodes import assignments, reports
 from orchestr8.rpc.connection import connect
+from tests.support.errors import Bug
 from tests.support.nodes.fakes import Masters, master_peer, masters
 from tests.support.nodes.service import NOON, register, sent_node, status
 
@@ -397,3 +399,24 @@ async def test_partitioned_master_rejects_new_registrations_immediately(
         await register(known)  # an unchanged registration needs no write
         with pytest.raises(Unavailable, match="connect to another one"):
             await register(new, sent_node("w2"))
+
+
+async def test_exception_rejects_only_one_pods_status(autojump_clock, monkeypatch, unexpected_errors):
+    Bug(monkeypatch, reports, "pod_status_step", "uid-bad")
+    async with masters("m1") as made, made.worker("w1", "m1") as worker:
+        made.store.put(DEFAULT, pod("bad"), pod("good"))
+        await register(worker)
+        answer = await worker.call("node.status", {"pods": [status(name, phase="Running") for name in ("bad", "good")]})
+        assert [(each["uid"], each["code"]) for each in answer["refused"]] == [("uid-bad", "Internal")]
+        assert get(made, Pod, "good").status.phase == "Running"
+    assert unexpected_errors.take() == ["a node's report"]
+
+
+async def test_exception_for_one_pod_does_not_stop_the_assignments(autojump_clock, monkeypatch, unexpected_errors):
+    Bug(monkeypatch, assignments, "needed_objects", "uid-bad")
+    async with masters("m1") as made, made.worker("w1", "m1") as worker:
+        made.store.put(DEFAULT, pod("bad"), pod("good"))
+        await register(worker)
+        async with worker.stream("node.assignments", {}) as stream:
+            assert [each["kind"] for each in (await stream.receive())["objects"]].count("Pod") == 2
+    assert unexpected_errors.take() == ["the references of a pod"]

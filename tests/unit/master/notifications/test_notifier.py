@@ -151,8 +151,10 @@ async def test_channel_is_reported_after_five_failures_and_later_catches_up(auto
         assert leader.outside.story("/all") == [["+pod default/a"], ["+secret default/own"], ["-secret default/own"]]
 
 
-async def test_slow_receivers_and_exceptions_do_not_block_other_channels(autojump_clock, monkeypatch):
-    take, log = Outside.__call__, CapturingLogger()
+async def test_slow_receivers_and_exceptions_do_not_block_other_channels(
+    autojump_clock, monkeypatch, unexpected_errors
+):
+    take = Outside.__call__
 
     async def receive(outside, settings, *more):
         if settings.address.path == "/odd":
@@ -162,7 +164,6 @@ async def test_slow_receivers_and_exceptions_do_not_block_other_channels(autojum
         return await take(outside, settings, *more)
 
     monkeypatch.setattr(Outside, "__call__", receive)
-    monkeypatch.setattr("orchestr8.master.notifications.notifier.get_logger", lambda: log)
     async with leading() as leader:
         for name, namespace in (*((f"slow{n}", "default") for n in range(4)), ("own", "other"), ("odd", "other")):
             await leader.add(name, namespace)
@@ -171,10 +172,7 @@ async def test_slow_receivers_and_exceptions_do_not_block_other_channels(autojum
         await leader.having(1, "pod default/a")
         await leader.having(5, "pod default/a", "pod other/b")
         assert leader.outside.story("/own") == [["+pod other/b"], ["+secret other/odd"]]
-    assert {type(each.kwargs["exc_info"]) for each in log.calls if each.method_name == "error"} == {
-        AttributeError,
-        KeyError,
-    }
+    assert set(unexpected_errors.take()) == {"listing the problems for notifications", "a notification"}
 
 
 def test_flood_of_workload_problems_does_not_hide_cluster_problems():

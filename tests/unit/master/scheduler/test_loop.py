@@ -9,10 +9,13 @@ import trio
 
 from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.core.events import Event
+from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod, Toleration
 from orchestr8.errors import OutcomeUnknown, Unavailable
-from orchestr8.master.scheduler import loop
+from orchestr8.master.scheduler import loop, rounds
+from orchestr8.master.scheduler.cache import SchedulerCache
+from tests.support.errors import Bug
 from tests.support.scheduler.cluster import node, pod
 from tests.support.scheduler.loop import get, nodes_of, scheduled, scheduler
 
@@ -209,3 +212,37 @@ def _silent(put_node: Any) -> Any:
         return loop.ClusterEvent.NONE
 
     return put
+
+
+@pytest.mark.parametrize(
+    ("owner", "function", "marker"),
+    [
+        (SchedulerCache, "put_pod", "name='bad'"),
+        (rounds, "schedule", "name='bad'"),
+        (loop, "transaction_step", "node_name='a', node_revision"),
+    ],
+)
+async def test_exception_for_one_pod_is_reported_on_it_and_retried(
+    autojump_clock: trio.abc.Clock,
+    monkeypatch: pytest.MonkeyPatch,
+    unexpected_errors: Any,
+    owner: object,
+    function: str,
+    marker: str,
+) -> None:
+    bug = Bug(monkeypatch, owner, function, marker)
+    bad = pod("bad")
+    bad = change(bad, spec=change(bad.spec, node_selector={"only": "bad"}))
+    good = [change(each, spec=change(each.spec, node_selector={"only": "good"})) for each in map(pod, ("a", "c", "d"))]
+    nodes = with_metadata(node("a"), labels={"only": "bad"}), with_metadata(node("b"), labels={"only": "good"})
+    async with scheduler(*nodes, bad, *good) as store:
+        await trio.sleep(1)
+        assert nodes_of(store) == {"a": "b", "bad": None, "c": "b", "d": "b"}
+        await trio.sleep(2 * loop.FULL_PASS_SECONDS)
+        (warning,) = (each for each in store.view().list(Event) if each.type == "Warning")
+        assert warning.involved_object.name == "bad" and "internal error" in warning.message
+        assert len(bug.times) < 10
+        bug.is_fixed = True
+        await trio.sleep(loop.FULL_PASS_SECONDS)
+        assert get(store, "bad").spec.node_name == "a"
+    assert len(unexpected_errors.take()) == len(bug.times)

@@ -14,8 +14,10 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
+from orchestr8.master.volumes import pending_restores
 from orchestr8.master.volumes.pending_restores import OWN_NODE_SECONDS, run_pending_restores
 from tests.support.apiserver.local_api import Api
+from tests.support.errors import Bug
 from tests.support.problems.volumes import TARGET, claimed, node
 from tests.support.volumes.replicated_states import in_state
 
@@ -114,3 +116,10 @@ async def test_volume_without_a_backup_keeps_its_pods_waiting(autojump_clock):
     await world.lead(5)
     assert (world.restores, world.is_pending) == ([], True)
     assert [each.reason for each in world.store.view().list(Event)] == ["VolumeRestoreFailed"]
+
+
+async def test_exception_is_reported_on_the_volume_and_retried(autojump_clock, monkeypatch, unexpected_errors):
+    world, bug = World(), Bug(monkeypatch, pending_restores, "list_backups")
+    await world.lead(45)
+    assert [each.reason for each in world.store.view().list(Event)] == ["VolumeRestoreFailed"]
+    assert len(bug.times) == 2 and set(unexpected_errors.take()) == {"a pending restore"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -125,3 +126,13 @@ async def test_events_are_bounded_while_no_master_is_connected(autojump_clock: M
         event["message"] for _, method, params in master.calls if method == "node.events" for event in params["events"]
     ]
     assert messages == [str(index) for index in range(50, EVENTS_KEPT + 50)]
+
+
+async def test_a_flood_of_events_does_not_displace_those_of_another_namespace(autojump_clock: MockClock) -> None:
+    outbox, master = Outbox(), AsyncMock()
+    for namespace in ("quiet", *["noisy"] * (EVENTS_KEPT + 5)):
+        outbox.event({"namespace": namespace}, "Warning", "Failed", "")
+    with trio.move_on_after(60):
+        await outbox.send(master)
+    sent = [event["regarding"]["namespace"] for call in master.call.call_args_list for event in call.args[1]["events"]]
+    assert (sent[0], len(sent)) == ("quiet", EVENTS_KEPT)

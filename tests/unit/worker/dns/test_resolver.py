@@ -29,6 +29,7 @@ from orchestr8.worker.dns.server import DnsServer
 from orchestr8.worker.dns.upstreams import Upstreams, upstreams
 from orchestr8.worker.dns.zone import Zone
 from tests.support.dns.objects import endpoint, external, known, service, slice_of
+from tests.support.errors import Bug
 from tests.support.ports import free_port
 
 OBJECTS = known(
@@ -418,6 +419,17 @@ async def test_udp_and_tcp_serve_cluster_and_upstream_names(served: tuple[str, i
                 answer = await receive(stream)
                 assert answer is not None
                 assert len(texts(dns.message.from_wire(answer))) == count
+
+
+async def test_exception_loses_only_its_query(served: tuple[str, int], monkeypatch, unexpected_errors) -> None:
+    Bug(monkeypatch, Resolver, "answer_now", "poison")
+    await trio.testing.wait_all_tasks_blocked()
+    with trio.fail_after(10), trio.socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        await sock.connect(served)
+        for name in ("poison", "api"):
+            await sock.send(dns.message.make_query(f"{name}.default.svc.cluster.local", "A").to_wire())
+        assert texts(dns.message.from_wire(await sock.recv(4096)))[0].endswith("10.96.0.5")
+    assert unexpected_errors.take() == ["a DNS query"]
 
 
 async def test_queries_queue_in_the_kept_socket_across_a_worker_restart(nursery: trio.Nursery) -> None:

@@ -18,6 +18,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.util.fair_limiter import FairLimiter
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.agent.node.builds.files import BuildFiles
@@ -41,7 +42,10 @@ class BuildTools:
 
 
 class BuildService:
-    """Runs this node's builds one at a time. ``keep_blob`` protects a blob until its LoadedImage exists."""
+    """Runs this node's builds one at a time, and namespaces take turns.
+
+    ``keep_blob`` protects a blob until its LoadedImage exists.
+    """
 
     def __init__(
         self,
@@ -56,7 +60,7 @@ class BuildService:
         self._images = images
         self._tasks = tasks
         self._keep_blob = keep_blob
-        self._lock = trio.Lock()
+        self._turns = FairLimiter(1)
         self._running = trio.CancelScope()
         self._contexts: list[str] = []  # of running and waiting builds, which may share one
         self.service = RpcService(streams={"image.build": self._serve}, roles=(MASTERS,))
@@ -70,10 +74,10 @@ class BuildService:
         """Stop the running build and remove all caches. Return the bytes freed."""
         self._running.cancel()
         # Eviction must not wait behind a queued build. It calls again while the disk is full.
-        return 0 if self._lock.statistics().tasks_waiting else await self._prune(0)
+        return 0 if self._turns.has_waiters else await self._prune(0)
 
     async def _prune(self, keep_bytes: int) -> int:
-        async with self._lock:
+        async with self._turns.slot(""):
             try:
                 if await trio.Path(self._files.workspace).exists():  # the worker was killed during a build
                     await self._builder.remove_container()
@@ -108,11 +112,11 @@ class BuildService:
 
     async def _build_in_turn(self, request: BuildParams, stream: MessageStream) -> BuildResult:
         task = await self._wait_for_pod(request.pod_uid)
-        if self._lock.locked():
+        if self._turns.is_in_use:
             await _send_event(stream, BuildEvent(output="Waiting for another build on this node\n"))
         seconds = min(task.pod.spec.active_deadline_seconds or limits.BUILD_SECONDS, limits.BUILD_SECONDS)
         with trio.move_on_after(seconds):
-            async with self._lock:
+            async with self._turns.slot(task.pod.metadata.namespace):
                 try:
                     with trio.CancelScope() as self._running:
                         return await self._build(request, task, stream)
@@ -186,7 +190,7 @@ class BuildService:
         if is_usable and (found := await self._images.find(image)):
             return found.id
         await _send_event(stream, BuildEvent(output=f"Pulling {image}\n"))
-        return (await self._images.pull(image, policy, secrets, lambda _: None)).image.id
+        return (await self._images.pull(image, policy, secrets, lambda _: None, pod.metadata.namespace)).image.id
 
 
 def _is_build_pod(pod: Pod) -> bool:

@@ -19,6 +19,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import Forbidden, Orchestr8Error, Unauthenticated, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.pki import ca, certificates, tls_contexts
@@ -97,7 +98,7 @@ class KubeletServer:
 
     async def _renew_certificate(self) -> None:
         """Request a certificate for each new session, since the host's address may have changed, and before expiry."""
-        renew_at = _NEVER
+        renew_at = self._clock.now() if self._certified.is_set() else _NEVER  # a restart has forgotten the time
         while True:
             with trio.move_on_after(
                 _RETRY_SECONDS if renew_at <= self._clock.now() else _RENEWAL_CHECK_SECONDS
@@ -136,6 +137,7 @@ class KubeletServer:
         if not self._connections.available_tokens:
             return
         with (
+            ErrorBoundary("a kubelet API request"),
             suppress(*_CLIENT_ERRORS),
             self._unauthenticated.accept(tcp.socket.getpeername()[0], _MAX_UNAUTHENTICATED) as mark_authenticated,
         ):

@@ -14,6 +14,7 @@ import trio
 from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import ClaimUse, claims_of
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host import accounting
 from orchestr8.worker.agent.host.accounting import GroupCounts, Interface, OwnProcess
@@ -147,8 +148,9 @@ class SnapshotTaker:
         found: dict[str, list[ClaimSnapshot]] = {}
 
         async def measure(uid: str, use: ClaimUse, path: str) -> None:
-            if (measured := await self._measure_volume(path)) is not None:
-                found.setdefault(uid, []).append(ClaimSnapshot(use.volume, use.claim, measured))
+            with ErrorBoundary("a volume measurement", uid=uid, volume=use.volume):
+                if (measured := await self._measure_volume(path)) is not None:
+                    found.setdefault(uid, []).append(ClaimSnapshot(use.volume, use.claim, measured))
 
         with trio.move_on_after(_VOLUME_SECONDS):
             async with trio.open_nursery() as nursery:

@@ -12,6 +12,7 @@ from typing import NamedTuple
 import trio
 
 from orchestr8.api.pods.pod import Pod
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import Wakeup
@@ -173,7 +174,8 @@ class CsiVolumeTask:
 
     async def _run_step(self, step: CsiStep) -> None:
         try:
-            await self._execute(step)
+            with raising(VolumeFailed, "a CSI step", volume=self.operations.record.unique_name):
+                await self._execute(step)
         except Orchestr8Error as error:
             self._record_failure(step, error)
         else:

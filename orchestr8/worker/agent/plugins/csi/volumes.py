@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 
 import trio
 
+from orchestr8.error_boundary import run_with_restarts
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.base import FileSystem
@@ -45,7 +46,7 @@ class CsiVolumes:
 
     def start(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
-        nursery.start_soon(self.masters.report_changes)
+        nursery.start_soon(run_with_restarts, "the CSI report", self.masters.report_changes)
         for name in self._tasks:
             nursery.start_soon(self._run_task, name)
 
@@ -134,7 +135,10 @@ class CsiVolumes:
         return self._tasks[name]
 
     async def _run_task(self, name: str) -> None:
-        await self._tasks[name].run()
+        report = self._context.agent.outbox.node_error_reporter(self._context.agent.settings.node_name)
+        await run_with_restarts(
+            "a CSI volume's task", self._tasks[name].run, report=lambda why: report(f"{name}: {why}")
+        )
         del self._tasks[name]
         self.masters.held.discard(name)
         self.masters.report_due.set()

@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from orchestr8.api.devices.claims import ResourceClaim
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Invalid
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.environment import ConfigMissing
@@ -125,8 +126,11 @@ class DraPlugins:
         """Return why unpreparing failed, or ""."""
         record.boot_id = ""
         try:
-            await self._checkpoint.save(self._claims)
-            response = await self._call(record, "NodeUnprepareResources", messages.NodeUnprepareResourcesResponse)
+            with raising(
+                VolumeFailed, "the release of a ResourceClaim", (ConfigMissing, VolumeFailed), claim=record.claim.name
+            ):
+                await self._checkpoint.save(self._claims)
+                response = await self._call(record, "NodeUnprepareResources", messages.NodeUnprepareResourcesResponse)
         except (ConfigMissing, VolumeFailed) as error:
             return error.message
         why = response.claims.get(record.claim.uid, messages.UnprepareResult(_NO_RESULT)).error

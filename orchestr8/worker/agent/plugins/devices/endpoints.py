@@ -13,6 +13,8 @@ import trio
 
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
+from orchestr8.error_boundary import raising
+from orchestr8.errors import Orchestr8Error
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.plugins.devices.messages import DevicePluginOptions, ListAndWatchResponse, RegisterRequest
 from orchestr8.worker.grpc import client, server
@@ -114,8 +116,11 @@ class DeviceEndpoints:
                 self._changed.set()
 
         try:
-            endpoint.options = await endpoint.call("GetDevicePluginOptions", Message(), DevicePluginOptions)
-            await client.follow(endpoint.socket, f"{_SERVICE}/ListAndWatch", ListAndWatchResponse, update)
+            with raising(Orchestr8Error, "a device plugin's connection", socket=endpoint.socket):
+                endpoint.options = await endpoint.call("GetDevicePluginOptions", Message(), DevicePluginOptions)
+                await client.follow(endpoint.socket, f"{_SERVICE}/ListAndWatch", ListAndWatchResponse, update)
         except GrpcError as error:
             return error.details or error.message
+        except Orchestr8Error as error:
+            return error.message
         return "it stopped listing its devices"

@@ -9,6 +9,7 @@ import trio
 
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.replication import read_replication
+from orchestr8.error_boundary import run_with_restarts
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.util.wakeup import Wakeup
@@ -47,21 +48,24 @@ class ReplicationManager:
 
     async def run(self) -> None:
         """Reconcile the copies until cancelled. The devices keep replicating while no worker runs."""
+        report = self._context.outbox.node_error_reporter(self._context.settings.node_name)
         with self._scope:
-            async with trio.open_nursery() as nursery:
-                names = await self._host.names()
-                while True:
-                    for name in sorted((names | self._assigned_names()) - self._tasks.keys()):
-                        task = CopyTask(
-                            self._context, name, self._connection, lambda: self._is_confirmed, self._mounted
-                        )
-                        self._tasks[name] = task
-                        nursery.start_soon(self._run_task, name, task)
-                    names = frozenset()
-                    await self._wait_for_change()
-                    for task in self._tasks.values():
-                        task.woken.set()
+            await run_with_restarts("volume replication", self._run_tasks, report=report)
         self._stopped.set()
+
+    async def _run_tasks(self) -> None:
+        async with trio.open_nursery() as nursery:
+            names = await self._host.names()
+            self._tasks.clear()  # a restart has cancelled them
+            while True:
+                for name in sorted((names | self._assigned_names()) - self._tasks.keys()):
+                    task = CopyTask(self._context, name, self._connection, lambda: self._is_confirmed, self._mounted)
+                    self._tasks[name] = task
+                    nursery.start_soon(self._run_task, name, task)
+                names = frozenset()
+                await self._wait_for_change()
+                for task in self._tasks.values():
+                    task.woken.set()
 
     @property
     def shutdown_seconds(self) -> float:
@@ -102,7 +106,8 @@ class ReplicationManager:
             nursery.cancel_scope.cancel()
 
     async def _run_task(self, name: str, task: CopyTask) -> None:
-        await task.run()
+        report = self._context.outbox.node_error_reporter(self._context.settings.node_name)
+        await run_with_restarts("a replicated volume's task", task.run, report=lambda why: report(f"{name}: {why}"))
         del self._tasks[name]
         self._changed.set()  # the volume may have been assigned again while the task was finishing
 

@@ -16,6 +16,7 @@ from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.replication import CopyReport, CopyReportParams, Replication
 from orchestr8.api.storage.trash_entry import MOVED, origin_of
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
@@ -76,6 +77,7 @@ class CopyTask:
         self._is_paused: bool | None = None  # an earlier run of the worker may have paused the pods
 
     async def run(self) -> None:
+        self._is_blocked = False  # a restart has cancelled the step
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._send_reports)
             while (wake_at := await self._reconcile(nursery)) is not None:
@@ -88,7 +90,8 @@ class CopyTask:
         assignments, is_confirmed = self._context.assignments(), self._is_confirmed()
         volume = assignments.volume(self._name)
         try:
-            observed = await self._host.observe(self._name)
+            with raising(VolumeFailed, "the inspection of a copy", VolumeFailed, volume=self._name):
+                observed = await self._host.observe(self._name)
         except VolumeFailed as error:
             self._report_unreadable(volume, error.message)
             return trio.current_time() + _RESYNC_SECONDS
@@ -124,7 +127,8 @@ class CopyTask:
         decision: CopyDecision,
     ) -> None:
         try:
-            await self._execute(step, volume, desired, observed, decision)
+            with raising(VolumeFailed, "a replication step", VolumeFailed, volume=self._name):
+                await self._execute(step, volume, desired, observed, decision)
         except VolumeFailed as error:
             before = self._failures.get(step)
             seconds = min(2 * before.retry_seconds, _MAX_RETRY_SECONDS) if before else _FIRST_RETRY_SECONDS

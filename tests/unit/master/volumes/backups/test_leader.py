@@ -299,3 +299,16 @@ async def test_advice_fixes_each_backup_problem(world, autojump_clock, inline_th
     await operator.follow(await operator.problem("VolumeVerificationFailed"))
     await world.lead(3 * MINUTE)
     assert await operator.problems() == []
+
+
+async def test_exception_fails_only_that_backup_and_is_retried(
+    world: World, autojump_clock: MockClock, unexpected_errors: Any
+) -> None:
+    world.add("data")
+    world.add("other", on="w2")
+    world.failing, world.error = {"w1"}, RecursionError()
+    await world.lead(3 * MINUTE)
+    assert (world.health().state, world.health("other").state) == ("Failed", "Ok")
+    world.failing = set()
+    await world.lead(HOUR)
+    assert world.health().state == "Ok" and set(unexpected_errors.take()) == {"a volume backup"}

@@ -14,11 +14,11 @@ from trio.testing import MockClock
 
 from orchestr8.api.cluster.image_settings import ImageSettings, RegistrySettings
 from orchestr8.api.cluster.settings import DEFAULTS, ClusterSettings, ClusterSettingsSpec
-from orchestr8.api.meta import LocalObjectReference
+from orchestr8.api.meta import LocalObjectReference, with_metadata
 from orchestr8.api.pods.container import Container
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.images.garbage_collection import CHECK_SECONDS
-from orchestr8.worker.agent.images.manager import ImageManager
+from orchestr8.worker.agent.images.manager import OVERFLOW_SECONDS, ImageManager
 from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.image_store import DiskUse, Image, OnPullProgress, PullCredentials, PullProgress
 from tests.support.agent.image_pulls import ANN, message, pull_secret
@@ -312,3 +312,23 @@ async def test_failed_collection_is_retried_within_seconds(autojump_clock: MockC
         await use_image_then_lower_thresholds(w)
         await trio.sleep(10)
         assert not errors and WEB not in w.runtime.images.here
+
+
+async def test_endless_pulls_of_one_namespace_do_not_block_another(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        pull, started = w.runtime.images.pull, []
+
+        async def trickle(name: str, *, on_progress: OnPullProgress, **options: Any) -> Image:
+            started.append(name)
+            while "slow" in name:
+                on_progress(PullProgress())
+                await trio.sleep(10)
+            return await pull(name, on_progress=on_progress, **options)
+
+        w.runtime.images.pull = trickle
+        for number in range(5):
+            w.cluster.put(web(f"slow{number}", image=f"r.lab/slow{number}:1"))
+        await trio.sleep(1)
+        w.cluster.put(with_metadata(web("neighbour"), namespace="other"))
+        await trio.sleep(OVERFLOW_SECONDS + 5)
+        assert w.cluster.ready("uid-neighbour") and len(started) == ImageSettings().parallel_pulls + 1

@@ -13,13 +13,23 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8.api.cluster.image_settings import ImageSettings
-from orchestr8.api.images.loaded_image import ImageBlob, LoadedImage, LoadedImageSpec, LoadedImageStatus, LoadedOn
+from orchestr8.api.images.loaded_image import (
+    FAILED,
+    LOADED,
+    ImageBlob,
+    LoadedImage,
+    LoadedImageSpec,
+    LoadedImageStatus,
+    LoadedOn,
+)
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.container import Container
 from orchestr8.errors import Unavailable
 from orchestr8.rpc.service import MessageStream, RpcPeer, RpcService
+from orchestr8.worker.agent.images.loaded_images import LoadedImages
 from orchestr8.worker.runtime.image_store import DiskUse
 from tests.support.agent.world import World, pod, world
+from tests.support.errors import Bug
 
 NAME = "localhost/by-hand:1"
 
@@ -244,3 +254,20 @@ async def test_layers_of_an_earlier_image_are_not_loaded_again(autojump_clock: M
         await w.start_agent()
         await w.cluster.until(lambda: len(nodes.reported) >= 2)
         assert [LAYER in each for each in w.runtime.images.loaded] == [True, False]
+
+
+async def test_exception_fails_only_its_image_and_is_retried(autojump_clock, monkeypatch, unexpected_errors):
+    bug = Bug(monkeypatch, LoadedImages, "_unpack", "image-bad")
+
+    def state(name: str) -> list[tuple[str, bool]]:
+        image = w.cluster.objects["LoadedImage", "", name]
+        return [(each.state, "internal error" in each.message) for each in image.status.nodes]
+
+    async with world() as w:
+        with_nodes(w)
+        w.cluster.put(loaded("image-bad", ("localhost/bad:1",)))
+        w.cluster.put(loaded())
+        await w.cluster.until(lambda: state("image-bad") == [(FAILED, True)] and state("image-1") == [(LOADED, False)])
+        bug.is_fixed = True
+        await w.cluster.until(lambda: state("image-bad") == [(LOADED, False)])
+    assert set(unexpected_errors.take()) == {"an image load"}

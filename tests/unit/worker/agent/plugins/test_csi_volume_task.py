@@ -23,6 +23,7 @@ from orchestr8.worker.agent.plugins.csi.steps import CsiMethod, CsiRecord
 from orchestr8.worker.agent.plugins.csi.volume_task import CsiVolumeTask
 from orchestr8.worker.grpc.protocol import GrpcError
 from tests.support.agent.world import pod
+from tests.support.errors import Bug
 
 SOURCE = CsiSource(driver="csi.example.com", volume_handle="disk")
 
@@ -138,3 +139,20 @@ async def test_volume_is_republished_every_minute_if_the_driver_asks(
     with trio.move_on_after(150):
         await task.run()
     assert model.publish_calls == calls
+
+
+async def test_exception_in_a_step_fails_the_mount_and_is_retried(
+    autojump_clock, monkeypatch, nursery, unexpected_errors
+):
+    model = Model(monkeypatch, "ReadWriteOnce")
+    bug, task = Bug(monkeypatch, operations.CsiOperations, "stage"), model.start_worker()
+    target, mount = model.mount("uid-web")
+    task.want(target, mount)
+    nursery.start_soon(task.run)
+    await trio.sleep(10)
+    with pytest.raises(VolumeFailed, match="internal error"):
+        task.check(target)
+    bug.is_fixed = True
+    await trio.sleep(600)
+    task.check(target)
+    assert set(unexpected_errors.take()) == {"a CSI step"}

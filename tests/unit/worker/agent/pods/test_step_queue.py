@@ -12,7 +12,7 @@ from tests.support.agent.world import pod, world
 
 
 async def hold_start_slot(queue: StepQueue, seconds: float) -> None:
-    async with queue.start_slot():
+    async with queue.start_slot("shop"):
         await trio.sleep(seconds)
 
 
@@ -22,7 +22,7 @@ async def test_removal_waits_until_the_starts_have_finished(autojump_clock: Mock
         for _ in range(2 * STARTS_AT_ONCE):
             nursery.start_soon(hold_start_slot, queue, 1)
         await trio.sleep(0.12)
-        async with queue.removal_slot():
+        async with queue.removal_slot("shop"):
             assert not nursery.child_tasks
 
 
@@ -32,7 +32,7 @@ async def test_constant_starts_do_not_starve_a_removal(autojump_clock: MockClock
         for _ in range(3 * STARTS_AT_ONCE):
             nursery.start_soon(hold_start_slot, queue, step_queue.REMOVAL_DELAY_SECONDS / 2)
         await trio.sleep(0.12)
-        async with queue.removal_slot():
+        async with queue.removal_slot("shop"):
             assert nursery.child_tasks
 
 
@@ -42,7 +42,7 @@ async def test_steps_that_hang_give_up_their_slots(autojump_clock: MockClock) ->
         for _ in range(STARTS_AT_ONCE):
             nursery.start_soon(hold_start_slot, queue, 3600)
         await trio.sleep(0.12)
-        async with queue.start_slot():
+        async with queue.start_slot("shop"):
             assert len(nursery.child_tasks) == STARTS_AT_ONCE
 
 
@@ -78,3 +78,13 @@ async def test_pods_that_are_deleted_while_queued_are_never_created(autojump_clo
         w.cluster.put(pod("new"))
         await w.cluster.until(lambda: w.cluster.ready("uid-new"))
         assert calls.count("create_sandbox") == STARTS_AT_ONCE + 1
+
+
+async def test_another_namespace_gets_the_next_free_slot(autojump_clock: MockClock) -> None:
+    queue = StepQueue()
+    async with trio.open_nursery() as nursery:
+        for _ in range(10 * STARTS_AT_ONCE):
+            nursery.start_soon(hold_start_slot, queue, 1)
+        await trio.sleep(0.12)
+        async with queue.start_slot("other"):
+            assert len(nursery.child_tasks) >= 8 * STARTS_AT_ONCE

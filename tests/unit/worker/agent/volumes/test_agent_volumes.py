@@ -34,6 +34,7 @@ from orchestr8.errors import BadRequest, Conflict
 from orchestr8.worker.agent.volumes.persistent_volumes import volume_directory_tasks
 from tests.fakes.volumes import FakeVolumes
 from tests.support.agent.world import World, container, pod, world
+from tests.support.errors import Bug
 
 USE = Volume(name="v", persistent_volume_claim=PersistentVolumeClaimVolumeSource(claim_name="data"))
 MOUNTED = container(volume_mounts=(VolumeMount(name="v", mount_path="/v"),))
@@ -122,6 +123,18 @@ async def test_deleted_volumes_directory_is_removed_and_reported(autojump_clock:
         w.cluster.put(volume(finalizers=(storage.NODE_FINALIZER,), deleted=True))
         await w.cluster.until(lambda: ("pv", "removed") in w.cluster.volume_words)
         assert on(w).data == {"other": b"kept"}
+
+
+async def test_exception_in_a_removal_is_reported_on_the_volume_and_retried(
+    autojump_clock, monkeypatch, unexpected_errors
+):
+    async with world() as w:
+        bug, on(w).data = Bug(monkeypatch, on(w), "remove"), {"pv": b"old"}
+        w.cluster.put(volume(finalizers=(storage.NODE_FINALIZER,), deleted=True))
+        await w.cluster.until(lambda: "internal error" in dict(w.cluster.events).get("VolumeFailedDelete", ""))
+        bug.is_fixed = True
+        await w.cluster.until(lambda: ("pv", "removed") in w.cluster.volume_words)
+    assert set(unexpected_errors.take()) == {"the removal of a volume"}
 
 
 NODE = "w1"

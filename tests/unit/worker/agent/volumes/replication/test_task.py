@@ -22,6 +22,7 @@ from orchestr8.rpc.service import NODES, RpcService
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, LocalCopy, ObservedCopy
 from tests.support.agent.world import container, pod, world
+from tests.support.errors import Bug
 
 COPIES = (VolumeCopy(node="w1", since=1), VolumeCopy(node="w2", since=1))
 PROTECTED = Replication(epoch=5, checked_revision=1, stage="Active", copies=COPIES, primary="w1", current=("w1", "w2"))
@@ -189,3 +190,15 @@ async def test_a_node_closes_the_ports_only_while_it_has_a_replicated_volume(aut
         w.cluster.remove(volume(PROTECTED))
         await trio.sleep(1)
         assert w.network.policies.node_addresses == ()
+
+
+async def test_exception_in_a_step_is_reported_as_the_copys_problem_and_retried(
+    autojump_clock, monkeypatch, unexpected_errors
+):
+    bug = Bug(monkeypatch, RecordingHost, "mount")
+    async with node_with_copy(replace(ALONE, is_primary=True), GRANT) as (w, host):
+        w.cluster.put(POD)
+        await w.cluster.until(lambda: any("internal error" in each.problem for each in host.reports))
+        bug.is_fixed = True
+        await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+    assert set(unexpected_errors.take()) == {"a replication step"}
