@@ -123,3 +123,9 @@ async def test_exception_is_reported_on_the_volume_and_retried(autojump_clock, m
     await world.lead(45)
     assert [each.reason for each in world.store.view().list(Event)] == ["VolumeRestoreFailed"]
     assert len(bug.times) == 2 and set(unexpected_errors.take()) == {"a pending restore"}
+
+
+async def test_backup_of_an_earlier_volume_is_never_restored_automatically(autojump_clock):
+    world = World(backups=("a volume of an earlier namespace",))
+    await world.lead(5)
+    assert (world.restores, world.is_pending) == ([], True)
