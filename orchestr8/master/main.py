@@ -24,6 +24,7 @@ from orchestr8.backup.peers import BackupPeers
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import MasterSettings, own_rpc_address
 from orchestr8.doctor.exchange import Instruments
+from orchestr8.error_boundary import run_with_restarts
 from orchestr8.errors import Unauthenticated, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
@@ -250,7 +251,7 @@ async def serve_master(
             nursery.start_soon(keeper.run)
             nursery.start_soon(oidc.run)
             if context.read_commit is not None:
-                nursery.start_soon(follow_owner_groups, deps, oidc.logins)
+                nursery.start_soon(run_with_restarts, "the owners of sources", follow_owner_groups, deps, oidc.logins)
             nursery.start_soon(nodes.run)
             nursery.start_soon(record_store_events, store, context.clock, context.names)
             nursery.start_soon(record_lost_writes, store, context.clock, context.names)

@@ -39,7 +39,7 @@ def started_jobs(module):
     for call in ast.walk(ast.parse(inspect.getsource(module))):
         if isinstance(call, ast.Call) and ast.unparse(call.func).endswith(".start_soon"):
             names = [ast.unparse(each).partition("(")[0] for each in call.args]
-            yield names[1] if names[0] == "store.while_leading" else names[0]
+            yield names[{"store.while_leading": 1, "run_with_restarts": 2}.get(names[0], 0)]
 
 
 def test_every_job_is_queued_or_has_another_limit():

@@ -119,7 +119,7 @@ async def test_volume_without_a_backup_keeps_its_pods_waiting(autojump_clock):
 
 
 async def test_exception_is_reported_on_the_volume_and_retried(autojump_clock, monkeypatch, unexpected_errors):
-    world, bug = World(), Bug(monkeypatch, pending_restores, "list_backups")
+    world, bug = World(), Bug(monkeypatch, pending_restores, "read_repository")
     await world.lead(45)
     assert [each.reason for each in world.store.view().list(Event)] == ["VolumeRestoreFailed"]
     assert len(bug.times) == 2 and set(unexpected_errors.take()) == {"a pending restore"}

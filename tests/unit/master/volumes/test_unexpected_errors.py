@@ -36,7 +36,7 @@ class Nodes:
             undelete.UNDELETE_ENTRY,
             lambda deps: undelete.Undeleter(deps).run(),
             undelete,
-            "origin_of",
+            "node_serving",
             "a restore from the trash",
         ),
     ],
