@@ -2,7 +2,8 @@
 
 ``run_master`` sets up the host resources (certificates, TLS, disk, clock, randomness). ``serve_master`` runs the same
 task tree in production and in simulation. When the service is stopped, both return after leadership has been
-transferred and in-flight requests have completed. Any unexpected error propagates and terminates the process.
+transferred and in-flight requests have completed. An unexpected error terminates the process, unless a task that
+handles users' objects confines it (error_boundary.py).
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from orchestr8.backup.peers import BackupPeers
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import MasterSettings, own_rpc_address
 from orchestr8.doctor.exchange import Instruments
+from orchestr8.error_boundary import run_with_restarts
 from orchestr8.errors import Unauthenticated, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
@@ -258,7 +260,9 @@ async def serve_master(
             nursery.start_soon(keeper.run)
             nursery.start_soon(oidc.run)
             if context.read_commit is not None or context.deliver is not None:
-                nursery.start_soon(follow_owner_groups, deps, oidc.logins, OWNER_RECORDS)
+                nursery.start_soon(
+                    run_with_restarts, "the update of owners", follow_owner_groups, deps, oidc.logins, OWNER_RECORDS
+                )
             nursery.start_soon(nodes.run)
             nursery.start_soon(record_store_events, store, context.clock, context.names)
             nursery.start_soon(record_lost_writes, store, context.clock, context.names)

@@ -7,6 +7,7 @@ import itertools
 import trio
 
 from orchestr8.api.core.namespace import Namespace
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -39,13 +40,12 @@ async def run_volume_backups(leadership: TransactionProposer, deps: ApiDeps) -> 
     async def supervise(run: Run) -> None:
         needs_pause = False
         try:
-            await perform(run)
+            with raising(Orchestr8Error, "a volume backup", volume=run.bound.volume.metadata.name):
+                await perform(run)
         except Orchestr8Error as error:
             get_logger().warning("cannot back up a volume", volume=run.bound.volume.metadata.name, why=error.message)
-            needs_pause = run.phase is BackupPhase.VERIFICATION  # it is still due, and has no backoff of its own
-        except Exception:  # noqa: BLE001 - one malformed response must not stop the leader's other tasks
-            get_logger().exception("a volume backup crashed", volume=run.bound.volume.metadata.name)
-            needs_pause = True
+            # The run is still due, and neither a verification nor a failure that was not recorded has its own backoff.
+            needs_pause = run.phase is BackupPhase.VERIFICATION or error.code == Orchestr8Error.code
         del activity.running[run.uid]
         if needs_pause:
             activity.paused.add(run.uid)

@@ -25,6 +25,7 @@ from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, BackupRequest, PruneRequest, Repository, VerifyRequest
+from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.state.backup_target import BackupTarget, read_target, target_repository
@@ -131,7 +132,8 @@ class BackupRunner:
     @asynccontextmanager
     async def _recording_failure(self) -> AsyncIterator[None]:
         try:
-            yield
+            with raising(Orchestr8Error, "a volume backup", volume=self._bound.volume.metadata.name):
+                yield
         except Orchestr8Error as error:
             why, now = error.message, self._deps.clock.now()
             await self._record(lambda status: with_failure(status, now, why))

@@ -25,6 +25,7 @@ from orchestr8.api.storage.transfer_messages import UndeleteRequest
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
+from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.controllers.storage.new_volumes import provision_local_volume, provision_nfs_volume
@@ -119,7 +120,8 @@ class Undeleter:
     async def _attempt(self, obj: Object, step: Awaitable[None]) -> None:
         """Run one object's step, whose failure must not keep the other claims waiting."""
         try:
-            await step
+            with raising(Orchestr8Error, "a restore from the trash", name=obj.metadata.name):
+                await step
         except Conflict:
             pass  # the object has changed, and the next pass sees its new version
         except Orchestr8Error as error:
