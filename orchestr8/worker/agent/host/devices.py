@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import stat
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -77,8 +79,11 @@ def _cdi_files() -> Iterator[tuple[str, bytes]]:
     paths = [path for path in paths if not path.name.startswith(_COPY_PREFIX)]
     for path in [path for path in paths if path.suffix in (".json", ".yaml", ".yml")][:_CDI_FILES_MAX]:
         try:
-            with path.open("rb") as file:
-                yield str(path), file.read(_CDI_BYTES_MAX)
+            # Opening a FIFO would block, and opening a device can have effects.
+            with contextlib.ExitStack() as stack:
+                stack.callback(os.close, found := os.open(path, os.O_PATH | os.O_CLOEXEC))
+                if stat.S_ISREG(os.fstat(found).st_mode):
+                    yield str(path), stack.enter_context(Path(f"/proc/self/fd/{found}").open("rb")).read(_CDI_BYTES_MAX)
         except OSError:
             continue  # unreadable, or removed since it was listed
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 
 import pytest
 
+from orchestr8.worker.agent.host import devices
 from orchestr8.worker.agent.host.cdi import adapt_devices
 from orchestr8.worker.agent.host.devices import HostDevices
 from orchestr8.worker.agent.pods.devices import inventory
@@ -40,3 +42,11 @@ def test_file_that_cannot_be_adapted_offers_no_devices_and_is_reported():
         {},
         ("f: Podman 4.3.1 supports neither CDI 0.7.0 nor intelRdt",),
     )
+
+
+def test_only_regular_files_are_read(tmp_path, monkeypatch):
+    os.mkfifo(tmp_path / "fifo.json")
+    (tmp_path / "device.json").symlink_to("/dev/zero")
+    (tmp_path / "gpu.yaml").write_bytes(GPU)
+    monkeypatch.setattr(devices, "CDI_DIRECTORIES", (tmp_path,))
+    assert devices.find_devices([]).cdi == {str(tmp_path / "gpu.yaml"): GPU}
