@@ -23,7 +23,7 @@ from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient
 from orchestr8.worker.runtime.isolation import CPU_PERIOD_MICROSECONDS, CPU_SHARES_MAX, ResourceLimits, cpu_weight
 
-_ALL_PODS = "o8pods"
+ALL_PODS = "o8pods"
 _SLICE_SETTINGS = Path("/run/systemd/system.control")  # where set-property stores its settings
 _SYSTEMCTL_SECONDS = 120
 _DEFAULT_WEIGHT = 100
@@ -88,21 +88,21 @@ class PodGroups:
 
 def remove_all() -> None:
     """Remove all pod cgroups. Stopping a slice kills its processes, so no pods may remain."""
-    settings = _SLICE_SETTINGS.glob(f"{_ALL_PODS}-*.slice.d")
-    groups = [_Group(f"{_ALL_PODS}.slice/{each.stem}") for each in settings]
+    settings = _SLICE_SETTINGS.glob(f"{ALL_PODS}-*.slice.d")
+    groups = [_Group(f"{ALL_PODS}.slice/{each.stem}") for each in settings]
     _remove([*groups, _all_pods(systemd=True), _all_pods(systemd=False)])
 
 
 def _all_pods(*, systemd: bool) -> _Group:
-    return _Group(f"{_ALL_PODS}.slice" if systemd else _ALL_PODS)
+    return _Group(f"{ALL_PODS}.slice" if systemd else ALL_PODS)
 
 
 def _pod_groups(pod_uid: str, *, systemd: bool) -> tuple[_Group, _Group]:
     """Return the pod's cgroup, and the one used by older versions that had no cgroup for all pods."""
     name = "pod" + re.sub(r"[^0-9A-Za-z]", "_", pod_uid)  # a dash would nest slices
     if systemd:
-        return _Group(f"{_ALL_PODS}.slice/{_ALL_PODS}-{name}.slice"), _Group(f"machine.slice/machine-{name}.slice")
-    return _Group(f"{_ALL_PODS}/{name}"), _Group(f"libpod_parent/{name}")
+        return _Group(f"{ALL_PODS}.slice/{ALL_PODS}-{name}.slice"), _Group(f"machine.slice/machine-{name}.slice")
+    return _Group(f"{ALL_PODS}/{name}"), _Group(f"libpod_parent/{name}")
 
 
 def _set_limits(group: _Group, limits: ResourceLimits, weight: int) -> None:

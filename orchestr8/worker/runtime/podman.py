@@ -1,7 +1,8 @@
 """The container runtime implementation for Podman 4.3 to 5.4, using the libpod socket.
 
 client.py makes the API calls. podman_containers.py determines the state of each container, logs.py reads the log files,
-and podman_repair.py cleans up after an interrupted Podman. No call ever refers to a container that is not ours.
+and podman_repair.py cleans up after an interrupted Podman. user_files.py and blocked_starts.py keep a pod's files from
+blocking Podman. No call ever refers to a container that is not ours.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ from orchestr8.worker.runtime.base import (
     Sandbox,
     SandboxSpec,
 )
+from orchestr8.worker.runtime.blocked_starts import BlockedStarts
 from orchestr8.worker.runtime.builder import PodmanBuilder
 from orchestr8.worker.runtime.client import PodmanClient, ping
 from orchestr8.worker.runtime.exec_owner import open_exec
@@ -48,6 +50,7 @@ from orchestr8.worker.runtime.podman_service import START_SECONDS, open_service
 from orchestr8.worker.runtime.podman_stats import PodmanStats
 from orchestr8.worker.runtime.processes import kill_exec_monitors
 from orchestr8.worker.runtime.sessions import open_attachment
+from orchestr8.worker.runtime.user_files import UserFiles, with_mounted_home
 
 _EVENTS_BUFFER = 1024
 _REMOVE_TRIES = 3
@@ -91,6 +94,8 @@ class PodmanRuntime:
         self.images = PodmanImages(socket_path, self._client)
         self._containers = PodmanContainers(self._client, nursery, self._publish_event)
         self._repair = PodmanRepair(self._client)
+        self._user_files = UserFiles(self._client, self._containers)
+        self._blocked_starts = BlockedStarts(nursery)
         self.stats = PodmanStats(self._client, self._containers)
         self._containers_with_commands: set[str] = set()  # containers in which we have run exec
         self._subscribers: set[trio.MemorySendChannel[RuntimeEvent]] = set()
@@ -133,9 +138,10 @@ class PodmanRuntime:
 
     async def list_sandboxes(self) -> list[Sandbox]:
         """List all containers and filter by label here. If Podman misread a filter, the list would be empty."""
-        await self._repair.remove_suspected()
-        known_before = set(self._containers.pods)
-        listed = (await self._client.call("GET", "/containers/json", {"all": "true"})).json()
+        with self._blocked_starts.watching():
+            await self._repair.remove_suspected()
+            known_before = set(self._containers.pods)
+            listed = (await self._client.call("GET", "/containers/json", {"all": "true"})).json()
         ours = [item for item in listed if translate.is_ours(item)]
         states: dict[str, RuntimeContainer] = {}
         for item in ours:
@@ -172,7 +178,7 @@ class PodmanRuntime:
 
     async def _start_infra(self, sandbox_id: str, labels: dict[str, str]) -> Sandbox:
         pod_uid = labels[LABEL_POD_UID]
-        state = await self.start_container(translate.infra_name(pod_uid))
+        state = await self._start(translate.infra_name(pod_uid))
         self._containers.pods[state.id] = pod_uid
         if state.created_at is None or not state.pid:
             raise RuntimeFailed(f"the infra container of sandbox {sandbox_id[:12]} exited immediately")
@@ -223,6 +229,8 @@ class PodmanRuntime:
             spec = msgspec.structs.replace(
                 spec, mounts=(*spec.mounts, translate.shm_mount(infra, host_ipc=spec.host_ipc))
             )
+        if translate.mounts_user_files(spec):
+            spec = await trio.to_thread.run_sync(with_mounted_home, spec, abandon_on_cancel=True)
         body = translate.container_body(sandbox, spec, self._limits, str(log or ""))
         parent = await self._pod_groups.parent(sandbox.pod_uid if spec.in_pod_group else None)
         body |= translate.in_group(parent, of_one_pod=spec.in_pod_group)
@@ -241,6 +249,11 @@ class PodmanRuntime:
         return container_id
 
     async def start_container(self, container_id: str) -> RuntimeContainer:
+        await self._user_files.prepare_start(container_id)
+        with self._blocked_starts.watching(container_id):
+            return await self._start(container_id)
+
+    async def _start(self, container_id: str) -> RuntimeContainer:
         self._containers.states.pop(container_id, None)
         await self._client.call("POST", f"/containers/{container_id}/start")
         state = await self.inspect_container(container_id)
@@ -320,6 +333,7 @@ class PodmanRuntime:
 
     @contextlib.asynccontextmanager
     async def exec(self, container_id: str, spec: ExecSpec) -> AsyncIterator[ExecSession]:
+        await self._user_files.prepare_exec(container_id)
         if container_id in self._containers.pods:
             self._containers_with_commands.add(container_id)
         async with open_exec(self._socket_path, container_id, spec, self._nursery) as session:
@@ -371,4 +385,5 @@ class PodmanRuntime:
     def _forget(self, container_id: str) -> None:
         self._containers.forget(container_id)
         self.stats.forget(container_id)
+        self._user_files.forget(container_id)
         self._containers_with_commands.discard(container_id)

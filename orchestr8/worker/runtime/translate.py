@@ -8,6 +8,7 @@ All interpretation of Podman's quirks is here. A container that was running when
 from __future__ import annotations
 
 import datetime as dt
+import posixpath
 import re
 import signal
 from collections.abc import Mapping, Sequence
@@ -34,6 +35,7 @@ _EXIT_CODE_SIGKILL = 137
 _USERS = 65_536
 _HOST = {"nsmode": "host"}
 _SHM = PurePosixPath("/dev/shm")
+_USER_FILE_TARGETS = ("/etc", "/etc/passwd", "/etc/group")
 _FRACTION = re.compile(r"\.(\d{1,6})\d*")
 
 
@@ -105,7 +107,8 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         "labels": labels,
         "mounts": [
             {
-                "destination": mount.target,
+                # Podman looks up users in a mount's source if the destination is spelled exactly so: see user_files.py.
+                "destination": f"/{mount.target}" if mount.target in _USER_FILE_TARGETS else mount.target,
                 "source": mount.source,
                 "type": "bind",
                 "options": [
@@ -128,6 +131,8 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         "healthconfig": {"Test": ["NONE"]},
         "log_configuration": {"driver": "k8s-file", "path": log_path, "size": spec.log_file_bytes},
     }
+    if spec.security.read_only_root and mounts_user_files(spec).keys() - {"/etc"}:
+        body["manage_password"] = False  # or Podman would mount its own files over those of the pod
     optional = {
         "entrypoint": list(spec.command),
         "command": list(spec.args),
@@ -138,6 +143,24 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         "stop_signal": int(signal.Signals[spec.stop_signal]) if spec.stop_signal else 0,
     }
     return body | security_body(spec.security) | {key: value for key, value in optional.items() if value}
+
+
+def mounts_user_files(spec: ContainerSpec) -> dict[str, str]:
+    """Return the sources of the mounts at /etc, /etc/passwd and /etc/group, by target."""
+    sources = {posixpath.normpath(each.target): each.source for each in spec.mounts}
+    return {target: source for target, source in sources.items() if target in _USER_FILE_TARGETS}
+
+
+def exec_user_files(inspected: Mapping[str, Any], process: Mapping[str, Any]) -> dict[str, str]:
+    """Return a passwd and a group file from which Podman derives the user of the main ``process`` (OCI format)."""
+    user, _, group = str(inspected["Config"].get("User") or "").partition(":")
+    user, ids = user or "root", process["user"]
+    home = next((each.removeprefix("HOME=") for each in process.get("env") or () if each.startswith("HOME=")), "/")
+    home = "/" if re.search("[:\n]", home) else home  # only a variable can contain these, and exec keeps variables
+    added = inspected["HostConfig"].get("GroupAdd") or ()  # Podman adds these groups itself
+    groups = [f"{group}:x:{ids['gid']}:"] if group else []
+    groups += [f"g{gid}:x:{gid}:{user}" for gid in ids.get("additionalGids") or () if str(gid) not in added]
+    return {"passwd": f"{user}:x:{ids['uid']}:{ids['gid']}::{home}:\n", "group": "\n".join([*groups, ""])}
 
 
 def _added_by_podman(spec: ContainerSpec) -> list[str]:

@@ -30,7 +30,7 @@ from orchestr8.worker.runtime.base import (
     SandboxSpec,
 )
 from orchestr8.worker.runtime.image_store import ImagePullFailed
-from orchestr8.worker.runtime.isolation import ResourceLimits
+from orchestr8.worker.runtime.isolation import ContainerSecurity, ResourceLimits
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
 from orchestr8.worker.runtime.processes import CGROUP_ROOT, is_conmon
 from tests.support.runtime.images_contract import archive, pieces
@@ -230,6 +230,38 @@ async def test_calls_and_exec_are_answered_while_removals_fill_their_queue() -> 
                 assert await session.receive() == ("stdout", b"hello\n")
             assert len(nursery.child_tasks) == limits.PODMAN_CALLS_AT_ONCE
             await runtime.stop_container(state.id, 0)
+
+
+async def output_of(runtime: PodmanRuntime, container_id: str, script: str) -> bytes:
+    with trio.fail_after(WAIT_SECONDS):
+        async with runtime.exec(container_id, ExecSpec(command=("sh", "-c", script))) as session:
+            output = b""
+            while chunk := await session.receive():
+                output += chunk[1]
+            return output
+
+
+@pytest.mark.parametrize(
+    ("security", "expected"),
+    [
+        (ContainerSecurity(user="nobody:root", groups=(7,)), b"65534 0 / "),
+        (ContainerSecurity(user="1000:2000", groups=(7, 8), read_only_root=True), b"1000 2000 /home/app "),
+    ],
+)
+async def test_exec_has_the_user_of_the_main_process(
+    security: ContainerSecurity, expected: bytes, tmp_path: Path
+) -> None:
+    identity = 'echo "$(id -u) $(id -g) $HOME $(id -G | tr " " "\\n" | sort -u | xargs) $(tail -n 1 /etc/passwd)"'
+    (tmp_path / "passwd").write_text("app:x:1000:1000::/home/app:\n")
+    mounts = (Mount(source=str(tmp_path / "passwd"), target="/etc/passwd"),)
+    async with opened() as (runtime, sandbox):
+        state = await started(runtime, sandbox, f"{identity}; {FOREVER}", security=security, mounts=mounts)
+        output = await output_of(runtime, state.id, identity)
+        assert output.startswith(expected) and output.endswith(b" app:x:1000:1000::/home/app:\n")
+        async with open_podman(SOCKET, foreign=True) as restarted:
+            assert await output_of(restarted, state.id, identity) == output
+        assert await log_of(runtime, state.id) == output
+    assert "exec-root" not in await trio.Path("/proc/self/mountinfo").read_text()
 
 
 async def log_of(runtime: PodmanRuntime, container_id: str) -> bytes:
