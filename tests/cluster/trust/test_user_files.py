@@ -8,7 +8,7 @@ from tests.cluster.lab import images
 from tests.cluster.lab.programs import push
 from tests.cluster.manifests import FOR_EVER, container, pod
 from tests.cluster.pods.helpers import state_of
-from tests.cluster.space import Space
+from tests.cluster.space import Object, Space
 from tests.cluster.trust.attempts import marker
 from tests.cluster.volumes.objects import mount
 
@@ -27,7 +27,7 @@ def test_special_user_files_affect_only_their_own_container(cluster: Cluster, he
             container(f"{replace}; echo done; {FOR_EVER}", name="replaces"),
             container(name="in-volume", volumeMounts=at_etc),
             container(name="in-image", image=huge),
-            container(name="read-by-crun", image=no_users, volumeMounts=[mount("fifo", "/etc")]),
+            container("true", name="read-by-crun", image=no_users, volumeMounts=[mount("fifo", "/etc")]),
             initContainers=[container(plant, name="plant", volumeMounts=[mount("etc", "/v"), mount("fifo", "/fifo")])],
             volumes=[{"name": name, "emptyDir": {}} for name in ("etc", "fifo")],
             nodeName="w1",
@@ -38,10 +38,15 @@ def test_special_user_files_affect_only_their_own_container(cluster: Cluster, he
     def run(name: str, in_container: str, script: str) -> str:
         return cluster.kubectl("exec", "-n", here.name, name, "-c", in_container, "--", "sh", "-c", script).strip()
 
-    for name, file in (("in-image", "/etc/group"), ("read-by-crun", "/etc/passwd")):
-        failed = here.pod_when("special", f"{name} fails", lambda now, name=name: "terminated" in state_of(now, name))
-        message = state_of(failed, name)["terminated"]["message"]
-        assert file in message and "not a regular file" in message
+    def ending(name: str) -> Object:
+        ended = here.pod_when("special", f"{name} has ended", lambda now: "terminated" in state_of(now, name))
+        return dict(state_of(ended, name)["terminated"])
+
+    assert "/etc/group is not a regular file" in ending("in-image")["message"]
+    if "version 4." in cluster.lab["w1"].run(["podman", "--version"]).stdout:
+        assert "reading /etc/passwd blocked" in ending("read-by-crun")["message"]
+    else:  # Podman 5 always sets HOME, so crun does not read the file
+        assert ending("read-by-crun")["exitCode"] == 0
     until(
         "the container has replaced its files",
         lambda: cluster.kubectl("logs", "-n", here.name, "special", "-c", "replaces", check=False),
