@@ -13,7 +13,7 @@ from __future__ import annotations
 import datetime as dt
 import functools
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Annotated
 from urllib.parse import urlsplit
 
@@ -24,6 +24,7 @@ from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, OwnerReference
 from orchestr8.errors import BadRequest
+from orchestr8.master.access.owners import Owner
 from orchestr8.master.sources.render.messages import Skipped
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import ABSENT, Compare, Key, Put, Txn
@@ -87,15 +88,6 @@ class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return parts.hostname or "", parts.port or _PORTS[parts.scheme]
 
 
-class Owner(msgspec.Struct, frozen=True):
-    """The user who added a source, and when."""
-
-    user: str
-    groups: tuple[str, ...]
-    uid: str
-    since: dt.datetime
-
-
 class AppliedObject(msgspec.Struct, frozen=True, order=True, rename="camel"):
     """An object that the source has applied or is about to apply."""
 
@@ -128,6 +120,7 @@ class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     ``commit`` is the last commit that was applied in full, apart from kinds that the cluster does not have.
     ``answered`` counts the sync requests that were handled. ``stopped`` means that the owner's access was revoked.
+    ``sealed_error`` has the details of an error that may quote decrypted values (sealed_errors.py).
     """
 
     commit: str = ""
@@ -136,6 +129,7 @@ class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     applied_at: dt.datetime | None = None
     error: str = ""
     remedy: str = ""
+    sealed_error: bytes = b""
     failing_since: dt.datetime | None = None
     drift: tuple[Drift, ...] = ()
     objects: tuple[AppliedObject, ...] = ()
@@ -272,6 +266,12 @@ def write(view: View, source: Source, uid: str) -> Txn:
         data={field: msgspec.json.encode(source).decode()},
     )
     return Txn(uid, (Compare(key, stored.revision if stored else ABSENT),), (Put(key, codec.encode(record)),))
+
+
+def change_owner(view: View, key: Key, change: Callable[[Owner], Owner], uid: str) -> Txn | None:
+    if (source := read(view, key)) is None or (owner := change(source.owner)) == source.owner:
+        return None
+    return write(view, msgspec.structs.replace(source, owner=owner), uid)
 
 
 def _read_all(view: View) -> tuple[Source, ...]:

@@ -43,6 +43,7 @@ from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.gateway import objects
 from orchestr8.master.ingress.proxy import pods
 from orchestr8.master.ingress.proxy.frontends import CHALLENGE_PATH
+from orchestr8.master.policy.host_names import records
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.events import record_events
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
@@ -128,7 +129,7 @@ class _Issuer:
             try:
                 async with self._store.watch(self._store.revision) as changes:
                     async for batch in changes:
-                        if any(change.key.kind in _KINDS for change in batch):
+                        if any(change.key.kind in _KINDS or records.is_record(change.key) for change in batch):
                             self._changed.set()
             except Expired:
                 continue  # the watch fell behind, so check everything
@@ -155,7 +156,10 @@ class _Issuer:
             with_dns = {order.name for order in orders if order.dns_solvers(settings.acme)}
             await self._dns.keep_failures(with_dns)
             for order in sorted(orders, key=lambda order: order.name in with_dns):  # propagation can take minutes
-                if self._settings().acme == settings.acme:  # otherwise the namespace may have lost its permission
+                # The namespace may have lost its permission or a host while it waited for the earlier orders.
+                if self._settings().acme == settings.acme and certificate_orders.is_permitted(
+                    self._store.view(), order
+                ):
                     await self._process(order, settings.acme)
             await self._refresh_renewal_windows(settings.acme)
 
