@@ -6,14 +6,15 @@ master therefore compares the logins that it has seen with the owners. The newes
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Mapping
 
 import msgspec
 import trio
 
 from orchestr8.api.cluster.authentication_validation import RESERVED_PREFIX
+from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import Orchestr8Error
-from orchestr8.logs import get_logger
 from orchestr8.master.access.oidc.newest_logins import NewestLogins, SeenGroups
 from orchestr8.master.access.owners import Owner
 from orchestr8.master.apiserver.authentication import AUTHENTICATED
@@ -76,12 +77,9 @@ async def _store_owner(deps: ApiDeps, logins: NewestLogins, key: Key, change_own
             owner = updated_owner(owner, seen)
         return owner
 
-    try:
+    # An expected error means a concurrent write, or no quorum.
+    with ErrorBoundary("updating an owner's groups", None, record=key.name), contextlib.suppress(Orchestr8Error):
         if txn := change_owner(deps.store.view(), key, apply_logins, deps.names.uid()):
             await deps.store.propose(txn)
-    except Orchestr8Error:  # a concurrent write, or no quorum
-        return False
-    except Exception as error:  # noqa: BLE001 - one record must not stop the master
-        get_logger().error("updating the groups of an owner failed", record=key.name, exc_info=error)
-        return False
-    return True
+        return True
+    return False

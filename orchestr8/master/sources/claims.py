@@ -5,13 +5,14 @@ Sources sync in any order, so their stored status may be a commit behind. The an
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping
 
 import trio
 
 from orchestr8 import limits
-from orchestr8.errors import BadRequest
-from orchestr8.logs import get_logger
+from orchestr8.error_boundary import ErrorBoundary
+from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.sources import record
@@ -61,14 +62,13 @@ class Claims:
     async def _newest_keys(self, other: Source) -> set[Key] | None:
         if other.id not in self._keys:
             self._keys[other.id], started = None, trio.current_time()
-            with trio.move_on_after(max(0, self._seconds_left)):
-                try:
-                    if (reader := self._readers.get(other.id)) is not None:
-                        self._keys[other.id] = await reader.newest_keys()
-                except SourceFailure:
-                    pass
-                except Exception as error:  # noqa: BLE001 - the other source's own sync reports it
-                    get_logger().error("reading a source failed", source=other.full_name, exc_info=error)
+            with (
+                trio.move_on_after(max(0, self._seconds_left)),
+                ErrorBoundary("reading another source", None, source=other.full_name),
+                contextlib.suppress(SourceFailure, Orchestr8Error),  # the other source's own sync reports it
+            ):
+                if (reader := self._readers.get(other.id)) is not None:
+                    self._keys[other.id] = await reader.newest_keys()
             self._seconds_left -= trio.current_time() - started
         return self._keys[other.id]
 

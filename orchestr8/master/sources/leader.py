@@ -10,6 +10,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.error_boundary import ErrorBoundary, raising
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -117,16 +118,15 @@ class _Runner:
         if source is None:
             return
         try:
-            await self._report(source, await self._sync(source, share_turn))
+            with raising(Orchestr8Error, "a sync", source=source.full_name):
+                await self._report(source, await self._sync(source, share_turn))
             self.backoff_seconds = 0
-        except* Exception as errors:  # noqa: BLE001 - see the docstring
-            get_logger().error("source sync failed", source=source.full_name, exc_info=errors)
+        except Orchestr8Error as error:
+            get_logger().warning("source sync failed", source=source.full_name, why=error.message)
             doubled = min(2 * self.backoff_seconds, limits.SOURCE_RETRY_SECONDS_MAX)
             self.backoff_seconds = doubled or limits.SOURCE_RETRY_SECONDS
-            error = errors.exceptions[0]
-            cause = error.message if isinstance(error, Orchestr8Error) else "an internal error occurred"
-            with contextlib.suppress(Exception):  # the write may be what failed, and the error is in the log
-                await self._report(source, self._failed(SourceFailure(cause, _SEE_LOG)))
+            with ErrorBoundary("a source's status", None, source=source.full_name):  # the write may be what failed
+                await self._report(source, self._failed(SourceFailure(error.message, _SEE_LOG)))
 
     async def _sync(self, source: Source, share_turn: ShareTurn) -> SourceStatus:
         try:

@@ -19,7 +19,7 @@ from tests.support.apiserver.samples import config_map
 from tests.support.sources import SOURCES
 
 pytestmark = pytest.mark.usefixtures("inline_threads")
-BUG = "an internal error occurred"
+BUG = "an internal error occurred in a sync ({}); see the server's log for details"
 
 
 class Cluster(Api):
@@ -57,20 +57,25 @@ async def cluster(nursery):
         yield cluster
 
 
-@pytest.mark.parametrize("error", [RecursionError(), ExceptionGroup("", [KeyError("a")])])
-async def test_unexpected_error_is_reported_on_its_source_and_retried_with_backoff(cluster, autojump_clock, error):
+@pytest.mark.parametrize("error", [RecursionError(), ExceptionGroup("", [RecursionError()])])
+async def test_unexpected_error_is_reported_on_its_source_and_retried_with_backoff(
+    cluster, autojump_clock, unexpected_errors, error
+):
     await cluster.add("broken", error)
     await cluster.add("working", ["a"])
     await trio.sleep(1_000)
     delays = [round(after - before) for before, after in pairwise(cluster.reads["broken"])]
     assert delays == [5, 10, 20, 40, 80, 160, 300, 300]
-    assert (cluster.status("broken").error, cluster.status("working").error) == (BUG, "")
+    assert (cluster.status("broken").error, cluster.status("working").error) == (BUG.format("RecursionError"), "")
+    assert set(unexpected_errors.take()) == {"a sync"}
     cluster.commits["broken"] = ["b"]
     await trio.sleep(300)
     assert not cluster.status("broken").error and round(cluster.reads["broken"][-1] - cluster.reads["broken"][-2]) == 10
 
 
-async def test_error_while_writing_the_status_stays_with_its_source(cluster, autojump_clock, monkeypatch):
+async def test_error_while_writing_the_status_stays_with_its_source(
+    cluster, autojump_clock, monkeypatch, unexpected_errors
+):
     def write(view, source, uid, real=record.write):
         assert source.name != "broken" or not source.status.commit
         return real(view, source, uid)
@@ -79,10 +84,14 @@ async def test_error_while_writing_the_status_stays_with_its_source(cluster, aut
     await cluster.add("broken", ["a"])
     await cluster.add("working", ["b"])
     await trio.sleep(60)
-    assert (cluster.status("broken").error, cluster.status("working").commit) == (BUG, "a" * 40)
+    assert (cluster.status("broken").error, cluster.status("working").commit) == (
+        BUG.format("AssertionError"),
+        "a" * 40,
+    )
+    assert set(unexpected_errors.take()) == {"a sync"}
 
 
-async def test_error_in_a_neighbour_does_not_fail_a_source_that_consults_it(cluster, autojump_clock):
+async def test_error_in_a_neighbour_does_not_fail_a_source_that_consults_it(cluster, autojump_clock, unexpected_errors):
     await cluster.add("broken", KeyError("a"))
     await cluster.add("working", ["a", "b"])
     await trio.sleep(5)
@@ -90,6 +99,7 @@ async def test_error_in_a_neighbour_does_not_fail_a_source_that_consults_it(clus
     await trio.sleep(10)
     status = cluster.status("working")
     assert (status.error, [each.name for each in status.objects]) == ("", ["a"])
+    assert set(unexpected_errors.take()) == {"a sync", "reading another source"}
 
 
 @pytest.mark.parametrize("namespace", ["slow-0", "other"])
