@@ -12,7 +12,9 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectReference, with_metadata
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.nas import NFS_FEATURE, NFS_PROVISIONER, NfsExport
 from orchestr8.master.controllers.storage.snapshots.sources import CLONE_FROM
+from orchestr8.master.volumes.nas import run_nfs_volumes
 from orchestr8.master.volumes.snapshots.leader import run_volume_operations
 from orchestr8.master.volumes.trash import undelete
 from tests.support.apiserver.local_api import Api
@@ -64,3 +66,25 @@ async def test_only_one_volume_fails_and_it_is_retried(
     bug.is_fixed = True
     await trio.sleep(60)
     assert pending() == [] and set(unexpected_errors.take()) == {task}
+
+
+async def test_only_one_nfs_volume_lacks_its_directory(autojump_clock, monkeypatch, nursery, unexpected_errors):
+    def pending():
+        volumes = deps.store.view().list(storage.PersistentVolume)
+        return [each.metadata.name for each in volumes if storage.DIRECTORY_CREATED not in each.metadata.annotations]
+
+    bug, deps = Bug(monkeypatch, Nodes, "open_stream", "bad"), dataclasses.replace(Api().deps, sessions=Nodes())
+    node = objects.node("w1")
+    deps.store.put(change(node, status=change(node.status, declared_features=(NFS_FEATURE,))))
+    for name in ("bad", "good"):
+        volume = with_metadata(objects.volume(name), annotations={storage.PROVISIONED_BY: NFS_PROVISIONER})
+        source = NfsExport("nas", "/export").source_of(name)
+        deps.store.put(change(volume, spec=change(volume.spec, host_path=None, nfs=source)))
+    nursery.start_soon(run_nfs_volumes, deps)
+    await trio.sleep(30)
+    assert pending() == ["bad"] and len(bug.times) < 10
+    (warning,) = (each for each in deps.store.view().list(Event) if each.type == "Warning")
+    assert warning.involved_object.name == "bad" and "internal error" in warning.message
+    bug.is_fixed = True
+    await trio.sleep(30)
+    assert pending() == [] and set(unexpected_errors.take()) == {"the provisioning of an NFS volume"}

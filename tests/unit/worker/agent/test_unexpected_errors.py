@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+import msgspec
 import pytest
 import trio
 
 from orchestr8.api.fields import change
+from orchestr8.api.images.builds import BUILD_LABEL, BuildParams
 from orchestr8.api.meta import LabelSelector, ObjectMeta, with_metadata
 from orchestr8.api.network import allowed_traffic
 from orchestr8.api.network.allowed_traffic import PodPolicy
 from orchestr8.api.network.policy import NetworkPolicy, NetworkPolicySpec
 from orchestr8.api.pods.pod import ExecAction, Probe, ResourceRequirements
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.rpc.service import RpcService
+from orchestr8.worker.agent.agent import run_on
 from orchestr8.worker.agent.deleted_logs import DeletedLogs
 from orchestr8.worker.agent.eviction import local_storage
 from orchestr8.worker.agent.images.manager import ImageManager
 from orchestr8.worker.agent.images.prefetch import ImagePrefetcher
+from orchestr8.worker.agent.node.builds.files import BuildFiles
+from orchestr8.worker.agent.node.builds.service import BuildService, BuildTools
 from orchestr8.worker.agent.node.usage import UsageReporter
 from orchestr8.worker.agent.pods import allocation, pod_task, sync
 from orchestr8.worker.agent.pods.container_steps import ContainerSteps
@@ -131,6 +138,33 @@ async def test_every_stream_fails_alone(autojump_clock, monkeypatch, unexpected_
         await w.cluster.until(lambda: w.cluster.ready("uid-web"))
         assert w.connection() is session
     assert unexpected_errors.take() == list(streams)
+
+
+async def test_failed_build_tells_its_client_and_frees_the_node(
+    autojump_clock, inline_threads, monkeypatch, unexpected_errors, tmp_path
+):
+    async def build(service, request, task, stream):
+        files.workspace.mkdir(parents=True)  # fails unless the previous build was cleaned up
+        if "bad" in request.dockerfile:
+            raise RecursionError
+        raise BadRequest("the next build has run")
+
+    async def result(dockerfile):
+        params = BuildParams(pod_uid="uid-build", context=f"sha256:{'0' * 64}", dockerfile=dockerfile)
+        async with w.connection().stream("image.build", msgspec.to_builtins(params)) as stream:
+            return await stream.receive()
+
+    files = BuildFiles(tmp_path)
+    monkeypatch.setattr(BuildService, "_build", build)
+    monkeypatch.setattr("tests.support.agent.world.run_on", partial(run_on, build_tools=BuildTools(None, files)))
+    limited = container(resources=ResourceRequirements(limits={"cpu": "1", "memory": "1Gi"}))
+    async with world() as w:
+        w.cluster.put(with_metadata(pod("build", containers=(limited,)), labels={BUILD_LABEL: ""}))
+        await w.cluster.until(lambda: w.cluster.ready("uid-build"))
+        with pytest.raises(Orchestr8Error, match=r"internal error occurred in image\.build"):
+            await result("FROM bad")
+        assert (await result("FROM good"))["error"] == "the next build has run"
+    assert unexpected_errors.take() == ["image.build"]
 
 
 async def test_only_the_service_loses_its_rules(autojump_clock, monkeypatch, unexpected_errors):
