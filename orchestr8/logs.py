@@ -32,7 +32,11 @@ def configure(*, level: str, format: str, journal: bool, **bound: str) -> None:
     console = format == "console" or (format == "auto" and sys.stderr.isatty())
     render: list[Any]
     if console:
-        render = [_sanitize_values, structlog.dev.ConsoleRenderer(colors=sys.stderr.isatty()), _with_colours]
+        # If rich is installed, the default traceback shows local variables, which may hold Secrets.
+        console = structlog.dev.ConsoleRenderer(
+            colors=sys.stderr.isatty(), exception_formatter=structlog.dev.plain_traceback
+        )
+        render = [_sanitize_values, console, _with_colours]
     else:
         render = [structlog.processors.format_exc_info, structlog.processors.JSONRenderer()]
         if journal:

@@ -12,6 +12,7 @@ import signal
 from collections.abc import Callable, Iterator
 
 import pytest
+import structlog
 import trio
 from hypothesis import HealthCheck, settings
 from trio._core import _run as trio_run
@@ -34,6 +35,7 @@ settings.load_profile("orchestr8")
 gc.set_threshold(20_000)  # with the default, garbage collection takes 7% of the time of the unit tests
 signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ.update(QUICK_START)
+structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.plain_traceback  # rich takes seconds
 os.environ.pop("SUDO_UID", None)  # setup commands would write to the kubeconfig of the user who ran `sudo make test`
 
 

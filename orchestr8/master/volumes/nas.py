@@ -21,7 +21,7 @@ from orchestr8.api.storage.transfer_messages import ReplaceRequest
 from orchestr8.api.storage.trash_entry import DELETED, origin_of
 from orchestr8.api.storage.trash_messages import TRASH_CHECK_SECONDS, TrashListRequest
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume
-from orchestr8.error_boundary import raising
+from orchestr8.error_boundary import RetryBackoff
 from orchestr8.errors import BadRequest, Expired, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -43,10 +43,11 @@ async def run_nfs_volumes(deps: ApiDeps) -> None:
     """Run until cancelled."""
     busy: set[str] = set()
     expire_at: dict[str, float] = {}
+    backoff = RetryBackoff()
 
     async def reconcile(export: NfsExport, node: Node | None) -> None:
         while volumes := _unsettled_volumes(deps.store.view(), export):
-            if not all([await _settle(deps, each) for each in volumes]):
+            if not all([backoff.is_due(each.metadata.name) and await _settle(deps, each, backoff) for each in volumes]):
                 break
         if trio.current_time() >= expire_at.setdefault(export.address, trio.current_time() + TRASH_CHECK_SECONDS):
             try:
@@ -104,7 +105,7 @@ def _next_call(volume: PersistentVolume) -> str:
     return "volume.remove" if is_due else ""
 
 
-async def _settle(deps: ApiDeps, volume: PersistentVolume) -> bool:
+async def _settle(deps: ApiDeps, volume: PersistentVolume, backoff: RetryBackoff) -> bool:
     """Create or remove a volume's directory and record that. Return whether it succeeded."""
     meta, method = volume.metadata, _next_call(volume)
 
@@ -118,18 +119,20 @@ async def _settle(deps: ApiDeps, volume: PersistentVolume) -> bool:
         return TransactionStep((unchanged(current),), (put(created),))
 
     request = ReplaceRequest(name=meta.name, layout=layout_of(volume), origin=origin_of(volume, DELETED))
-    try:
-        with raising(Orchestr8Error, "the provisioning of an NFS volume", volume=meta.name):
+    why = ""
+    with backoff.attempt(meta.name, "the provisioning of an NFS volume", None, volume=meta.name) as boundary:
+        try:
             if record(deps.store.view()) is not None:  # the volume may have changed while others were being settled
                 await _call(deps, node_serving(deps.store.view(), volume), method, request)
                 await VolumeLocks(deps.store, deps.clock, deps.names).propose(record)
-    except Orchestr8Error as error:
-        view, reason = deps.store.view(), "VolumeFailedDelete" if meta.deletion_timestamp else "ProvisioningFailed"
-        event = "nfs-provisioner", PlannedEvent(claim_of(view, volume) or volume, "Warning", reason, error.message)
-        with suppress(Orchestr8Error):
-            await deps.store.propose(record_events(view, [event], deps.clock.now(), deps.names))
-        return False
-    return True
+            return True
+        except Orchestr8Error as error:
+            why = error.message
+    view, reason = deps.store.view(), "VolumeFailedDelete" if meta.deletion_timestamp else "ProvisioningFailed"
+    event = PlannedEvent(claim_of(view, volume) or volume, "Warning", reason, boundary.message or why)
+    with suppress(Orchestr8Error):
+        await deps.store.propose(record_events(view, [("nfs-provisioner", event)], deps.clock.now(), deps.names))
+    return False
 
 
 async def _call(deps: ApiDeps, node: Node | None, method: str, request: msgspec.Struct) -> Mapping[str, Any]:

@@ -86,5 +86,5 @@ async def test_only_one_nfs_volume_lacks_its_directory(autojump_clock, monkeypat
     (warning,) = (each for each in deps.store.view().list(Event) if each.type == "Warning")
     assert warning.involved_object.name == "bad" and "internal error" in warning.message
     bug.is_fixed = True
-    await trio.sleep(30)
+    await trio.sleep(60)
     assert pending() == [] and set(unexpected_errors.take()) == {"the provisioning of an NFS volume"}
