@@ -8,10 +8,23 @@ import pytest
 
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
-from tests.cluster.manifests import FOR_EVER
+from tests.cluster.manifests import FOR_EVER, container, pod
 from tests.cluster.space import Object, Space
 from tests.cluster.space import space as new_space
-from tests.cluster.volumes.objects import claim, ended, event_when, gone, inside, node_of, output, runs, user, volume_of
+from tests.cluster.volumes.objects import (
+    claim,
+    ended,
+    event_when,
+    gone,
+    inside,
+    mount,
+    node_of,
+    of_claim,
+    output,
+    runs,
+    user,
+    volume_of,
+)
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 CLAIM = "PersistentVolumeClaim"
@@ -34,8 +47,8 @@ def starts_when(cluster: Cluster, space: Space, count: int) -> None:
 
 
 def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, space: Space) -> None:
-    pod = user("db", "data", COUNTS_STARTS, terminationGracePeriodSeconds=1)
-    space.create(claim("data"), pod)
+    db = user("db", "data", COUNTS_STARTS, terminationGracePeriodSeconds=1)
+    space.create(claim("data"), db)
     starts_when(cluster, space, 1)
     volume = volume_of(space, "data")
     node, name = node_of(volume), volume["metadata"]["name"]
@@ -46,7 +59,7 @@ def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, sp
     try:
         cluster.cli("delete", "pvc", "data", "-n", space.name)
         assert f"as soon as node {node} responds" in cluster.cli("revert", "pvc/data", "-n", space.name, "--yes")
-        space.create(pod)
+        space.create(db)
         assert space.get(CLAIM, "data")["status"]["phase"] == "Pending"
     finally:
         cluster.start_worker(node)
@@ -111,6 +124,21 @@ def test_new_namespace_gets_the_data_of_its_predecessor_only_from_an_administrat
         second.create(claim("data"))
         cluster.cli("volume", "restore", "data", "-n", "reused", "--from", item["entry"]["id"], "--yes")
         assert read_marker(second) == ["first-team"]
+
+
+def test_revert_restores_every_claim_although_its_pod_is_already_waiting(cluster: Cluster, space: Space) -> None:
+    """The leader creates all volumes before it fills them, so the pod reaches the node before the last one is back."""
+    names = [f"data-{number}" for number in range(4)]
+    main = container(volumeMounts=[mount(name, f"/{name}") for name in names])
+    db = pod("db", main, volumes=[of_claim(name) for name in names])
+    space.create(*map(claim, names), db)
+    runs(space, "db")
+    inside(cluster, space, "db", "for each in /data-*; do echo $each >$each/name; done")
+    cluster.cli("delete", "namespace", space.name)
+    until("all data is in the trash", lambda: trashed(cluster, space), holds=lambda items: len(items) == len(names))
+    cluster.cli("revert", f"namespace/{space.name}", "--yes")
+    runs(space, "db")
+    assert inside(cluster, space, "db", "cat /data-*/name").split() == [f"/{name}" for name in names]
 
 
 def test_disk_pressure_empties_the_trash_with_an_event(cluster: Cluster, space: Space) -> None:

@@ -170,9 +170,11 @@ class VolumeTransferService:
 
     async def _undelete(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, UndeleteRequest)
-        await self._replacer.wait_until_replaceable(request.name)
         with reporting_failures():
             async with self._opened(request) as volumes:
+                # The pods of a reverted claim may already be on this node, where they wait for this very data.
+                if request.name in await volumes.directories():
+                    await self._replacer.wait_until_replaceable(request.name)
                 await volumes.undelete(request.name, request.entry, self._replacer.origin(request))
         await stream.send({})
 
