@@ -13,6 +13,7 @@ import trio
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.trash_messages import data_uids
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.backup.restic.address import volume_repository
@@ -106,7 +107,7 @@ async def _restore(deps: ApiDeps, volume: PersistentVolume, holders: list[str]) 
     to = placement.destination(view, volume, needs_restic=True)
     # The repository is found by name, so its other backups may be those of an earlier namespace's users.
     listed = await read_repository(deps.sessions, to.node.metadata.name, repository)
-    backups = [each for each in listed if each.volume_uid == volume.metadata.uid]
+    backups = [each for each in listed if each.volume_uid in data_uids(volume)]
     if not backups and storage.DIRECTORY_CREATED not in volume.metadata.annotations:
         await locks.propose(unmark)
         return "nothing was restored, because the volume has never held data"

@@ -18,7 +18,7 @@ from orchestr8.api.storage.csi import CSIDriver
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
 from orchestr8.api.storage.layout import TRASH_FEATURE, layout_of
 from orchestr8.api.storage.nas import volume_export
-from orchestr8.api.storage.trash_messages import TrashListRequest
+from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, RefillRequest
@@ -70,7 +70,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 def choose_backup(backups: Sequence[BackupRecord], source: str, volume: PersistentVolume) -> BackupRecord:
     """Return the named backup. The latest is the volume's own, or else that of an earlier claim of the same name."""
     if source == LATEST:
-        matches = [each for each in backups if each.volume_uid == volume.metadata.uid] or backups
+        matches = [each for each in backups if each.volume_uid in data_uids(volume)] or backups
     else:
         matches = [each for each in backups if each.id == source]
     if not matches:
@@ -187,7 +187,7 @@ class ClaimRestore:
 
     def _with_backup(self, plan: RestorePlan, backup: BackupRecord, volume: PersistentVolume) -> RestorePlan:
         namespace = self._deps.store.view().get(Namespace, "", self._namespace)
-        is_earlier = backup.volume_uid != volume.metadata.uid
+        is_earlier = backup.volume_uid not in data_uids(volume)
         predates_namespace = namespace is not None and backup.at.timestamp() < namespace.metadata.created_seconds
         return msgspec.structs.replace(
             plan,

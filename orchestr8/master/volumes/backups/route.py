@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.trash_messages import data_uids
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.validation import syntax
 from orchestr8.backup.restic.address import volume_repository
@@ -40,11 +41,13 @@ def answer_backups(deps: ApiDeps, method: str, namespace: str, claim: str, verb:
             stored = view.get(PersistentVolumeClaim, namespace, claim)
             is_bound = stored is not None and stored.status.phase == "Bound"  # any claim can name any volume
             volume = view.get(PersistentVolume, "", stored.spec.volume_name or "") if stored and is_bound else None
-            uid = volume.metadata.uid if volume else None
+            own = data_uids(volume) if volume else set()
 
             async def list_all(_progress: Progress) -> list[dict[str, Any]]:
                 backups = await list_backups(view, deps.sessions, namespace, claim, volume)
-                return [{**msgspec.to_builtins(each), "isEarlierVolume": each.volume_uid != uid} for each in backups]
+                return [
+                    {**msgspec.to_builtins(each), "isEarlierVolume": each.volume_uid not in own} for each in backups
+                ]
 
             return progress_response(list_all)
         case "GET", "repository":

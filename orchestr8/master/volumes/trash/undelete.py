@@ -23,7 +23,14 @@ from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication, without_replication
 from orchestr8.api.storage.transfer_messages import UndeleteRequest
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
-from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY, TrashItem, TrashListRequest, TrashSurvey
+from orchestr8.api.storage.trash_messages import (
+    UNDELETE,
+    UNDELETE_ENTRY,
+    UNDELETED_FROM,
+    TrashItem,
+    TrashListRequest,
+    TrashSurvey,
+)
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, Orchestr8Error
@@ -68,15 +75,14 @@ def recreated_volume(view: View, claim: PersistentVolumeClaim, item: TrashItem, 
     """Return the volume for the entry's data. The entry decides the layout, as the class may have changed since."""
     origin, class_name = item.entry.origin, storage.class_of(claim) or ""
     storage_class = view.get(StorageClass, "", class_name) or with_metadata(StorageClass(), name=class_name)
+    marks = {storage.DIRECTORY_CREATED: "yes", UNDELETE_ENTRY: item.entry.id, UNDELETED_FROM: origin.uid}
     if item.export is not None:
         volume = provision_nfs_volume(claim, storage_class, item.export, origin.volume)
-        marks = {storage.DIRECTORY_CREATED: "yes", UNDELETE_ENTRY: item.entry.id}
         return with_metadata(volume, annotations=volume.metadata.annotations | marks)
     volume = provision_local_volume(claim, storage_class, node)
     annotations = {
         storage.PROVISIONED_BY: storage.DISK_PROVISIONER if origin.layout.fs_type else storage.PROVISIONER,
-        storage.DIRECTORY_CREATED: "yes",
-        UNDELETE_ENTRY: item.entry.id,
+        **marks,
     }
     local = storage.LocalVolumeSource(
         path=f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{origin.volume}/data",

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from orchestr8.api.core.events import Event
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.messages import ClientCertificate
+from orchestr8.master.volumes.restore import choose_backup
 from orchestr8.master.volumes.trash.undelete import Undeleter
 from tests.support.history.cluster import ANN, BOB
 from tests.support.volumes.trash import TrashApi
@@ -77,6 +81,18 @@ async def test_administrator_reverts_a_namespace_with_its_data(api, records_uid)
     await delete_shop(api)
     await api.revert("namespaces//shop", who=ANN)
     assert await restored(api) == [b"marker"]
+
+
+async def test_latest_backup_of_a_reverted_volume_is_its_own(api):
+    owner = {"namespace_uid": await create_shop(api), "claim_uid": await create_claim(api)}
+    origin = TrashOrigin(volume="pvc-data", uid="deleted", reason=DELETED, namespace="shop", claim="data", **owner)
+    api.trash.add(b"marker", origin)
+    await delete_claim(api)
+    await api.revert(DATA, who=BOB)
+    assert await restored(api) == [b"marker"]
+    own, foreign = (SimpleNamespace(volume_uid=uid) for uid in ("deleted", "of a later namespace"))
+    (volume,) = api.store.view().list(PersistentVolume)
+    assert choose_backup([own, foreign], "latest", volume) is own
 
 
 @with_and_without_uid
