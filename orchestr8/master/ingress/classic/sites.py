@@ -121,6 +121,13 @@ class _Sites:
             if self._owned[host] == ingress.metadata.namespace
         ]
         self._with_regexes = {host for host, _, options in of_owners if options.regex}
+        self._owners_paths = {
+            (host, rules.path_key(path))
+            for ingress, _ in requested
+            for rule in ingress.spec.rules
+            if self._owned[host := (rule.host or "").lower()] == ingress.metadata.namespace
+            for path in (rule.http.paths if rule.http is not None else ())
+        }
         self._closed_by = {host: ingress for host, ingress, options in of_owners if options.closes_host}
 
     def add(self, ingress: Ingress, requested: Annotated) -> Iterator[str]:
@@ -177,6 +184,8 @@ class _Sites:
 
     def _add_path(self, ingress: Ingress, options: Annotated, host: str, path: HTTPIngressPath) -> str:
         site, text, key = self._sites[host], path.path or "", rules.path_key(path)
+        if (owner := self._owned[host]) != ingress.metadata.namespace and (host, key) in self._owners_paths:
+            return f"{host or 'any host'}{text or '/'} belongs to namespace {owner}, which owns the host"
         if key in site.paths:
             return f"{host or 'any host'}{text or '/'} belongs to an older Ingress"
         match = rules.path_match(path, options, among_regexes=host in self._with_regexes)

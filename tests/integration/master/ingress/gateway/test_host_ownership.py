@@ -5,6 +5,7 @@ The user ann edits the namespace default, with the Services v1 to v3. The user e
 
 from __future__ import annotations
 
+import datetime as dt
 import re
 
 import pytest
@@ -42,6 +43,7 @@ from tests.support.ingress.gateway.manifests import (
 from tests.support.ingress.proxy.routes import TRUST, certificate, shown
 
 BANK, OUTPOST = "bank.example.com", "/outpost.goauthentik.io"
+LONG_AGO = dt.datetime(2000, 1, 1, tzinfo=dt.UTC)
 HTTP, HTTPS = 8080, 8443
 PLAIN = listener(port=HTTP, allowedRoutes=ALL)
 
@@ -112,6 +114,16 @@ def forget_records(lab):
         elif isinstance(stored.obj, Ingress):
             kept = {name: text for name, text in stored.obj.metadata.annotations.items() if name != HOST_APPROVALS}
             lab.api.store.put(with_metadata(stored.obj, annotations=kept))
+
+
+def test_sharing_does_not_hand_the_owners_own_paths_to_an_older_ingress(lab):
+    lab.apply(site("other/old", "old.test"), user="ed")
+    lab.apply(site("site", BANK), user="ann")
+    lab.api.store.put(with_metadata(lab.view.get(Ingress, "other", "old"), creation_timestamp=LONG_AGO))
+    lab.apply(site("other/old", BANK, f"{BANK}/blog"), user="ed")
+    annotate(lab, "site", "other")
+    assert reaches(lab, BANK, f"{BANK}/blog") == "v1 far"
+    assert "belongs to namespace default" in "".join(unserved(lab).values())
 
 
 @pytest.mark.parametrize("is_race", [False, True])
