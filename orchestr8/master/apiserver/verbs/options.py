@@ -19,6 +19,9 @@ from orchestr8.master.apiserver.messages import Headers, Query, Request
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.util.clock import to_seconds
 
+_DRY_RUN_IN_BODY = re.compile(
+    r"POST (/api/v1/namespaces/[^/]+/pods/[^/]+/eviction|/orchestr8/v1/volumes/[^/]+/[^/]+/(restore|protect|unprotect))"
+)
 _MAX_WARNINGS = 32
 _WARNING_CHARS = 512
 _MANAGER_CHARS = 128
@@ -111,10 +114,11 @@ async def delete_options(request: Request) -> tuple[DeleteOptions, bool]:
 
 
 async def is_dry_run(request: Request) -> bool:
-    """Return whether a request is a dry run, according to its query or the body of a delete or eviction."""
+    """Return whether a request is a dry run, according to its query or the body of a request that takes it there."""
     if request.query.text("dryRun"):
         return True
-    if not request.body or (request.method != "DELETE" and not request.path.endswith("/eviction")):
+    has_options = request.method == "DELETE" or _DRY_RUN_IN_BODY.fullmatch(f"{request.method} {request.path}")
+    if not request.body or not has_options:
         return False
     try:
         options = await bodies.read_object(request)

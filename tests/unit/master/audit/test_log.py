@@ -102,6 +102,9 @@ async def test_denied_impersonation_is_logged_even_for_reads(api: Api) -> None:
         ("DELETE", f"{SECRETS}/key", {"kind": "DeleteOptions", "apiVersion": "v1"}, False),
         ("POST", f"{MAPS}?dryRun=All", config_map("c"), True),
         ("POST", f"{PODS}/p/eviction", {"kind": "Eviction", "deleteOptions": {"dryRun": ["All"]}}, True),
+        ("POST", "/orchestr8/v1/volumes/default/data/restore", {"dryRun": True}, True),
+        ("POST", "/orchestr8/v1/volumes/default/data/restore", {"source": "latest"}, False),
+        ("PUT", "/api/v1/namespaces/default/configmaps/eviction", {"dryRun": True}, False),
     ],
 )
 async def test_dry_runs_are_marked(api: Api, method: str, path: str, body: Any, dry: bool) -> None:
