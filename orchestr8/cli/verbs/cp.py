@@ -136,6 +136,8 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, name: str, targe
         return
     try:
         archive.extract(member, directory, filter="data")
+    except tarfile.SpecialFileError:
+        echo(f"skipping a named pipe or device: {member.name!r}", err=True)
     except tarfile.FilterError as error:
         echo(f"skipping a file that would be written outside {target}: {error}", err=True)
 

@@ -49,7 +49,7 @@ def _init_pid(lab_id: str, host: str) -> int:
     for pid in sorted(cgroups.processes(lab_id, host)):
         status = Path(f"/proc/{pid}/status").read_text()
         (numbers,) = (line.split()[1:] for line in status.splitlines() if line.startswith("NSpid:"))
-        if numbers[-1] == "1":
+        if numbers[1:] == ["1"]:  # the init of a container is one level deeper
             return pid
     raise SystemExit(f"lab {lab_id} has no host {host} that is on: see `python -m tests.cluster.lab list`")
 
