@@ -3,7 +3,8 @@
  *     swapper TARGET PATTERN...
  *
  * Every match of a pattern is swapped with a link to TARGET every few milliseconds. If /data/leased exists, it is
- * swapped at the best moment: a lease stops any program that opens one of its files until the swap is done.
+ * swapped at the best moment: a lease stops any program that opens one of its files until the swap is done. The other
+ * swaps then pause, because they would make an unconfined program fail instead of succeeding with the wrong file.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -54,7 +55,7 @@ int main(int count, char **arguments) {
       if (!is_opened && !fcntl(leases[0], F_SETLEASE, F_WRLCK) && !fcntl(leases[1], F_SETLEASE, F_WRLCK)) puts("armed");
     }
     if (!round) puts("started");
-    for (int pattern = 2; pattern < count; pattern++) {
+    for (int pattern = 2; pattern < count && !swapped_rounds; pattern++) {
       glob_t found;
       if (glob(arguments[pattern], 0, NULL, &found)) continue;
       for (size_t each = 0; each < found.gl_pathc; each++) swap(found.gl_pathv[each], target);

@@ -94,9 +94,10 @@ class SwapAttack:
     def clone_live_files(self):
         source = {"kind": "PersistentVolumeClaim", "name": "victim"}
         clone = self._claim | {"metadata": {"name": "clone"}, "spec": self._claim["spec"] | {"dataSource": source}}
+        self.kubectl("delete", "pod", "intruder")  # it would make even an unconfined copy fail
         with self._springing_the_lease():
             self._create(clone, self._pod("cloned", "cat /data/leased*/second; true", _claim_source("clone")))
-        self.kubectl("delete", "pod", "owner", "intruder")
+        self.kubectl("delete", "pod", "owner")
         assert self._output("cloned") == "own"
         self._start_intruder()
 
