@@ -45,3 +45,5 @@ def set_backup_target(cluster: Cluster, directory: str) -> None:
     vm.run("systemctl daemon-reload && systemctl restart orchestr8-master")
     cluster.wait_until_started()
     vm.run(f"orchestr8 backup target set file://{directory}")
+    # Under emulation, a master that shares the CPU with two restic processes can miss its watchdog if it is also busy.
+    until("the state is in the target", lambda: len(vm.run(f"ls {directory}/cluster/snapshots").split()) >= 2)
