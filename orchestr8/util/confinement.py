@@ -123,7 +123,7 @@ class ConfinedView:
     """
 
     def __init__(self, directory: Path, writable: bool) -> None:
-        self._directory = directory
+        self._directory = directory.resolve()  # as the mount table names it
         attributes = _VIEW_ATTRIBUTES | (0 if writable else syscalls.ATTR_RDONLY)
         try:
             # A backup must include what an administrator or a driver has mounted inside a volume.

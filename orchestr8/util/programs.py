@@ -1,6 +1,6 @@
 """Runs other programs with a timeout, and reads both of their pipes into bounded buffers. Blocking.
 
-A program stops when a pipe that nobody reads is full. This module and its counterpart for trio, async_programs.py, are
+A program blocks when one of its pipes is full. This module and its counterpart for trio, async_programs.py, are
 therefore the only ones that may start a process, which a lint rule enforces.
 """
 

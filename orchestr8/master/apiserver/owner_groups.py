@@ -1,6 +1,6 @@
 """Keep the groups of each stored owner equal to those in the owner's newest ID token.
 
-A provider tells the cluster about a user's groups only in tokens, and a user can present those to any master. Every
+A provider reports the groups of a user only in tokens, and a user can present those to any master. Every
 master therefore compares the logins that it has seen with the owners. The newest token wins, so the masters agree.
 """
 
