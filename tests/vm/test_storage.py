@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.manifests import pod
-from tests.support.volumes.deep_trees import DEPTH
 from tests.vm.cluster import RESTRICTED, Cluster, Object, container
 from tests.vm.qemu import until
 from tests.vm.volumes import MOUNTS, run_on, set_backup_target, swap_attack
@@ -102,7 +101,7 @@ def test_swapped_directories_lead_no_operation_out_of_the_volume(
     main_pid = "systemctl show --value --property=MainPID orchestr8-worker"
     before = cluster.vm.run(main_pid)
     attack = swap_attack(cluster, VOLUMES, tmp_path)
-    attack.begin(disk_claim("victim", storage_class, "256Mi"), depth=DEPTH if storage_class == "local" else 1)
+    attack.begin(disk_claim("victim", storage_class, "256Mi"))
     attack.read_live_files()
     attack.clone_live_files()
     attack.replace_files()
