@@ -91,7 +91,7 @@ async def test_source_added_with_an_outdated_token_loses_its_groups(leader, mast
 
 
 @pytest.mark.parametrize("error", [Unavailable("no quorum"), RuntimeError("a bug")])
-async def test_lost_groups_are_stored_after_a_failed_write(leader, masters, monkeypatch, error):
+async def test_lost_groups_are_stored_after_a_failed_write(leader, masters, monkeypatch, unexpected_errors, error):
     monkeypatch.setattr(owner_groups, "_RETRY_SECONDS", 0.01)
     await masters.add_source()
     errors = [error]
@@ -99,6 +99,7 @@ async def test_lost_groups_are_stored_after_a_failed_write(leader, masters, monk
     await masters.log_in(200)
     await leader.until(lambda: not masters.groups())
     assert not errors
+    assert unexpected_errors.take() == ([] if isinstance(error, Unavailable) else ["updating an owner's groups"])
 
 
 async def test_source_stops_while_its_provider_is_removed(leader, masters):
