@@ -24,8 +24,10 @@ from orchestr8.doctor.model import (
     DiskFacts,
     MasterFacts,
     PodmanApi,
+    VolumeStoreFacts,
     WorkerFacts,
 )
+from orchestr8.util.file_systems import file_system_type
 from orchestr8.util.programs import ProgramResult, run_program
 
 CGROUPS = Path("/sys/fs/cgroup")
@@ -37,6 +39,7 @@ _TIMEOUT_SECONDS = 10
 _CLOCK_SECONDS = 3
 _SYNCS_MIN, _SYNCS_MAX, _SYNCS_SECONDS = 3, 100, 1.0
 _BLOCK_BYTES = 4096
+_SUBVOLUME_INODE = 256
 
 
 def gather(name: str, master: MasterSection | None, worker: WorkerSection | None, *, running: bool) -> CheckedHost:
@@ -83,7 +86,18 @@ def _worker(settings: WorkerSection, running: bool) -> WorkerFacts:
         selinux_enforcing=_read_text(Path("/sys/fs/selinux/enforce")).strip() == "1",
         drbd_version=_read_text(Path("/sys/module/drbd/version")).strip(),
         has_drbd_tools=all(shutil.which(tool, path=_SBIN) for tool in ("drbdsetup", "drbdmeta")),
+        volume_store=None if settings.volume_group else volume_store(f"{settings.data_dir}/volumes"),
     )
+
+
+def volume_store(directory: str) -> VolumeStoreFacts:
+    existing = _nearest_existing(directory).resolve()
+    fs_type, snapshots = file_system_type(existing), ""
+    if fs_type == "btrfs":
+        parents = (each for each in (existing, *existing.parents) if each.stat().st_ino == _SUBVOLUME_INODE)
+        description = _output("btrfs", "subvolume", "show", str(next(parents, existing)))
+        snapshots = description.partition("Snapshot(s):")[2].partition("Quota group:")[0].strip()
+    return VolumeStoreFacts(directory=directory, fs_type=fs_type, has_snapshots=bool(snapshots))
 
 
 def apparmor() -> AppArmorState:

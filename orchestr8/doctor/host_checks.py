@@ -25,6 +25,7 @@ from orchestr8.doctor.model import (
     MasterFacts,
     WorkerFacts,
 )
+from orchestr8.doctor.volume_space import check_volume_space
 from orchestr8.limits import MIB
 from orchestr8.problems import FAILURE, WARNING, Problem, Severity
 
@@ -229,6 +230,8 @@ def _worker_checks(host: CheckedHost, worker: WorkerFacts) -> Iterator[CheckResu
     # Pods are routed, never bridged, so either state works. It is shown because Kubernetes requires it.
     yield _result("br_netfilter", "on" if worker.filters_bridges else "off, not needed")
     yield _resolv_conf(name, worker.resolv_conf)
+    if worker.volume_store is not None:
+        yield check_volume_space(name, worker.volume_store)
     if (drbd := check_drbd(name, worker)) is not None:
         yield drbd
 

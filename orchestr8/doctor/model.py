@@ -98,12 +98,20 @@ class MasterFacts(msgspec.Struct, frozen=True, kw_only=True):
     write_error: str = ""
 
 
+class VolumeStoreFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """The file system that holds the images of ``disk`` volumes. ``has_snapshots`` is known only for btrfs."""
+
+    directory: str
+    fs_type: str
+    has_snapshots: bool = False
+
+
 class WorkerFacts(msgspec.Struct, frozen=True, kw_only=True):
     """Facts for the worker role.
 
     ``podman_version`` is None if Podman is not installed, and () if it reports no version. ``podman_api`` is None if it
     was not queried. ``rp_filters`` has the mode of each link and of ``all``. ``drbd_version`` is that of the loaded
-    kernel module, or "".
+    kernel module, or "". ``volume_store`` is None if volumes are logical volumes.
     """
 
     cgroups: CgroupFacts
@@ -122,6 +130,7 @@ class WorkerFacts(msgspec.Struct, frozen=True, kw_only=True):
     selinux_enforcing: bool = False
     drbd_version: str = ""
     has_drbd_tools: bool = False
+    volume_store: VolumeStoreFacts | None = None
 
 
 class CheckedHost(msgspec.Struct, frozen=True, kw_only=True):

@@ -40,7 +40,9 @@ def disk_bytes(directory: str | Path, files_max: int | None = _FILES_MAX) -> int
         for entry in itertools.islice(tree.walk(skip_unreadable=True), files_max):
             with contextlib.suppress(OSError):  # removed during the walk
                 status = entry.status()
-                blocks += status.st_blocks if status.st_dev == device else 0
+                # Each btrfs subvolume has its own device number. A mounted file differs from its directory too.
+                is_inside = status.st_dev == device or status.st_dev == os.fstat(entry.parent).st_dev
+                blocks += status.st_blocks if is_inside else 0
     return blocks * BLOCK_BYTES
 
 

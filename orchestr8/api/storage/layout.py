@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8.api.machinery import quantity
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.csi_volume import csi_source, is_read_only
 from orchestr8.api.storage.nas import NFS_FEATURE, NfsExport, volume_export
 from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY, PersistentVolume, is_locally_provisioned
@@ -13,6 +14,10 @@ TRASH_FEATURE = "VolumeTrash"  # the worker keeps deleted data and serves the st
 RESTIC_FEATURE = "VolumeBackups"  # restic is installed
 DISK_FEATURE = "DiskVolumes"  # the node can create file systems with a size limit
 BTRFS_FEATURE = "VolumeSnapshots"  # those file systems can be btrfs
+NOCOW_FEATURE = "NoCowVolumes"  # they are overwritten in place, and the node reports the older ones that are not
+# Annotation of a volume: the nodes, separated by commas, whose copy was created without NOCOW_FEATURE.
+OUTDATED_LAYOUT_ON = "orchestr8.io/outdated-layout-on"
+OUTDATED_LAYOUT, CURRENT_LAYOUT = "outdated-layout", "current-layout"  # a node's reports on its copy
 BTRFS, EXT4 = "btrfs", "ext4"
 _MIB = 1 << 20
 _METADATA_BYTES = 256 * _MIB
@@ -50,6 +55,16 @@ def layout_of(volume: PersistentVolume) -> VolumeLayout:
     if volume.metadata.annotations.get(PROVISIONED_BY) != DISK_PROVISIONER or volume.spec.local is None:
         return VolumeLayout(size_bytes=size_bytes, export=volume_export(volume))
     return VolumeLayout(fs_type=volume.spec.local.fs_type or BTRFS, size_bytes=size_bytes)
+
+
+def outdated_layout_nodes(volume: PersistentVolume) -> frozenset[str]:
+    return frozenset(volume.metadata.annotations.get(OUTDATED_LAYOUT_ON, "").split(",")) - {""}
+
+
+def with_outdated_layout_nodes(volume: PersistentVolume, nodes: frozenset[str]) -> PersistentVolume:
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key != OUTDATED_LAYOUT_ON}
+    marks = {OUTDATED_LAYOUT_ON: ",".join(sorted(nodes))} if nodes else {}
+    return with_metadata(volume, annotations=annotations | marks)
 
 
 def is_managed(volume: PersistentVolume) -> bool:

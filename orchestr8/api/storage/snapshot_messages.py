@@ -51,6 +51,13 @@ class SnapshotInfo(SnapshotRequest, frozen=True, kw_only=True):
     created_at: dt.datetime
 
 
+class TrimmedSnapshot(msgspec.Struct, frozen=True):
+    """An automatic snapshot that the node has deleted, ``for_space`` or because the volume had too many."""
+
+    snapshot: SnapshotInfo
+    for_space: bool
+
+
 class SnapshotQuery(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Selects the snapshots of the current data of ``volume``, or all snapshots on the node if it is empty."""
 

@@ -134,21 +134,29 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
 Examples:
   orchestr8 volume move data-db-0 --to w2 --stop-pods       # Move the data, and its pods, to another node
   orchestr8 volume move data-db-0 --class disk --stop-pods  # Give the volume a size limit and snapshots
+  orchestr8 volume move data-db-0 --convert --stop-pods     # Convert a volume that has an outdated layout
 """
 )
 @CLAIM_ARGUMENT
 @click.option("--to", "node", metavar="NODE", help="Node to move the data to.")
 @click.option("--class", "storage_class", metavar="NAME", help="Storage class to convert the volume to.")
+@click.option("--convert", is_flag=True, help="Rewrite a volume that has an outdated layout, on its own node.")
 @click.option("--stop-pods", is_flag=True, help="Stop the claim's pods for the move, and let them start again.")
 @with_cluster
-def move(cluster: Cluster, claim: str, node: str | None, storage_class: str | None, stop_pods: bool) -> None:
+def move(
+    cluster: Cluster, claim: str, node: str | None, storage_class: str | None, convert: bool, stop_pods: bool
+) -> None:
     """Move a claim's data to another node or storage class.
 
     The claim's pods must not run during the move. If anything fails before the copy is complete, nothing changes. The
-    old copy stays in the trash.
+    old copy stays in the trash with its snapshots: VolumeSnapshots remain usable, but `rollback --with-data` cannot
+    return to a time before the move.
+
+    Every move creates the current layout. With only --convert, the data stays on its node, which needs space for a
+    second copy.
     """
-    if not node and not storage_class:
-        raise click.UsageError("give --to, --class or both")
+    if not node and not storage_class and not convert:
+        raise click.UsageError("give --to, --class or both, or --convert")
     # A released master rejects fields that it does not know, so send only those that are set.
     options = {"node": node, "storageClass": storage_class, "stopPods": stop_pods}
     body = {key: value for key, value in options.items() if value}
@@ -156,7 +164,8 @@ def move(cluster: Cluster, claim: str, node: str | None, storage_class: str | No
     path = claim_path(cluster, claim, "move")
     result = run_with_progress(cluster, path, body, "copied", silent_seconds=IDLE_TIMEOUT_SECONDS)
     in_class = f" in class {storage_class}" if storage_class else ""
-    echo(f"moved {claim} to {node or result['node']}{in_class}, {format_size(result['bytes'])}")
+    done = f"moved {claim} to" if node or storage_class else f"converted {claim} on"
+    echo(f"{done} {node or result['node']}{in_class}, {format_size(result['bytes'])}")
     _announce_rebuild(result)
 
 

@@ -9,7 +9,7 @@ from tests import ROOT
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.space import Space
-from tests.cluster.volumes.objects import claim, ended, event_when, gone, inside, runs, user, volume_of
+from tests.cluster.volumes.objects import claim, ended, event_when, gone, host, inside, node_of, runs, user, volume_of
 
 GROUP = "snapshot.storage.k8s.io"
 EXAMPLE = (ROOT / "docs/guide/volumes.md").read_text().partition("```yaml\n")[2].partition("```")[0]
@@ -22,6 +22,9 @@ def test_a_snapshot_outlives_its_claim_and_restores_its_data(cluster: Cluster, s
     def take_snapshot(name: str, claim_name: str) -> None:
         (tmp_path / "snapshot.yaml").write_text(EXAMPLE.replace("before-import", name).replace("data-db-0", claim_name))
         kubectl("apply", "-f", str(tmp_path / "snapshot.yaml"))
+
+    def why() -> str:
+        return cluster.cli("why", "pvc/data", "-n", space.name, check=False)
 
     def size_kib() -> int:
         return int(inside(cluster, space, "writer", "df -Pk /data").splitlines()[-1].split()[1])
@@ -47,8 +50,14 @@ def test_a_snapshot_outlives_its_claim_and_restores_its_data(cluster: Cluster, s
     kubectl("wait", "pvc/data", "--for=jsonpath={.status.capacity.storage}=192Mi", "--timeout=50s")
     assert size_kib() >= before_kib + 128 * 1024
 
-    volume = volume_of(space, "data")["metadata"]["name"]
+    bound = volume_of(space, "data")
+    volume, node, path = bound["metadata"]["name"], host(cluster, node_of(bound)), bound["spec"]["local"]["path"]
+    node.run(["chattr", "-C", f"{path}/.."])  # as an earlier release created it
+    until("`why` names the conversion", why, holds=lambda text: "volume move data" in text and "--convert" in text)
     ended(space, "writer", "cloned")
+    assert "converted data on" in cluster.cli("volume", "move", "data", "--convert", "-n", space.name)
+    until("the warning is gone", why, holds=lambda text: "keeps its data" in text and "--convert" not in text)
+    assert node.run(["cat", f"{path}/file"]).stdout == "second\n"
     kubectl("delete", "pvc/data")
     gone(space, "PersistentVolumeClaim", "data")
     until("the volume is deleted", lambda: kubectl("get", "pv", "-o", "name"), holds=lambda left: volume not in left)

@@ -1,4 +1,4 @@
-"""Serves the streams of ``api/storage/snapshot_messages.py``, and limits each volume's automatic snapshots."""
+"""Serves the streams of ``api/storage/snapshot_messages.py``, and runs the upkeep of ``disk`` volumes."""
 
 from __future__ import annotations
 
@@ -8,8 +8,6 @@ from typing import Any, TypeVar
 import msgspec
 import trio
 
-from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.snapshot_messages import (
     CloneRequest,
     GrowRequest,
@@ -17,16 +15,14 @@ from orchestr8.api.storage.snapshot_messages import (
     SnapshotReference,
     SnapshotRequest,
 )
-from orchestr8.error_boundary import raising
-from orchestr8.logs import get_logger
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.worker.agent.context import AgentContext
-from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
+from orchestr8.worker.agent.host.volumes.base import volume_failures
 from orchestr8.worker.agent.volumes.changes import ChangeSummary, summarize_changes
+from orchestr8.worker.agent.volumes.disk_keeper import DiskKeeper
 from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, reporting_failures
 
 T = TypeVar("T")
-_TRIM_SECONDS = 5.0
 
 
 def _stream_handler(
@@ -60,26 +56,8 @@ class SnapshotService:
         )
 
     async def run(self) -> None:
-        """Delete automatic snapshots that are too many or that fill their volume, until cancelled."""
-        while True:
-            await trio.sleep(_TRIM_SECONDS)
-            for volume in list(self._context.assignments().volumes()):
-                # A locked volume may be about to roll back to its oldest snapshot.
-                if layout_of(volume).fs_type == BTRFS and storage.BUSY not in volume.metadata.annotations:
-                    await self._trim(volume)
-
-    async def _trim(self, volume: storage.PersistentVolume) -> None:
-        name = volume.metadata.name
-        try:
-            with raising(VolumeFailed, "snapshot cleanup", VolumeFailed, volume=name):
-                deleted = await self._disks.trim_automatic(name)
-        except VolumeFailed as error:
-            get_logger().warning("failed to delete automatic snapshots", volume=name, why=error.message)
-            return
-        regarding = {"kind": "PersistentVolume", "name": name, "uid": volume.metadata.uid, "apiVersion": "v1"}
-        for snapshot in deleted:
-            message = f"Deleted the automatic snapshot of {snapshot.created_at:%Y-%m-%d %H:%M} UTC to make room"
-            self._context.outbox.event(regarding, "Normal", "SnapshotDeleted", message)
+        """Keep space free in the node's volumes until cancelled."""
+        await DiskKeeper(self._context).run()
 
     async def _list(self, query: SnapshotQuery) -> dict[str, object]:
         return {"snapshots": await self._disks.list_snapshots(query.volume)}

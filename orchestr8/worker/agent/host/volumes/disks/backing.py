@@ -8,20 +8,27 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from orchestr8.api.storage.layout import BTRFS
+from orchestr8.util.file_systems import RESERVING_TYPES, file_system_type
 from orchestr8.util.trees import BLOCK_BYTES
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.disks import loop
+from orchestr8.worker.agent.host.volumes.disks import btrfs, loop
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
 
 
 class ImageFile:
-    """A file whose blocks are all allocated, so that a full host disk cannot fail the volume's writes."""
+    """A file whose blocks are all allocated, so that a full host disk cannot fail the volume's writes.
+
+    On a host file system that cannot reserve space, which `orchestr8 doctor` reports, the file only has its length.
+    """
 
     def __init__(self, path: Path) -> None:
         self.path = path
 
     def create(self, size_bytes: int) -> None:
         self.path.touch(mode=0o600, exist_ok=False)
+        if file_system_type(self.path) == BTRFS:  # otherwise only the first write of each block would have its space
+            btrfs.set_nocow(self.path)
         self.reserve(size_bytes)
 
     def reserve(self, size_bytes: int) -> None:
@@ -29,11 +36,14 @@ class ImageFile:
         with self.path.open("r+b", buffering=0) as file:
             before, host = os.fstat(file.fileno()), os.fstatvfs(file.fileno())
             size_bytes = max(size_bytes, before.st_size)
-            needed_bytes, free_bytes = size_bytes - before.st_blocks * BLOCK_BYTES, host.f_bavail * host.f_frsize
+            needed_bytes, free_bytes = size_bytes - self.size_bytes(), host.f_bavail * host.f_frsize
             try:
                 if needed_bytes > free_bytes:  # a failed attempt would fill the host's disk for a moment
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-                os.posix_fallocate(file.fileno(), 0, size_bytes)
+                if self._can_reserve():
+                    os.posix_fallocate(file.fileno(), 0, size_bytes)
+                else:  # the C library may imitate the call by writing zeros, which races with the volume's writes
+                    file.truncate(size_bytes)
             except OSError as error:
                 file.truncate(before.st_size)
                 raise VolumeFailed(
@@ -43,15 +53,26 @@ class ImageFile:
             os.fsync(file.fileno())
 
     def size_bytes(self) -> int:
-        """Return the reserved space, which does not include holes."""
+        """Return the reserved space, which does not include the holes that ``reserve`` can fill."""
         status = self.path.stat()
-        return min(status.st_size, status.st_blocks * BLOCK_BYTES)
+        allocated_bytes = status.st_blocks * BLOCK_BYTES
+        return allocated_bytes if allocated_bytes < status.st_size and self._can_reserve() else status.st_size
+
+    def is_copied_on_write(self) -> bool:
+        """Return whether this is an image of an earlier release on a btrfs host, whose space is not reserved."""
+        if file_system_type(self.path) != BTRFS:
+            return False
+        with btrfs.opened(self.path) as image:
+            return not btrfs.is_nocow(image)
 
     def device(self) -> contextlib.AbstractContextManager[str]:
         return loop.attached(self.path)
 
     def remove(self) -> None:
         self.path.unlink(missing_ok=True)
+
+    def _can_reserve(self) -> bool:
+        return file_system_type(self.path) in RESERVING_TYPES
 
 
 class LogicalVolume:

@@ -4,7 +4,7 @@
     GENERATION/ID.img           otherwise the image, with all of its space reserved
     GENERATION/incomplete       marks a former copy of a replicated volume whose rebuild did not finish
     GENERATION/mnt              the mount point
-    GENERATION/mnt/data         a subvolume on btrfs, and a directory on ext4
+    GENERATION/mnt/data         a NOCOW subvolume on btrfs, and a directory on ext4
     GENERATION/mnt/data/files   the directory that pods see
 
 Pods get a directory inside the subvolume, so that files can be prepared next to it and then renamed into it. That
@@ -23,11 +23,11 @@ from pathlib import Path
 
 import msgspec
 
-from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, VolumeLayout
+from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, NOCOW_FEATURE, VolumeLayout
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.disks import loop
+from orchestr8.worker.agent.host.volumes.disks import btrfs, loop
 from orchestr8.worker.agent.host.volumes.disks.backing import ImageFile, LogicalVolume
 from orchestr8.worker.agent.host.volumes.disks.programs import find_program, run_program
 from orchestr8.worker.agent.host.volumes.durable import sync_file_system, write_durably
@@ -37,8 +37,9 @@ FILES = "mnt/data/files"
 REPLICA_RECORD = "replica"
 _RECORD, _INCOMPLETE = "disk.json", "incomplete"
 # Neither mkfs nor the mounted file system may discard blocks, because that frees the image's reserved space.
+# Mixed block groups keep one copy of the metadata, in small nodes, and never run out of space for it before the data.
 _FORMAT = {
-    BTRFS: ("mkfs.btrfs", "--quiet", "--nodiscard", "--sectorsize", "4096"),
+    BTRFS: ("mkfs.btrfs", "--quiet", "--nodiscard", "--mixed", "--sectorsize", "4096", "--nodesize", "4096"),
     EXT4: ("mkfs.ext4", "-q", "-b", "4096", "-m", "0", "-T", "default", "-E", "nodiscard,lazy_itable_init=0"),
 }
 _MOUNT_OPTIONS = {BTRFS: "noatime,nodiscard", EXT4: "noatime,nodiscard,noinit_itable"}
@@ -55,7 +56,7 @@ def disk_features() -> frozenset[str]:
     if not os.access(loop.CONTROL, os.R_OK | os.W_OK) or not all(map(find_program, ("mkfs.ext4", "resize2fs"))):
         return frozenset()
     has_btrfs = all(map(find_program, ("mkfs.btrfs", "btrfs"))) and "\tbtrfs\n" in Path("/proc/filesystems").read_text()
-    return frozenset({DISK_FEATURE, BTRFS_FEATURE} if has_btrfs else {DISK_FEATURE})
+    return frozenset({DISK_FEATURE, NOCOW_FEATURE, *([BTRFS_FEATURE] if has_btrfs else [])})
 
 
 def is_disk(generation: Path) -> bool:
@@ -140,12 +141,26 @@ class VolumeDisk:
         """Create the directory that pods see in a new, mounted file system, unless it exists."""
         if self.fs_type == BTRFS and not self.files.parent.exists():
             run_program("btrfs", "subvolume", "create", self.files.parent)
+        if self.fs_type == BTRFS and not self.files.exists():
+            # New files inherit the attribute. Unlike a mount option, it also holds on a node of an earlier release.
+            btrfs.set_nocow(self.files.parent)
         self.files.mkdir(parents=True, exist_ok=True)
         self.files.chmod(0o777)
 
     @property
     def is_mounted(self) -> bool:
         return self.mount_point.is_mount()
+
+    def has_outdated_layout(self) -> bool | None:
+        """Return whether an earlier release created this copy, which may not hold its size, or None if unknown."""
+        if isinstance(self.backing, ImageFile) and self.backing.is_copied_on_write():
+            return True
+        if self.fs_type != BTRFS:
+            return False
+        if not self.is_mounted:  # the primary speaks for the file system of a replicated volume
+            return False if is_replica(self.generation) else None
+        with btrfs.opened(self.files.parent) as subvolume:
+            return not btrfs.is_nocow(subvolume)
 
     def mount(self) -> None:
         """Mount the file system unless it is mounted."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import weakref
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -18,12 +19,14 @@ from orchestr8.api.storage.snapshot_messages import (
     SnapshotInfo,
     SnapshotReference,
     SnapshotRequest,
+    TrimmedSnapshot,
 )
 from orchestr8.util.async_programs import open_confined_view, run_program
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in, is_disk, is_replica, unmount_below
+from orchestr8.worker.agent.host.volumes.disks.space_monitor import CHECK_SECONDS_MAX, SpaceMonitor
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy
 
 T = TypeVar("T")
@@ -34,6 +37,9 @@ class LinuxDisks:
     def __init__(self, directories: VolumeDirectories) -> None:
         self._directories = directories
         self._limiter = trio.CapacityLimiter(_THREADS)
+        # Each volume has at most one such call. It can be long or frozen, and must not delay the other volumes.
+        self._upkeep_limiter = trio.CapacityLimiter(math.inf)
+        self._space = SpaceMonitor()
         # A repeated request waits for the first, and then finds the volume. Other volumes must not wait, because a pod
         # can stall the copy of its files.
         self._clone_locks: weakref.WeakValueDictionary[str, trio.Lock] = weakref.WeakValueDictionary()
@@ -53,8 +59,18 @@ class LinuxDisks:
     async def roll_back(self, snapshot: SnapshotReference) -> None:
         await self._in_thread(self._roll_back, snapshot)
 
-    async def trim_automatic(self, volume: str) -> list[SnapshotInfo]:
-        return await self._in_thread(self._trim_automatic, volume)
+    async def trim_automatic(self, volume: str) -> list[TrimmedSnapshot]:
+        return await self._in_upkeep_thread(self._trim_automatic, volume)
+
+    async def wait_until_low_on_space(self, volume: str) -> None:
+        while (seconds := await self._in_upkeep_thread(self._check_space, volume)) is not None:  # noqa: ASYNC110  (the kernel has no event)
+            await trio.sleep(seconds)
+
+    async def compact(self, volume: str) -> None:
+        await self._in_upkeep_thread(self._compact, volume)
+
+    async def has_outdated_layout(self, volume: str) -> bool | None:
+        return await self._in_upkeep_thread(self._has_outdated_layout, volume)
 
     async def clone(self, request: CloneRequest) -> None:
         directories = self._directories
@@ -153,13 +169,36 @@ class LinuxDisks:
                 )
             snapshots.roll_back(disk, snapshot.id)
 
-    def _trim_automatic(self, volume: str) -> list[SnapshotInfo]:
+    def _trim_automatic(self, volume: str) -> list[TrimmedSnapshot]:
         with self._directories.lock(volume):
             if not self._directories.exists(volume):
                 return []
             if any(each.automatic for each in snapshots.list_snapshots(self._directories.generation(volume))):
                 return snapshots.trim_automatic(self._mounted(volume))
             return []
+
+    def _has_outdated_layout(self, volume: str) -> bool | None:
+        with self._directories.lock(volume):
+            disk = self._existing_disk(volume)
+            return disk.has_outdated_layout() if disk is not None else None
+
+    def _check_space(self, volume: str) -> float | None:
+        disk = self._mounted_btrfs(volume)
+        return self._space.seconds_until_check(volume, disk) if disk is not None else CHECK_SECONDS_MAX
+
+    def _compact(self, volume: str) -> None:
+        """Run without the volume's lock, because this can take hours, and is safe beside every other operation."""
+        if (disk := self._mounted_btrfs(volume)) is not None:
+            self._space.compact_if_due(volume, disk)
+
+    def _mounted_btrfs(self, volume: str) -> VolumeDisk | None:
+        disk = self._existing_disk(volume)
+        return disk if disk is not None and disk.fs_type == BTRFS and disk.is_mounted else None
+
+    def _existing_disk(self, volume: str) -> VolumeDisk | None:
+        if self._directories.exists(volume) and is_disk(generation := self._directories.generation(volume)):
+            return VolumeDisk(generation)
+        return None
 
     def _mounted(self, volume: str) -> VolumeDisk:
         self._directories.files(volume)  # mounts it
@@ -184,6 +223,10 @@ class LinuxDisks:
     async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
         with volume_failures():
             return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
+
+    async def _in_upkeep_thread(self, function: Callable[[str], T], volume: str) -> T:
+        with volume_failures():
+            return await trio.to_thread.run_sync(function, volume, limiter=self._upkeep_limiter)
 
 
 async def _copy_files(source: Path, target: Path) -> None:

@@ -8,30 +8,35 @@
 A snapshot exists only if its marker does. The marker is written last and removed first, so a crash can only leave a
 subvolume without a marker, which ``remove_leftovers`` deletes. Markers inside the file system travel with it to the
 other copy, so they are the ones that count while it is mounted, and each mount copies them out.
+
+Any process can create a subvolume among its files, and a snapshot has an empty directory in its place. Every operation
+that would leave such data out fails instead.
 """
 
 from __future__ import annotations
 
 import contextlib
 import datetime as dt
-import os
 import uuid
 from pathlib import Path
 
 import msgspec
 
 from orchestr8.api.storage.layout import BTRFS
-from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotRequest
+from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotRequest, TrimmedSnapshot
 from orchestr8.api.validation import syntax
+from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.host.volumes.disks import btrfs
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
+from orchestr8.worker.agent.host.volumes.disks.space import is_low_on_space
 from orchestr8.worker.agent.host.volumes.durable import sync_directory, sync_file_system, write_durably
 
 AUTOMATIC_SNAPSHOTS_MAX = 10
 _SNAPSHOTS_MAX = 250
-_FREE_SHARE_MIN = 0.1
+_PATH_CHARS = 200
 _MARKERS, _SNAPSHOT, _TEMPORARY = "snapshots", "snapshot-", "temporary-"
 
 
@@ -58,7 +63,7 @@ def create_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
         raise VolumeFailed(f"the volume already has {_SNAPSHOTS_MAX} snapshots, which is the limit: delete some first")
     subvolume = _subvolume(disk, request.id)
     _delete_subvolume(subvolume)
-    run_program("btrfs", "subvolume", "snapshot", "-r", disk.files.parent, subvolume)
+    _snapshot_current_data(disk, subvolume)
     info = SnapshotInfo(**msgspec.structs.asdict(request), created_at=dt.datetime.now(dt.UTC))
     marker.parent.mkdir(exist_ok=True)
     sync_directory(disk.generation)
@@ -111,6 +116,8 @@ def _copy_markers(source: Path, target: Path) -> None:
 
 def roll_back(disk: VolumeDisk, snapshot_id: str) -> None:
     """Replace the volume's data with a copy of a snapshot. One rename switches them, so a crash leaves either."""
+    _check_has_no_subvolume(disk)
+    _check_snapshot_is_complete(disk, snapshot_id)
     copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
     run_program("btrfs", "subvolume", "snapshot", _subvolume(disk, snapshot_id), copy)
     try:
@@ -122,9 +129,12 @@ def roll_back(disk: VolumeDisk, snapshot_id: str) -> None:
 
 def freeze(disk: VolumeDisk, snapshot_id: str = "") -> Path:
     """Return a temporary read-only copy of the files in a snapshot, or of the current ones. ``thaw`` deletes it."""
-    source = _subvolume(disk, snapshot_id) if snapshot_id else disk.files.parent
     copy = disk.mount_point / f"{_TEMPORARY}{uuid.uuid4().hex}"
-    run_program("btrfs", "subvolume", "snapshot", "-r", source, copy)
+    if snapshot_id:
+        _check_snapshot_is_complete(disk, snapshot_id)
+        run_program("btrfs", "subvolume", "snapshot", "-r", _subvolume(disk, snapshot_id), copy)
+    else:
+        _snapshot_current_data(disk, copy)
     return copy / disk.files.name
 
 
@@ -140,31 +150,53 @@ def remove_leftovers(disk: VolumeDisk) -> None:
         is_unmarked = entry.name.startswith(_SNAPSHOT) and not has_snapshot(
             disk.generation, entry.name.removeprefix(_SNAPSHOT)
         )
-        if is_unmarked or entry.name.startswith(_TEMPORARY):
+        # A failed rollback of an earlier release may have left a pod's subvolume here, which has no other copy.
+        if (is_unmarked or entry.name.startswith(_TEMPORARY)) and not btrfs.find_nested_subvolume(entry):
             _delete_subvolume(entry)
 
 
-def trim_automatic(disk: VolumeDisk) -> list[SnapshotInfo]:
+def trim_automatic(disk: VolumeDisk) -> list[TrimmedSnapshot]:
     """Delete the oldest automatic snapshots while there are too many or the volume is nearly full, and return them."""
     automatic = [snapshot for snapshot in list_snapshots(disk.generation) if snapshot.automatic]
     if automatic:  # a rollback first snapshots the present, which must not push out the snapshot that it restores
         restored = automatic[-1].note.get("restores")
         automatic[:-1] = sorted(automatic[:-1], key=lambda snapshot: snapshot.id == restored)
     deleted = []
-    while automatic and (len(automatic) > AUTOMATIC_SNAPSHOTS_MAX or _is_nearly_full(disk)):
-        deleted.append(automatic.pop(0))
-        delete_snapshot(disk, deleted[-1].id)
-        if _is_nearly_full(disk):
-            # btrfs frees space in the background. Without waiting, every snapshot would go although one was enough.
-            run_program("btrfs", "filesystem", "sync", disk.mount_point)
-            run_program("btrfs", "subvolume", "sync", disk.mount_point)
-            sync_file_system(disk.mount_point)
+    while automatic and ((is_excess := len(automatic) > AUTOMATIC_SNAPSHOTS_MAX) or is_low_on_space(disk.mount_point)):
+        deleted.append(TrimmedSnapshot(automatic.pop(0), for_space=not is_excess))
+        delete_snapshot(disk, deleted[-1].snapshot.id)
     return deleted
 
 
-def _is_nearly_full(disk: VolumeDisk) -> bool:
-    status = os.statvfs(disk.mount_point)
-    return status.f_bavail < status.f_blocks * _FREE_SHARE_MIN
+def _snapshot_current_data(disk: VolumeDisk, target: Path) -> None:
+    _check_has_no_subvolume(disk)
+    run_program("btrfs", "subvolume", "snapshot", "-r", disk.files.parent, target)
+    try:
+        _check_has_no_subvolume(disk)  # a pod may have created one meanwhile
+    except (OSError, VolumeFailed):
+        _delete_subvolume(target)
+        raise
+
+
+def _check_has_no_subvolume(disk: VolumeDisk) -> None:
+    if nested := btrfs.find_nested_subvolume(disk.files.parent).removeprefix(f"{disk.files.name}/"):
+        raise VolumeFailed(
+            f"{nested[:_PATH_CHARS]!r} in the volume is a btrfs subvolume, whose data a snapshot would leave out: "
+            "replace it with a plain directory, and configure the application not to use btrfs features"
+        )
+
+
+def _check_snapshot_is_complete(disk: VolumeDisk, snapshot_id: str) -> None:
+    """Raise VolumeFailed for a snapshot that an earlier release took in spite of a nested subvolume."""
+    path = _subvolume(disk, snapshot_id) / disk.files.name
+    with ConfinedDirectory(path) as files:
+        for entry in files.walk(one_file_system=False):
+            if entry.is_directory and entry.status().st_ino == btrfs.PLACEHOLDER_INODE:
+                raise VolumeFailed(
+                    f"snapshot {snapshot_id!r} lacks the data of the btrfs subvolume "
+                    f"{entry.relative_path[:_PATH_CHARS]!r}: use another snapshot, or copy its other files from {path} "
+                    "on the node"
+                )
 
 
 def _marker_directory(generation: Path) -> Path:

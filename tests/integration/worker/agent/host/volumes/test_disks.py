@@ -22,15 +22,10 @@ from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, unmount_below
 from orchestr8.worker.agent.host.volumes.disks.snapshots import AUTOMATIC_SNAPSHOTS_MAX
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
+from tests.support.disks import start
 
 MIB = 1 << 20
 SMALL = VolumeLayout(fs_type=BTRFS, size_bytes=16 * MIB)
-
-
-def start(tmp_path: Path) -> LinuxVolumes:
-    volumes = LinuxVolumes(tmp_path / "state", tmp_path / "run")
-    volumes.prepare()
-    return volumes
 
 
 @pytest.fixture
@@ -53,6 +48,10 @@ async def row(volumes: LinuxVolumes, name: str = "pv") -> str:
 
 async def snapshot_ids(volumes: LinuxVolumes, name: str = "pv") -> list[str]:
     return [each.id for each in await volumes.disks.list_snapshots(name)]
+
+
+async def trim(volumes: LinuxVolumes) -> list[tuple[str, bool]]:
+    return [(each.snapshot.id, each.for_space) for each in await volumes.disks.trim_automatic("pv")]
 
 
 def allocate(path: Path, size_bytes: int) -> None:
@@ -197,11 +196,11 @@ async def test_oldest_automatic_snapshots_go_when_too_many_or_the_volume_is_near
             allocate(files / "big", os.statvfs(files).f_bavail * 4096 - 16 * MIB)
         await disks.create_snapshot(SnapshotRequest(volume="pv", id=f"a{number}", automatic=True))
         (files / "big").unlink(missing_ok=True)
-    assert [each.id for each in await disks.trim_automatic("pv")] == ["a0", "a1", "a2"]
+    assert await trim(volumes) == [("a0", False), ("a1", True), ("a2", True)]
     for number in range(3):
         request = SnapshotRequest(volume="pv", id=f"undo{number}", automatic=True, note={"restores": "a3"})
         await disks.create_snapshot(request)
-    assert [each.id for each in await disks.trim_automatic("pv")] == ["a4"]
+    assert await trim(volumes) == [("a4", False)]
     assert (await snapshot_ids(volumes))[:2] == ["manual", "a3"]
 
 

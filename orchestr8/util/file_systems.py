@@ -1,0 +1,26 @@
+"""Identifies the file system that holds a file. Blocking. Sources: proc_pid_fdinfo(5), proc_pid_mountinfo(5)."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+# On these, a block that fallocate(2) has allocated can be overwritten even if the disk is full. btrfs needs NOCOW for
+# that, and an overlay passes the call on. ZFS and bcachefs copy on write, and a file server promises nothing.
+RESERVING_TYPES = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs", "tmpfs", "overlay"})
+
+
+def mount_id(descriptor: int) -> int:
+    """Return the ID of an open file's mount. Unlike ``st_dev``, it is the same in nested btrfs subvolumes."""
+    return int(Path(f"/proc/self/fdinfo/{descriptor}").read_bytes().partition(b"mnt_id:")[2].split()[0])
+
+
+def file_system_type(path: Path) -> str:
+    """Return a type such as ``ext4``, or "" if the mount table does not list the path's mount. Raises OSError."""
+    descriptor = os.open(path, os.O_PATH | os.O_CLOEXEC)
+    try:
+        prefix = b"%d " % mount_id(descriptor)
+    finally:
+        os.close(descriptor)
+    lines = (line for line in Path("/proc/self/mountinfo").read_bytes().split(b"\n") if line.startswith(prefix))
+    return os.fsdecode(next(lines, b"").partition(b" - ")[2].partition(b" ")[0])

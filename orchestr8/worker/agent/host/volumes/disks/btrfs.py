@@ -1,0 +1,158 @@
+"""The btrfs ioctls whose commands are missing, too slow, or print names that pods choose. Blocking.
+
+Functions raise OSError. Sources: linux/btrfs.h, linux/btrfs_tree.h, linux/fiemap.h and ioctl_iflags(2).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import struct
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+PLACEHOLDER_INODE = 2  # the empty directory that a snapshot has in place of a nested subvolume
+_GET_FLAGS, _SET_FLAGS, _FIEMAP = 0x80086601, 0x40086602, 0xC020660B
+_TREE_SEARCH, _INODE_LOOKUP, _DEFRAGMENT = 0xD0009411, 0xD0009412, 0x40309410
+_FILE_SYSTEM_INFO = 0x8400941F
+_COMPRESSION_FLAGS, _NOCOW_FLAG = 0x4 | 0x400, 0x800000
+_LAST = (1 << 64) - 1
+_OWN_TREE, _ROOT_TREE, _TOP_INODE, _ORPHANS = 0, 1, 256, _LAST - 4
+_ORPHAN_ITEM, _EXTENT_DATA, _ROOT_REFERENCE = 48, 108, 156
+_PREALLOCATED, _SHARED = 2, 0x2000
+_FORCE_REWRITE, _START_WRITING = 1, 2
+_ARGUMENT_BYTES, _FIEMAP_EXTENTS = 4096, 1024
+
+_FLAGS = struct.Struct("=I4x")
+_INFO = struct.Struct("=16x16s992x")  # struct btrfs_ioctl_fs_info_args: the UUID
+_SEARCH_KEY = struct.Struct("=7Q3I36x")  # tree; ranges of object, offset, transaction and type; count
+_SEARCH_HEADER = struct.Struct("=16xQ4xI")  # offset, length
+_LOOKUP = struct.Struct("=QQ4080s")  # tree, inode, path
+_REFERENCE = struct.Struct("<Q10x")  # struct btrfs_root_ref: the directory; the name follows
+_FILE_EXTENT = struct.Struct("<16xB3xB4Q")  # struct btrfs_file_extent_item, unless its data is inline
+_RANGE = struct.Struct("=3QI20x")  # struct btrfs_ioctl_defrag_range_args: start, length, flags, threshold
+_MAP = struct.Struct("=QQ4xII4x")  # struct fiemap: start, length, extents found, room for extents
+_MAPPED = struct.Struct("=Q8xQ16xI12x")  # struct fiemap_extent: start, length, flags
+
+
+class ExtentPart(NamedTuple):
+    """Bytes of a file at ``offset``. They are in the extent at ``address``, which began at ``extent_offset``."""
+
+    offset: int
+    size_bytes: int
+    address: int
+    extent_offset: int
+    extent_bytes: int
+    is_written: bool
+
+
+@contextlib.contextmanager
+def opened(path: Path) -> Iterator[int]:
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def is_nocow(descriptor: int) -> bool:
+    return bool(_read_flags(descriptor) & _NOCOW_FLAG)
+
+
+def set_nocow(path: Path) -> None:
+    """Disable copy-on-write, checksums and compression for an empty file, or for the new files of a directory."""
+    with opened(path) as descriptor:
+        flags = _read_flags(descriptor) & ~_COMPRESSION_FLAGS
+        fcntl.ioctl(descriptor, _SET_FLAGS, _FLAGS.pack(flags))  # the kernel rejects both changes in one call
+        fcntl.ioctl(descriptor, _SET_FLAGS, _FLAGS.pack(flags | _NOCOW_FLAG))
+
+
+def find_nested_subvolume(subvolume: Path) -> str:
+    """Return the relative path of a subvolume inside this one, or ""."""
+    with opened(subvolume) as descriptor:
+        tree, _ = _look_up(descriptor, _OWN_TREE, _TOP_INODE)
+        for _, item in _search(descriptor, _ROOT_TREE, tree, _ROOT_REFERENCE):
+            _, directory = _look_up(descriptor, tree, *_REFERENCE.unpack_from(item))
+            return os.fsdecode(directory + item[_REFERENCE.size :])
+    return ""
+
+
+def is_deleting_subvolumes(mount_point: Path) -> bool:
+    """Return whether the kernel is still freeing the space of a deleted subvolume."""
+    with opened(mount_point) as descriptor:
+        return any(_search(descriptor, _ROOT_TREE, _ORPHANS, _ORPHAN_ITEM))
+
+
+def pending_bytes(mount_point: Path) -> int:
+    """Return the most space that recent writes can need. statvfs(3) counts it as free until the next commit."""
+    with opened(mount_point) as descriptor:
+        info = fcntl.ioctl(descriptor, _FILE_SYSTEM_INFO, bytes(_INFO.size))
+    allocation = Path("/sys/fs/btrfs", str(uuid.UUID(bytes=_INFO.unpack(info)[0])), "allocation")
+    is_mixed = (allocation / "mixed").exists()
+    counters = (allocation / ("mixed" if is_mixed else "data") / name for name in ("bytes_may_use", "bytes_reserved"))
+    kept_by_kernel = int((allocation / "global_rsv_reserved").read_bytes()) if is_mixed else 0
+    return max(sum(int(counter.read_bytes()) for counter in counters) - kept_by_kernel, 0)
+
+
+def list_extent_parts(descriptor: int, start: int = 0, end: int = _LAST) -> Iterator[ExtentPart]:
+    """Yield a file's references to uncompressed extents of which it uses only a part."""
+    for offset, item in _search(descriptor, _OWN_TREE, os.fstat(descriptor).st_ino, _EXTENT_DATA, start, end):
+        if len(item) == _FILE_EXTENT.size:
+            compression, kind, address, extent_bytes, skipped_bytes, size_bytes = _FILE_EXTENT.unpack(item)
+            if kind and not compression and size_bytes < extent_bytes:
+                yield ExtentPart(
+                    offset, size_bytes, address, offset - skipped_bytes, extent_bytes, kind != _PREALLOCATED
+                )
+
+
+def is_shared(descriptor: int, start: int, end: int) -> bool:
+    """Return whether a snapshot or another file uses any extent in a range of the file."""
+    while start < end:
+        buffer = bytearray(_MAP.pack(start, end - start, 0, _FIEMAP_EXTENTS) + bytes(_MAPPED.size * _FIEMAP_EXTENTS))
+        fcntl.ioctl(descriptor, _FIEMAP, buffer)
+        count, start = _MAP.unpack_from(buffer)[2], end
+        for offset, size_bytes, flags in _MAPPED.iter_unpack(buffer[_MAP.size :][: count * _MAPPED.size]):
+            if flags & _SHARED:
+                return True
+            start = offset + size_bytes
+    return False
+
+
+def rewrite(descriptor: int, start: int, end: int) -> None:
+    """Move a range of a file to new extents. Programs may keep using the file, and its times do not change."""
+    # Only the flag that asks for compression overrides the kernel's choice of extents. NOCOW files stay uncompressed.
+    flags = _START_WRITING | (_FORCE_REWRITE if is_nocow(descriptor) else 0)
+    fcntl.ioctl(descriptor, _DEFRAGMENT, _RANGE.pack(start, end - start, flags, (1 << 32) - 1))
+
+
+def _read_flags(descriptor: int) -> int:
+    return int(_FLAGS.unpack(fcntl.ioctl(descriptor, _GET_FLAGS, bytes(_FLAGS.size)))[0])
+
+
+def _look_up(descriptor: int, tree: int, inode: int) -> tuple[int, bytes]:
+    """Return the tree's ID, and the path of a directory in it, which is empty or ends with a slash."""
+    buffer = bytearray(_LOOKUP.pack(tree, inode, b""))
+    fcntl.ioctl(descriptor, _INODE_LOOKUP, buffer)
+    tree, _, path = _LOOKUP.unpack(buffer)
+    return tree, path.partition(b"\0")[0]
+
+
+def _search(
+    descriptor: int, tree: int, object_id: int, kind: int, start: int = 0, end: int = _LAST
+) -> Iterator[tuple[int, bytes]]:
+    """Yield the offset and the content of an object's items of one kind."""
+    offset = start - 1
+    while offset + 1 < end:
+        key = _SEARCH_KEY.pack(tree, object_id, object_id, offset + 1, end - 1, 0, _LAST, kind, kind, _ARGUMENT_BYTES)
+        buffer = bytearray(key.ljust(_ARGUMENT_BYTES, b"\0"))
+        fcntl.ioctl(descriptor, _TREE_SEARCH, buffer)
+        count, position = _SEARCH_KEY.unpack_from(buffer)[-1], _SEARCH_KEY.size
+        if not count:
+            return
+        for _ in range(count):
+            offset, length = _SEARCH_HEADER.unpack_from(buffer, position)
+            position += _SEARCH_HEADER.size + length
+            yield offset, bytes(buffer[position - length : position])

@@ -1,0 +1,76 @@
+"""Keeps space free in each ``disk`` volume of this node, and reports those that have an outdated layout.
+
+A volume that runs low on space first loses its oldest automatic snapshots, and is then compacted. The other order would
+free nothing, because a snapshot holds the overwritten data too.
+"""
+
+from __future__ import annotations
+
+import trio
+
+from orchestr8.api.storage.layout import CURRENT_LAYOUT, OUTDATED_LAYOUT, layout_of, outdated_layout_nodes
+from orchestr8.api.storage.snapshot_messages import TrimmedSnapshot
+from orchestr8.api.storage.volume import BUSY, PersistentVolume
+from orchestr8.error_boundary import raising
+from orchestr8.logs import get_logger
+from orchestr8.worker.agent.context import AgentContext
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.outbox import VolumeReport
+
+_RESYNC_SECONDS = 5.0
+
+
+class DiskKeeper:
+    def __init__(self, context: AgentContext) -> None:
+        self._context = context
+        self._disks = context.host.volumes.disks
+        self._kept: set[str] = set()
+
+    async def run(self) -> None:
+        """Run until cancelled. Each volume has its own task, because a compaction is long and a copy can freeze."""
+        async with trio.open_nursery() as nursery:
+            while True:
+                for volume in self._context.assignments().volumes():
+                    if volume.metadata.name not in self._kept and layout_of(volume).fs_type:
+                        self._kept.add(volume.metadata.name)
+                        nursery.start_soon(self._keep, volume.metadata.name)
+                await trio.sleep(_RESYNC_SECONDS)
+
+    async def _keep(self, name: str) -> None:
+        """Return after a failure too, so that the next resync starts again."""
+        try:
+            with raising(VolumeFailed, "the upkeep of a volume", VolumeFailed, volume=name):
+                while (volume := self._context.assignments().volume(name)) is not None and layout_of(volume).fs_type:
+                    # A locked volume may be about to roll back to its oldest snapshot, or to get new data.
+                    if BUSY not in volume.metadata.annotations:
+                        for trimmed in await self._disks.trim_automatic(name):
+                            self._record_deletion(volume, trimmed)
+                        await self._report_layout(volume)
+                    await self._disks.compact(name)
+                    with trio.move_on_after(_RESYNC_SECONDS):
+                        await self._disks.wait_until_low_on_space(name)
+        except VolumeFailed as error:
+            get_logger().warning("failed to free space in a volume", volume=name, why=error.message)
+        finally:
+            self._kept.discard(name)
+
+    async def _report_layout(self, volume: PersistentVolume) -> None:
+        meta = volume.metadata
+        is_outdated = await self._disks.has_outdated_layout(meta.name)
+        is_recorded = self._context.settings.node_name in outdated_layout_nodes(volume)
+        if is_outdated is not None and is_outdated != is_recorded:
+            what = OUTDATED_LAYOUT if is_outdated else CURRENT_LAYOUT
+            self._context.outbox.volume(VolumeReport(meta.name, meta.uid, what))
+
+    def _record_deletion(self, volume: PersistentVolume, trimmed: TrimmedSnapshot) -> None:
+        meta = volume.metadata
+        regarding = {"kind": "PersistentVolume", "name": meta.name, "uid": meta.uid, "apiVersion": "v1"}
+        kind, reason = "Normal", "the volume has too many"
+        if trimmed.for_space:
+            kind, reason = (
+                "Warning",
+                "the volume is nearly full, so `rollback --with-data` cannot return to it. Raise the claim's storage "
+                "request to keep snapshots longer",
+            )
+        message = f"Deleted the automatic snapshot of {trimmed.snapshot.created_at:%Y-%m-%d %H:%M} UTC because {reason}"
+        self._context.outbox.event(regarding, kind, "SnapshotDeleted", message)

@@ -1,0 +1,68 @@
+"""Check that a database which fills 90% of a ``disk`` claim survives ten times its size in updates. It needs root.
+
+python -m tests.bench.volumes.capacity [--directory DIRECTORY] [--mib N] [--rounds N] [--released]
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import sqlite3
+import tempfile
+import time
+from pathlib import Path
+
+import trio
+
+from orchestr8.api.storage.layout import BTRFS, VolumeLayout
+from orchestr8.api.storage.snapshot_messages import SnapshotRequest
+from orchestr8.limits import MIB
+from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
+from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
+from tests.support.disks import FullDatabase, ReleasedWorker, keeping, start
+
+_ROW_BYTES = 3900  # one page
+
+
+async def measure(root: Path, size_bytes: int, rounds: int, *, released: bool) -> None:
+    """The worker's own task frees space, and races with the database. An automatic snapshot precedes every round."""
+    volumes, layout = start(root), VolumeLayout(fs_type=BTRFS, size_bytes=size_bytes)
+    if released:
+        ReleasedWorker(root / "release").open_volume(root, size_bytes)
+    files = Path(await volumes.ensure_directory("pv", make=True, layout=layout))
+
+    def update() -> int:
+        return min(VolumeSpace.measure(files).free_bytes for _ in database.update())
+
+    print("| round | seconds | least free space | snapshots deleted so far |\n|---|---|---|---|")
+    with contextlib.closing(FullDatabase(files, size_bytes, _ROW_BYTES)) as database:
+        async with contextlib.nullcontext([]) if released else keeping(volumes, layout) as reports:
+            for number in range(1, rounds + 1):
+                if not released:  # that layout fails even without snapshots
+                    await volumes.disks.create_snapshot(SnapshotRequest(volume="pv", id=f"a{number}", automatic=True))
+                started = time.monotonic()
+                try:
+                    free_bytes = await trio.to_thread.run_sync(update)
+                except sqlite3.Error as error:
+                    raise SystemExit(f"round {number} failed: {error}") from error
+                seconds = time.monotonic() - started
+                print(f"| {number} | {seconds:.0f} | {free_bytes // MIB} MiB | {len(reports)} |", flush=True)
+        if not database.is_intact():
+            raise SystemExit("the database is corrupt")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--directory", type=Path, default=Path("/var/tmp"), help="a directory on the disk to measure")
+    parser.add_argument("--mib", type=int, default=1024, help="the claim's size")
+    parser.add_argument("--rounds", type=int, default=10, help="each updates as many bytes as the database has")
+    parser.add_argument("--released", action="store_true", help="use a volume of release 961f5a10")
+    arguments = parser.parse_args()
+    with tempfile.TemporaryDirectory(dir=arguments.directory) as temporary, contextlib.ExitStack() as stack:
+        root = Path(temporary)
+        stack.callback(unmount_below, root)
+        trio.run(lambda: measure(root, arguments.mib * MIB, arguments.rounds, released=arguments.released))
+
+
+if __name__ == "__main__":
+    main()

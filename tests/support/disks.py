@@ -1,0 +1,116 @@
+"""Real ``disk`` volumes for tests and benchmarks: a database that fills one, and the code of release 961f5a10."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import random
+import sqlite3
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import trio
+
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
+from orchestr8.worker.agent.volumes.disk_keeper import DiskKeeper
+from tests.cluster.faults import previous
+
+_BATCH_BYTES = 1 << 20
+_RELEASED_WORKER = """if True:
+    import pathlib, sys, trio
+    from orchestr8.api.storage import layout
+    from orchestr8.api.storage.snapshot_messages import GrowRequest, SnapshotReference, SnapshotRequest
+    from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
+    assert not hasattr(layout, "NOCOW_FEATURE")
+    volumes = LinuxVolumes(pathlib.Path(sys.argv[1], "state"), pathlib.Path(sys.argv[1], "run"))
+    volumes.prepare()
+    size = layout.VolumeLayout(fs_type=sys.argv[2], size_bytes=int(sys.argv[3]))
+    files = pathlib.Path(trio.run(lambda: volumes.ensure_directory("pv", make=True, layout=size)))
+    exec(sys.argv[4])
+    print(files)
+"""
+
+
+def start(root: Path) -> LinuxVolumes:
+    volumes = LinuxVolumes(root / "state", root / "run")
+    volumes.prepare()
+    return volumes
+
+
+@contextlib.asynccontextmanager
+async def keeping(volumes: LinuxVolumes, layout: VolumeLayout) -> AsyncIterator[list[Any]]:
+    """Run the worker's upkeep of the volume ``pv``. Yield its reports, and the types and reasons of its events."""
+    sent: list[Any] = []
+    volume = storage.PersistentVolume(
+        metadata=ObjectMeta(name="pv", annotations={storage.PROVISIONED_BY: storage.DISK_PROVISIONER}),
+        spec=storage.PersistentVolumeSpec(local=storage.LocalVolumeSource(fs_type=layout.fs_type)),
+    )
+    context: Any = SimpleNamespace(
+        host=SimpleNamespace(volumes=volumes),
+        settings=SimpleNamespace(node_name="w1"),
+        assignments=lambda: SimpleNamespace(volumes=lambda: [volume], volume=lambda name: volume),
+        outbox=SimpleNamespace(
+            volume=lambda report: sent.append(report.what),
+            event=lambda regarding, kind, reason, message: sent.append((kind, reason)),
+        ),
+    )
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(DiskKeeper(context).run)
+        yield sent
+        nursery.cancel_scope.cancel()
+
+
+class ReleasedWorker:
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        previous.extract_source(directory, previous.ARCHIVE.with_name("961f5a10.tar.xz"))
+
+    def open_volume(self, root: Path, size_bytes: int, fs_type: str = "btrfs", then: str = "") -> Path:
+        """Create or mount the volume ``pv``, run the statements ``then``, and return the path of its files."""
+        command = [sys.executable, "-c", _RELEASED_WORKER, str(root), fs_type, str(size_bytes), then]
+        return Path(subprocess.check_output(command, cwd=self._directory, text=True).strip())
+
+
+class FullDatabase:
+    """An SQLite database of 90% of a claim's size, whose rows are overwritten at random, without fsync."""
+
+    def __init__(self, directory: Path, claim_bytes: int, row_bytes: int) -> None:
+        path = directory / "database"
+        self._connection = sqlite3.connect(path, check_same_thread=False)
+        self._connection.execute("pragma locking_mode=exclusive")  # with shared memory, a full disk raises SIGBUS
+        self._connection.executescript(
+            "pragma journal_mode=wal; pragma synchronous=off; create table rows (id integer primary key, value blob)"
+        )
+        self._row_bytes, self._batch_rows = row_bytes, _BATCH_BYTES // row_bytes
+        self._rows = 0
+        self._random = random.Random(0)
+        while path.stat().st_size < claim_bytes * 0.9:
+            self._write("insert into rows (value, id) values (?, ?)", range(self._rows, self._rows + self._batch_rows))
+            self._rows += self._batch_rows
+        self._size_bytes = path.stat().st_size
+
+    def update(self) -> Iterator[None]:
+        """Overwrite as many bytes as the file has, and yield after each MiB. Raises sqlite3.Error."""
+        for _ in range(-(-self._size_bytes // (self._batch_rows * self._row_bytes))):
+            rows = self._random.choices(range(self._rows), k=self._batch_rows)
+            self._write("update rows set value = ? where id = ?", rows)
+            yield
+
+    def is_intact(self) -> bool:
+        return self._connection.execute("pragma integrity_check").fetchall() == [("ok",)]
+
+    def close(self) -> None:
+        with contextlib.suppress(sqlite3.Error):
+            self._connection.close()
+
+    def _write(self, statement: str, rows: range | list[int]) -> None:
+        value = os.urandom(self._row_bytes)
+        with self._connection:
+            self._connection.executemany(statement, ((value, row) for row in rows))
