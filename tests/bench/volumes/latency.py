@@ -74,10 +74,12 @@ def main() -> None:
     parser.add_argument("--directory", type=Path, default=Path("/var/tmp"), help="a directory on the disk to measure")
     parser.add_argument("--commits", type=int, default=1000)
     arguments = parser.parse_args()
-    print("| workload | class | median | p99 |\n|---|---|---|---|")
-    for (workload, name), seconds in measure(arguments.directory, arguments.commits).items():
+    print("| workload | class | median | p99 | median, times local's |\n|---|---|---|---|---|")
+    measured = measure(arguments.directory, arguments.commits)
+    for (workload, name), seconds in measured.items():
         median, p99 = statistics.median(seconds), statistics.quantiles(seconds, n=100, method="inclusive")[-1]
-        print(f"| {workload} | {name} | {median * 1000:.2f} ms | {p99 * 1000:.2f} ms |")
+        ratio = median / statistics.median(measured[workload, "local"])
+        print(f"| {workload} | {name} | {median * 1000:.2f} ms | {p99 * 1000:.2f} ms | {ratio:.1f} |")
 
 
 if __name__ == "__main__":

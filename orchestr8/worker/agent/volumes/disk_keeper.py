@@ -47,8 +47,7 @@ class DiskKeeper:
                             self._record_deletion(volume, trimmed)
                         await self._report_layout(volume)
                     await self._disks.compact(name)
-                    with trio.move_on_after(_RESYNC_SECONDS):
-                        await self._disks.wait_until_low_on_space(name)
+                    await self._disks.wait_until_low_on_space(name, _RESYNC_SECONDS)
         except VolumeFailed as error:
             get_logger().warning("failed to free space in a volume", volume=name, why=error.message)
         finally:

@@ -87,14 +87,17 @@ def is_deleting_subvolumes(mount_point: Path) -> bool:
 
 
 def pending_bytes(mount_point: Path) -> int:
-    """Return the most space that recent writes can need. statvfs(3) counts it as free until the next commit."""
+    """Return the space that recent writes may need. statvfs(3) counts it as free until the next commit."""
     with opened(mount_point) as descriptor:
         info = fcntl.ioctl(descriptor, _FILE_SYSTEM_INFO, bytes(_INFO.size))
     allocation = Path("/sys/fs/btrfs", str(uuid.UUID(bytes=_INFO.unpack(info)[0])), "allocation")
-    is_mixed = (allocation / "mixed").exists()
-    counters = (allocation / ("mixed" if is_mixed else "data") / name for name in ("bytes_may_use", "bytes_reserved"))
-    kept_by_kernel = int((allocation / "global_rsv_reserved").read_bytes()) if is_mixed else 0
-    return max(sum(int(counter.read_bytes()) for counter in counters) - kept_by_kernel, 0)
+    counters = allocation / "mixed" if (allocation / "mixed").exists() else allocation / "data"
+    dirty_bytes = 1024 * int(Path("/proc/meminfo").read_bytes().partition(b"\nDirty:")[2].split()[0])
+    unwritten_bytes = int((counters / "bytes_may_use").read_bytes())
+    if counters.name == "mixed":
+        unwritten_bytes -= int((allocation / "global_rsv_reserved").read_bytes())
+    # In mixed block groups, the counter includes a worst-case estimate for metadata, many times the data's size.
+    return max(min(unwritten_bytes, dirty_bytes), 0) + int((counters / "bytes_reserved").read_bytes())
 
 
 def list_extent_parts(descriptor: int, start: int = 0, end: int = _LAST) -> Iterator[ExtentPart]:

@@ -62,9 +62,14 @@ class LinuxDisks:
     async def trim_automatic(self, volume: str) -> list[TrimmedSnapshot]:
         return await self._in_upkeep_thread(self._trim_automatic, volume)
 
-    async def wait_until_low_on_space(self, volume: str) -> None:
-        while (seconds := await self._in_upkeep_thread(self._check_space, volume)) is not None:  # noqa: ASYNC110  (the kernel has no event)
-            await trio.sleep(seconds)
+    async def wait_until_low_on_space(self, volume: str, seconds: float) -> bool:
+        # A cancel scope would leave a thread behind each time while the device is frozen.
+        deadline = trio.current_time() + seconds
+        while (pause_seconds := await self._in_upkeep_thread(self._check_space, volume)) is not None:
+            await trio.sleep_until(min(trio.current_time() + pause_seconds, deadline))
+            if trio.current_time() >= deadline:
+                return False
+        return True
 
     async def compact(self, volume: str) -> None:
         await self._in_upkeep_thread(self._compact, volume)
@@ -226,7 +231,7 @@ class LinuxDisks:
 
     async def _in_upkeep_thread(self, function: Callable[[str], T], volume: str) -> T:
         with volume_failures():
-            return await trio.to_thread.run_sync(function, volume, limiter=self._upkeep_limiter)
+            return await trio.to_thread.run_sync(function, volume, limiter=self._upkeep_limiter, abandon_on_cancel=True)
 
 
 async def _copy_files(source: Path, target: Path) -> None:

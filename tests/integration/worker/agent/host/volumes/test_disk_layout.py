@@ -147,14 +147,12 @@ async def test_compaction_copies_nothing_that_a_snapshot_holds_and_resumes_when_
     (files / "table").write_bytes(b"o" * 24 * MIB)
     await snapshot(volumes, "manual", automatic=False)
     overwrite_every_other_page(files / "table", 24 * MIB)
-    await volumes.disks.wait_until_low_on_space("pv")
+    assert await volumes.disks.wait_until_low_on_space("pv", 0)
     before = VolumeSpace.measure(files)
     await volumes.disks.compact("pv")
     assert await volumes.disks.trim_automatic("pv") == []
     assert VolumeSpace.measure(files).free_bytes > before.free_bytes - MIB
-    with trio.move_on_after(0.2) as waiting:  # there is nothing more to do for now
-        await volumes.disks.wait_until_low_on_space("pv")
-    assert waiting.cancelled_caught
+    assert not await volumes.disks.wait_until_low_on_space("pv", 0)  # there is nothing more to do for now
     await volumes.disks.delete_snapshot(SnapshotReference(volume="pv", id="manual"))
     await volumes.disks.compact("pv")
     assert not VolumeSpace.measure(files).is_low
@@ -165,14 +163,14 @@ async def test_writes_in_the_page_cache_count_as_used_space(root: Path) -> None:
     files = await create(volumes)
     space = VolumeSpace.measure(files)
     (files / "table").write_bytes(bytes(space.free_bytes - space.margin_bytes + 8 * MIB))
-    with trio.fail_after(20):  # btrfs would commit by itself after 30 seconds
-        await volumes.disks.wait_until_low_on_space("pv")
+    assert await volumes.disks.wait_until_low_on_space("pv", 0)
 
 
 async def test_released_volume_is_reported_and_every_way_of_filling_one_converts_it(
     root: Path, release: ReleasedWorker
 ) -> None:
-    (release.open_volume(root, SMALL.size_bytes) / "row").write_text("first")
+    (row := release.open_volume(root, SMALL.size_bytes) / "row").write_text("first")
+    run("chattr", "+c", row)  # NOCOW files cannot have this attribute
     volumes = start(root)
     async with keeping(volumes, SMALL) as sent:
         await until(lambda: sent)
@@ -237,7 +235,7 @@ def test_doctor_says_where_space_cannot_be_reserved(root: Path, btrfs_host: Path
         return [each.cause for each in check_volume_space("w1", volume_store(str(directory / "volumes"))).problems]
 
     run("btrfs", "subvolume", "create", system := btrfs_host / "system")
-    assert causes(system) == []
+    assert causes(system) == causes(btrfs_host) == []
     run("btrfs", "subvolume", "snapshot", "-r", system, btrfs_host / "yesterday")
     assert ["has snapshots" in each for each in causes(system)] == [True]
     (other := root / "other").mkdir()
