@@ -13,13 +13,14 @@ from orchestr8.api.pods.mirror_pods import MIRROR
 from orchestr8.errors import Forbidden, Unauthenticated, Unavailable
 from orchestr8.pki import ca, certificates
 from orchestr8.store.command import Key, Put, Txn, encode_command
-from tests.cluster.api import NODES
+from tests.cluster.api import NODES, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import config_map, container, pod
 from tests.cluster.space import Object, Space
 from tests.cluster.strangers import Stranger
 from tests.cluster.trust.attempts import Caller, encoded, marker
 from tests.cluster.volumes.objects import gone
+from tests.cluster.watcher import watching
 
 HOSTNAME = "kubernetes.io/hostname"
 
@@ -160,17 +161,22 @@ def test_api_lets_a_node_change_only_itself_and_its_pods(cluster: Cluster, w1: C
 
 
 @pytest.mark.cannot("change other objects")
-def test_node_can_report_only_on_its_own_pods(w1: Caller, here: Space) -> None:
+def test_node_can_report_only_on_its_own_pods(cluster: Cluster, w1: Caller, here: Space) -> None:
+    """The real workers soon overwrite a forged status, so only a watch reliably shows which one was stored."""
+
     def report(name: str) -> list[str]:
         reported = here.get("Pod", name)
         status = json.dumps(reported["status"] | {"message": marker("report")}).encode()
         response = w1.call("node.status", {"pods": [{**_reference(reported), "status": status}]})
         return [each["code"] for each in response["refused"]]
 
-    assert report("on-w2") == [Forbidden.code]
-    assert marker("report") not in str(here.get("Pod", "on-w2"))
-    assert report("on-w1") == []
-    assert marker("report") in str(here.get("Pod", "on-w1"))
+    def forged() -> set[str]:
+        return {event["object"]["metadata"]["name"] for event in watcher.events if marker("report") in str(event)}
+
+    with watching(cluster.api, cluster.masters[0], here.path("Pod")) as watcher:
+        assert report("on-w2") == [Forbidden.code]
+        assert report("on-w1") == []
+        assert until("a forged status is stored", forged, holds=bool) == {"on-w1"}
 
 
 @pytest.mark.cannot("change other objects")
