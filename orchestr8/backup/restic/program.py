@@ -88,9 +88,9 @@ def trim_cache(work_directory: Path) -> None:
 def prepare_invocation(program: str, repository: Repository, work_directory: Path) -> Iterator[Invocation]:
     """Yield the invocation for a repository. Credentials go in variables and files, as any user can read arguments."""
     target = parse_address(repository.address)
-    credentials = repository.credentials
+    credentials = {key: _without_editor_marks(value) for key, value in repository.credentials.items()}
     # Without keys, restic would ask a cloud's metadata service for the host's own credentials.
-    if missing := [key for key in keys.REQUIRED_KEYS[target.scheme] if not credentials.get(key, "").strip()]:
+    if missing := [key for key in keys.REQUIRED_KEYS[target.scheme] if not credentials.get(key)]:
         raise ResticFailed(f"the backup target's Secret has no {' and no '.join(missing)}: add the missing keys to it")
     (work_directory / "runs").mkdir(mode=0o700, parents=True, exist_ok=True)
     with temporary_directory(parent=work_directory.absolute() / "runs") as private:
@@ -111,23 +111,29 @@ def prepare_invocation(program: str, repository: Repository, work_directory: Pat
             "RESTIC_FEATURES": "device-id-for-hardlinks",
         }
         secret_keys = (keys.ACCESS_KEY, keys.SECRET_KEY, keys.SESSION_TOKEN)
-        s3_keys = {key: value for key in secret_keys if (value := credentials.get(key, "").strip())}
+        s3_keys = {key: value for key in secret_keys if (value := credentials.get(key))}
         options = _backend_options(target, credentials, private)
         secrets = (repository.password, *s3_keys.values(), proxies["http_proxy"], proxies["https_proxy"])
         yield Invocation((program, "--json", *options), environment | s3_keys, tuple(filter(None, secrets)))
+
+
+def _without_editor_marks(credential: str) -> str:
+    """Remove a byte order mark, Windows line endings and surrounding whitespace, all of which ssh rejects."""
+    return credential.removeprefix("\ufeff").replace("\r\n", "\n").strip()
 
 
 def _backend_options(target: TargetAddress, credentials: dict[str, str], private: Path) -> list[str]:
     def write(key: str) -> str:
         path = private / key
         path.touch(0o600)
-        path.write_text(credentials[key].strip() + "\n")  # ssh rejects a key without the final newline
+        path.write_text(credentials[key] + "\n")  # ssh rejects a key without the final newline
         return str(path)
 
     if target.scheme == "s3":
         region = ["--option", f"s3.region={target.region}"] if target.region else []
+        lookup = ["--option", f"s3.bucket-lookup={target.bucket_lookup}"] if target.bucket_lookup else []
         authority = ["--cacert", write(keys.CA_CERTIFICATE)] if credentials.get(keys.CA_CERTIFICATE) else []
-        return ["--stuck-request-timeout", "2m", *region, *authority]
+        return ["--stuck-request-timeout", "2m", *region, *lookup, *authority]
     if target.scheme == "sftp":
         if shutil.which("ssh") is None:
             raise ResticFailed("an SFTP target needs ssh, which is not installed: run `apt install openssh-client`")

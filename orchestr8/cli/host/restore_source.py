@@ -35,7 +35,7 @@ class RestoreSource:
 
     def __init__(self, source: str, keys_path: Path | None, *, with_volumes: bool) -> None:
         self._source = source
-        self._is_target = "://" in source
+        self._is_target = addresses.is_address(source)
         self._with_volumes = with_volumes
         self._credentials: dict[str, str] = {}
         self._volumes: list[PersistentVolume] = []
@@ -43,11 +43,12 @@ class RestoreSource:
             return
         if source.startswith("s3://") and "endpoint=" not in source and (url := os.environ.get("AWS_ENDPOINT_URL")):
             self._source += f"{'&' if '?' in source else '?'}endpoint={url}"
+        self._source = addresses.normalize_address(self._source)
         if keys_path is not None:
             self._credentials = _read_credentials(keys_path)
-        elif source.startswith("s3://"):
+        elif source.startswith("s3:"):
             self._credentials = {name: os.environ[name] for name in _VARIABLES if name in os.environ}
-        fix = "pass --target-keys" + (", or set them in the environment" if source.startswith("s3://") else "")
+        fix = "pass --target-keys" + (", or set them in the environment" if source.startswith("s3:") else "")
         require_credentials(self._source, self._credentials, fix)
 
     @contextmanager

@@ -33,6 +33,7 @@ _TOO_OLD = "the connected master is too old to have a backup target"
 Examples:
   orchestr8 backup target set 's3://bucket/home?endpoint=https://s3.example.org' --secret s3-keys
   orchestr8 backup target set sftp://backup@nas.example.org/srv/home --secret ssh-keys
+  orchestr8 backup target set sftp:backup@nas.example.org:home --secret ssh-keys
   orchestr8 backup target set file:///mnt/backups
 """
 )
@@ -48,11 +49,12 @@ def set_(cluster: Cluster, address: str, secret: str) -> None:
     """Test a target, and back up the cluster and its volumes there.
 
     For S3, the Secret needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For SFTP, it needs ssh-privatekey and
-    known_hosts. A directory needs no Secret, but every host must mount it at the same path.
+    known_hosts. A directory needs no Secret, but every host must mount it at the same path. restic's own
+    forms of an S3 or SFTP address also work.
     """
-    from orchestr8.backup.restic.address import parse_address
+    from orchestr8.backup.restic.address import normalize_address
 
-    parse_address(address)
+    address = normalize_address(address)
     try:
         done = run_operation(
             cluster, f"{_PATH}/set", {"address": address, "secret": secret, "namespace": cluster.namespace}
@@ -125,6 +127,7 @@ def restic_env(
     from orchestr8.backup import recovery_keys
     from orchestr8.backup.restic.address import (
         CLUSTER_REPOSITORY,
+        normalize_address,
         parse_address,
         repository_password,
         volume_repository,
@@ -132,7 +135,7 @@ def restic_env(
 
     with reporting_errors():
         if address is not None and key_text is not None:
-            namespace = option_value("namespace") or "default"
+            address, namespace = normalize_address(address), option_value("namespace") or "default"
             path = volume_repository(namespace, claim.rpartition("/")[2]) if claim else CLUSTER_REPOSITORY
             password = repository_password(recovery_keys.parse(key_text).secret, path)
         elif claim and address is None and key_text is None:
@@ -146,6 +149,8 @@ def restic_env(
     click.echo(f"export RESTIC_PASSWORD={shlex.quote(password)}")
     if location.region:
         click.echo(f"export AWS_DEFAULT_REGION={shlex.quote(location.region)}")
+    if location.bucket_lookup:  # restic has no variable for it
+        echo(f"Pass `-o s3.bucket-lookup={location.bucket_lookup}` to restic.", err=True)
 
 
 @click.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})

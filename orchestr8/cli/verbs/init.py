@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from orchestr8.backup.restic.address import is_address
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import suggested_commands
 from orchestr8.cli.display.recovery_key import print_recovery_key
@@ -122,7 +123,7 @@ def init(
     """
     if restore is None and (with_volumes or target_keys):
         raise click.UsageError("--with-volumes and --target-keys need --restore")
-    if restore is not None and "://" not in restore and not Path(restore).is_file():
+    if restore is not None and not is_address(restore) and not Path(restore).is_file():
         raise click.UsageError(f"--restore: the file {restore!r} does not exist; for a directory, write file:///path")
     with reporting_errors(api_hints=False):
         from orchestr8 import config as configuration

@@ -15,6 +15,7 @@ from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume, is_l
 from orchestr8.backup import archive, schedule
 from orchestr8.backup.cluster_repository import STATE_FILE
 from orchestr8.backup.recovery_keys import RecoveryKey
+from orchestr8.backup.restic.address import home_directory_hint
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.backup.restic.runner import open_restic
 from orchestr8.errors import CorruptState, NotFound, Orchestr8Error, from_code
@@ -45,7 +46,7 @@ async def fetch_newest(
             else:
                 return file
     if not backups:
-        raise NotFound("the target holds no cluster state: check its address")
+        raise NotFound(f"the target holds no cluster state: check its address{home_directory_hint(repository.address)}")
     raise CorruptState(f"none of the {len(backups)} backups in the target can be read; nothing was changed")
 
 

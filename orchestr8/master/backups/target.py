@@ -15,7 +15,7 @@ from orchestr8.backup.cluster_repository import (
     upload_state,
 )
 from orchestr8.backup.manager import BackupManager
-from orchestr8.backup.restic.address import REQUIRED_KEYS, parse_address
+from orchestr8.backup.restic.address import REQUIRED_KEYS, normalize_address, parse_address
 from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.master.backups.target_copies import recovery_digest
 from orchestr8.master.state.backup_target import TARGET_KEY, read_target, target_writes
@@ -48,7 +48,7 @@ def describe_target(keeper: BackupManager) -> dict[str, Any]:
 
 async def set_target(keeper: BackupManager, params: TargetParams, names: NameGenerator, clock: Clock) -> dict[str, str]:
     """Store the target after uploading the cluster state to it. Raises BadRequest, Conflict or Unavailable."""
-    parse_address(params.address)
+    params = msgspec.structs.replace(params, address=normalize_address(params.address))
     await keeper.store.read_barrier()
     secret = _find_secret(keeper.store.view(), params)
     credentials = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}

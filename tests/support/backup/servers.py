@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import os
 import secrets
 import signal
@@ -16,6 +17,7 @@ from typing import TYPE_CHECKING, Self
 
 from orchestr8.backup.restic.address import parse_address
 from orchestr8.backup.restic.messages import Repository
+from orchestr8.pki import ca, certificates
 from tests import ROOT
 from tests.support.ports import free_port
 
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
 RESTIC = ROOT / ".tmp" / "restic" / "bin" / "restic"
 _GARAGE = ROOT / ".tmp" / "garage" / "bin" / "garage"
 _SSHD = ROOT / ".tmp" / "sshd"
+S3_DOMAIN = "s3.test"  # Garage also serves its bucket as a subdomain of this name
 _SEGMENT_IP = "10.77.0.1"
 _START_SECONDS = 60
 
@@ -120,7 +123,7 @@ class Garage(Server):
             f'metadata_dir = "{self.directory}/meta"\ndata_dir = "{self.directory}/data"\ndb_engine = "sqlite"\n'
             f'replication_factor = 1\ncompression_level = "none"\nrpc_bind_addr = "{rpc}"\nrpc_public_addr = "{rpc}"\n'
             f'rpc_secret = "{secrets.token_hex(32)}"\n'
-            f'[s3_api]\ns3_region = "garage"\napi_bind_addr = "{self.ip}:{self.port}"\n'
+            f'[s3_api]\ns3_region = "garage"\nroot_domain = ".{S3_DOMAIN}"\napi_bind_addr = "{self.ip}:{self.port}"\n'
         )
         self.start()
         node = self._garage("node", "id", "--quiet").partition("@")[0]
@@ -140,8 +143,33 @@ class Garage(Server):
         return {**self.credentials, "AWS_DEFAULT_REGION": "garage"}
 
 
+class TlsProxy(Server):
+    """HAProxy, which serves Garage over TLS with a certificate from a private CA."""
+
+    def __init__(self, directory: Path, garage: Garage) -> None:
+        super().__init__(directory)
+        self._garage = garage
+
+    def _set_up(self) -> None:
+        now, key = dt.datetime.now(dt.UTC), ca.new_key()
+        authority, subject = ca.create(now), certificates.kubelet_server("s3", [self.ip, f"backups.{S3_DOMAIN}"])
+        chain = certificates.issue(authority, key.public_key(), subject, now)
+        (self.directory / "server.pem").write_bytes(chain + ca.key_to_pem(key))
+        (self.directory / "haproxy.cfg").write_text(
+            "global\n maxconn 100\nlisten s3\n timeout connect 1m\n timeout client 5m\n timeout server 5m\n"
+            f" bind {self.ip}:{self.port} ssl crt {self.directory}/server.pem\n"
+            f" server garage {self._garage.ip}:{self._garage.port}\n"
+        )
+        self.address = f"s3://backups/home?endpoint=https://{self.ip}:{self.port}&region=garage"
+        self.credentials = self._garage.credentials | {"ca.crt": authority.certificate_pem.decode()}
+        self.start()
+
+    def _command(self) -> list[str]:
+        return ["haproxy", "-db", "-f", str(self.directory / "haproxy.cfg")]
+
+
 class Sshd(Server):
-    """An SFTP server that stores the target in ``files``. It needs root."""
+    """An SFTP server that stores the target in ``files``, in the user's home directory. It needs root."""
 
     def _set_up(self) -> None:
         here = self.directory
@@ -150,7 +178,7 @@ class Sshd(Server):
         for name in ("host_key", "client_key"):
             self._run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(here / name))
         (here / "known_hosts").write_text(f"[{self.ip}]:{self.port} {(here / 'host_key.pub').read_text()}")
-        (here / "passwd").write_text("keeper:*:0:0::/:/bin/sh\nsshd:*:65534:65534::/run/sshd:/bin/false\n")
+        (here / "passwd").write_text(f"keeper:*:0:0::{here}:/bin/sh\nsshd:*:65534:65534::/run/sshd:/bin/false\n")
         settings = [
             *(f"ListenAddress {self.ip}:{self.port}", f"HostKey {here}/host_key", "PidFile none", "StrictModes no"),
             *(f"AuthorizedKeysFile {here}/client_key.pub", "AuthenticationMethods publickey", "DisableForwarding yes"),
