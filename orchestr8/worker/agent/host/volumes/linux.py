@@ -73,7 +73,8 @@ class LinuxVolumes:
         self._pods = state / "pods"
         self.trash = LinuxTrash(self._directories.trash)
         self.disks = LinuxDisks(self._directories)
-        self.replicas = DrbdHost(self._directories, FenceHandler(state, run))
+        self._fence_handler = FenceHandler(state, run)
+        self.replicas = DrbdHost(self._directories, self._fence_handler)
         # Checked only once: systemd lets the worker open DRBD's devices only if the module was loaded at its start.
         self._has_drbd = drbd_status.is_available()
         self._limiter = trio.CapacityLimiter(_THREADS)
@@ -82,6 +83,7 @@ class LinuxVolumes:
         self._directories.prepare()
         self._mounts.prepare()
         self._exports.prepare()
+        self._fence_handler.upgrade()
         for name in self._exports.pods():  # left by a crash; their server may be down, so startup does not wait
             threading.Thread(target=self._unmount_export, args=(name,), daemon=True).start()
 

@@ -10,6 +10,10 @@ from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.replication import DiskState, Replication
 from orchestr8.api.storage.trash_entry import TrashOrigin
 
+# A grant takes much less than this. A volume that stays frozen may have been taken over, so its pods must not keep
+# answering from their caches, or act beside their replacements.
+PAUSE_AFTER_SECONDS = 2.0
+
 
 class LocalCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """What a node durably knows about its copy: the newest record that it has acted on, and whether its disk failed."""

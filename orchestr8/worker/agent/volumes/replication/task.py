@@ -24,7 +24,7 @@ from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.replicas import Link, ObservedCopy
+from orchestr8.worker.agent.host.volumes.replicas import PAUSE_AFTER_SECONDS, Link, ObservedCopy
 from orchestr8.worker.agent.volumes.replication import steps
 from orchestr8.worker.agent.volumes.replication.steps import CopyDecision, CopyStep, Desired
 from orchestr8.worker.network import families
@@ -36,9 +36,6 @@ _FIRST_RETRY_SECONDS, _MAX_RETRY_SECONDS = 0.25, 8.0
 _REPEAT_SECONDS = {CopyStep.CONNECT: 1.0, CopyStep.RESERVE: 10.0, CopyStep.ATTACH: 10.0}
 _MIN_REPEAT_SECONDS = 0.02
 _REPORT_SECONDS, _REPORT_RETRY_SECONDS = 5.0, 1.0
-# A grant takes much less than this. A volume that stays frozen may have been taken over, so its pods must not keep
-# answering from their caches, or act beside their replacements.
-_PAUSE_AFTER_SECONDS = 2.0
 
 
 class _Failure(NamedTuple):
@@ -187,10 +184,10 @@ class CopyTask:
 
     async def _pause_if_frozen(self, observed: ObservedCopy) -> None:
         now, is_frozen = trio.current_time(), observed.device is not None and observed.device.is_frozen
-        self._pause_at = min(self._pause_at, now + _PAUSE_AFTER_SECONDS) if is_frozen else math.inf
+        self._pause_at = min(self._pause_at, now + PAUSE_AFTER_SECONDS) if is_frozen else math.inf
         is_due = self._pause_at <= now
         if is_due:
-            self._pause_at = now + _PAUSE_AFTER_SECONDS  # again later, because a container may be restarted
+            self._pause_at = now + PAUSE_AFTER_SECONDS  # again later, because a container may be restarted
         if is_due or (not is_frozen and observed.copy is not None and self._is_paused is not False):
             try:
                 await self._host.pause_users(self._name, paused=is_due)

@@ -9,7 +9,7 @@ from orchestr8.api.storage.replication import DiskState
 from orchestr8.worker.agent.host.volumes.disks.programs import find_program
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus
 
-_PROC = Path("/proc/drbd")
+STATUS_FILE = Path("/proc/drbd")
 _DEVICE = re.compile(
     r"^ *(?P<minor>\d+): cs:(?P<connection>\w+)"
     r"(?: ro:(?P<role>\w+)/(?P<peer_role>\w+) ds:(?P<disk>\w+)/(?P<peer_disk>\w+)"
@@ -69,6 +69,6 @@ def _status(match: re.Match[str]) -> DeviceStatus:
 
 def _read() -> str:
     try:
-        return _PROC.read_text()
+        return STATUS_FILE.read_text()
     except FileNotFoundError:
         return ""

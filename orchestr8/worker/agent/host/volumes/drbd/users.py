@@ -9,15 +9,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from orchestr8.util.confinement import (
-    viewed_directory,
-)
+from orchestr8.util.confinement import viewed_directory
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
 _PROC = Path("/proc")
 _ROUNDS_MAX = 100
-_PODS_ROOT = "/data/files"  # within the file system; a container that sees it through a hostPath has its top instead
+PODS_ROOT = "/data/files"  # within the file system; a container that sees it through a hostPath has its top instead
 
 
 def kill_containers(device: str, *, even_if_unsure: bool = False) -> None:
@@ -36,7 +34,7 @@ def kill_containers(device: str, *, even_if_unsure: bool = False) -> None:
 def pause_containers(device: str, *, paused: bool) -> None:
     """Stop or continue the containers that use the device through a claim."""
     number = signal.SIGSTOP if paused else signal.SIGCONT
-    _signal_containers(lambda processes: _has_mount(processes, device, _PODS_ROOT), number)
+    _signal_containers(lambda processes: _has_mount(processes, device, PODS_ROOT), number)
 
 
 def unmount(device: str) -> None:

@@ -14,13 +14,13 @@ import pytest
 
 from orchestr8.util.confinement import ConfinedView
 from orchestr8.worker.agent.host.volumes import kernel
-from orchestr8.worker.agent.host.volumes.drbd import users
+from orchestr8.worker.agent.host.volumes.drbd import handler, status, users
 
 
 @pytest.fixture
 def device(tmp_path):
     """A tmpfs at tmp_path/mnt stands in for the device: the mount table only needs its unique name."""
-    name = f"device-{uuid.uuid4().hex}"
+    name = f"/dev/drbd{uuid.uuid4().int}"
     (tmp_path / "mnt").mkdir()
     subprocess.run(["mount", "-t", "tmpfs", name, tmp_path / "mnt"], check=True)
     for directory in ("mnt/data/files", "claim", "jail"):
@@ -75,6 +75,39 @@ def test_only_containers_with_a_claim_are_paused(device, start):
     assert is_running(with_host_path)
     users.pause_containers(device, paused=False)
     assert is_running(with_claim)
+
+
+def test_fence_handler_pauses_containers_for_as_long_as_the_device_is_frozen(device, start, tmp_path, monkeypatch):
+    def set_state(io):
+        line = f"{minor}: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C {io}---d-\n    ns:0 oos:0\n"
+        assert status.parse_devices(line)[int(minor)].is_frozen == (io == "s")
+        (tmp_path / "next").write_text(line)
+        (tmp_path / "next").replace(status.STATUS_FILE)
+
+    minor = device.removeprefix("/dev/drbd")
+    monkeypatch.setattr(status, "STATUS_FILE", tmp_path / "drbd")
+    monkeypatch.setattr(handler, "PAUSE_AFTER_SECONDS", 0.1)
+    (tmp_path / "drbd-handler").write_text("the script of an earlier release")
+    handler.FenceHandler(tmp_path, tmp_path).upgrade()
+    shutil.copy(shutil.which("busybox"), tmp_path / "jail")
+    jailed = start(
+        f"{WITH_CLAIM}; exec 3<&0; cat <&3 & exec chroot jail /busybox sh -c 'echo; exec /busybox sleep 999'"
+    )
+    with_host_path, host_service = start(WAIT), start(f"{WITH_CLAIM}; {WAIT}", is_container=False)
+
+    set_state("s")
+    try:
+        assert (
+            subprocess.run([tmp_path / "drbd-handler", "fence-peer", f"orchestr8-{minor}"], check=False).returncode == 1
+        )
+        assert os.WIFSTOPPED(os.waitpid(jailed.pid, os.WUNTRACED)[1])
+        assert is_running(with_host_path) and is_running(host_service)
+    finally:
+        set_state("r")
+    assert os.WIFCONTINUED(os.waitpid(jailed.pid, os.WCONTINUED)[1])
+    jailed.stdin.close()
+    jailed.kill()
+    assert jailed.stdout.read() == b"", "both processes must end, or their cgroup cannot be removed"
 
 
 def test_a_process_in_a_chroot_is_found_through_its_container(device, start, tmp_path, monkeypatch):
