@@ -81,6 +81,24 @@ def test_07_without_a_quorum_the_loss_of_a_copy_stops_the_writes(cluster: VmClus
     workload.verify_both_copies()
 
 
+def test_07_the_replaced_pod_is_paused_while_its_worker_is_down(workload: Workload) -> None:
+    def writer_states() -> set[str]:
+        """Return the states of the shells that run the writer's script, such as T for stopped."""
+        shells = "$(grep -ls '[l]ist_records' /proc/[0-9]*/cmdline)"
+        return set(old.run(f"for each in {shells}; do cut -d' ' -f3 ${{each%/*}}/stat || true; done").split())
+
+    workload.start()
+    old, new = workload.wait_until_protected()
+    assert "T" not in writer_states()
+    old.run("systemctl stop orchestr8-worker")
+    try:
+        workload.wait_until_alone(new)
+        until("the old writer is paused", lambda: writer_states() == {"T"})
+    finally:
+        old.run("systemctl start orchestr8-worker")
+    assert workload.verify_both_copies() == (new, old)
+
+
 def test_07_the_leader_is_killed_after_every_decision(cluster: VmCluster, workload: Workload) -> None:
     workload.start()
     old, new = workload.wait_until_protected()
