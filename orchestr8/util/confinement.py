@@ -16,6 +16,7 @@ import contextlib
 import ctypes
 import errno
 import os
+import stat
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, Self
@@ -45,6 +46,18 @@ class WalkEntry(NamedTuple):
 
     def status(self) -> os.stat_result:
         return os.stat(self.name, dir_fd=self.parent, follow_symlinks=False)
+
+    @contextlib.contextmanager
+    def open_file(self) -> Iterator[int]:
+        """Yield a descriptor for reading. Raises OSError, without opening it, if the entry is not a regular file."""
+        with contextlib.ExitStack() as stack:
+            handle = os.open(self.name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=self.parent)
+            stack.callback(os.close, handle)
+            if not stat.S_ISREG(os.fstat(handle).st_mode):
+                raise OSError(errno.EINVAL, "not a regular file", self.name)
+            descriptor = os.open(f"/proc/self/fd/{handle}", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+            stack.callback(os.close, descriptor)
+            yield descriptor
 
 
 class ConfinedDirectory:

@@ -3,9 +3,11 @@
     backup.create   BackupRequest   -> progress..., {result: BackupRecord}
     backup.list     ListRequest     -> {result: [BackupRecord]}, complete backups only, oldest first
     backup.prune    PruneRequest    -> progress..., {result: {}}
-    backup.verify   VerifyRequest   -> progress..., {result: {}}
+    backup.verify   VerifyRequest   -> progress..., {result: TrialReport}, which earlier releases leave empty
     backup.restore  RestoreRequest  -> progress..., then the steps of ``VolumeReplacer.replacing``
     backup.refill   RefillRequest   -> {mounted}; after the master's {locked}: progress..., {}
+
+The last message of a restore or refill has ``leftOut``, a FileNotes, unless the node runs an earlier release.
 
 Progress is ``{bytes, total}``, sent at least every ten seconds. A failure is the stream's error, and closing the stream
 stops the work. Structs are sent with ``msgspec.to_builtins``.
@@ -17,8 +19,11 @@ import datetime as dt
 
 import msgspec
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.transfer_messages import ReplaceRequest
+
+DATABASE_CHANGED = "SQLite"  # the reason in ``BackupRecord.changed`` for a database, WAL or journal
 
 
 class Repository(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -34,7 +39,11 @@ class Repository(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A complete backup. ``id`` is restic's short snapshot ID."""
+    """A complete backup. ``id`` is restic's short snapshot ID.
+
+    ``changed`` names the files that were rewritten during a live copy, and ``corrupt`` the databases that failed a
+    trial restore. ``left_out`` names what a restore cannot bring back.
+    """
 
     id: str
     at: dt.datetime
@@ -42,6 +51,22 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     size_bytes: int = 0
     is_live_copy: bool = False
     is_manual: bool = False
+    changed: FileNotes = FileNotes()
+    corrupt: FileNotes = FileNotes()
+    left_out: FileNotes = FileNotes()
+
+    @property
+    def has_changed_database(self) -> bool:
+        return any(each.reason == DATABASE_CHANGED for each in self.changed.examples)
+
+
+class TrialReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The SQLite databases that a trial restore found, and the files that it could not restore."""
+
+    sound_count: int = 0
+    corrupt: FileNotes = FileNotes()
+    unchecked: FileNotes = FileNotes()
+    left_out: FileNotes = FileNotes()
 
 
 class Retention(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -77,10 +102,14 @@ class PruneRequest(ListRequest, frozen=True, kw_only=True):
 
 
 class VerifyRequest(ListRequest, frozen=True, kw_only=True):
-    """With ``may_stream``, a backup that is larger than the node's spare space is read without being stored."""
+    """A corrupt database fails the request, unless the claim's backup command has left a sound copy to replace it.
+
+    Without ``may_stream``, a node of an earlier release fails if the backup is larger than its spare space.
+    """
 
     backup: BackupRecord
-    may_stream: bool = False
+    has_backup_command: bool = False
+    may_stream: bool = True
 
 
 class RestoreRequest(ReplaceRequest, frozen=True, kw_only=True):

@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import collections
+import re
 from collections.abc import Iterable
 
 import msgspec
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.errors import BadRequest, says_disk_is_full
 
 _LINES_KEPT = 4
 _LINE_CHARS_MAX = 300
 _EXIT_INCOMPLETE, _EXIT_NO_REPOSITORY, _EXIT_LOCKED, _EXIT_WRONG_PASSWORD = 3, 10, 11, 12
+# The errors that cost a restore only a device file or attributes. A pod chooses the path, so both ends are anchored.
+_REFUSED = "operation not permitted|permission denied|operation not supported|invalid argument"
+_OMISSIONS = {
+    "device or special file": re.compile(rf"mknod .*: ({_REFUSED})", re.DOTALL),
+    "extended attributes": re.compile(
+        rf"xattr\.L(Set|Remove) .*: ({_REFUSED}|argument list too long|numerical result out of range)", re.DOTALL
+    ),
+}
 
 
 class ResticFailed(BadRequest):
@@ -62,6 +72,8 @@ class Diagnostics:
         self._is_live_copy = is_live_copy
         self._lines: collections.deque[str] = collections.deque(maxlen=_LINES_KEPT)
         self._has_vanished_files = False
+        self._exit_message = ""
+        self.left_out = FileNotes()
         self.has_unreadable_files = False
         self.has_unreadable_snapshots = False
         self.is_retrying = False
@@ -69,6 +81,8 @@ class Diagnostics:
     def add(self, line: bytes) -> None:
         message = parse_message(line)
         text = message.message
+        if message.message_type == "exit_error":
+            self._exit_message = text.strip()
         if message.message_type == "error":
             if message.during == "scan":
                 return  # the scan only estimates the total size
@@ -79,6 +93,9 @@ class Diagnostics:
                     self._has_vanished_files = True
                     return
                 self.has_unreadable_files = True
+            elif reason := next((name for name, error in _OMISSIONS.items() if error.fullmatch(text)), ""):
+                self.left_out = self.left_out.adding(message.item.removeprefix("/"), reason)
+                return
             text = text if message.item in text else f"{message.item}: {text}"
         elif "returned error, retrying after" in text:
             self.is_retrying = True
@@ -102,6 +119,9 @@ class Diagnostics:
         if self.has_unreadable_files or (exit_code == _EXIT_INCOMPLETE and not self._has_vanished_files):
             return ResticFailed(f"restic {command} is incomplete and does not count: {self.details}")
         if exit_code in (0, _EXIT_INCOMPLETE):
+            return None
+        # restic prints this count only after it has restored everything else.
+        if exit_code == 1 and self._exit_message == f"Fatal: There were {self.left_out.count} errors":
             return None
         if exit_code == _EXIT_NO_REPOSITORY:
             return RepositoryMissing("the backup target has no such repository: check the target's address")

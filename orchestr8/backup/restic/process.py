@@ -25,13 +25,23 @@ RETRY_SECONDS = 60.0  # restic itself would retry each request for 15 minutes
 _STOP_SECONDS = 5.0
 _LINE_BYTES_MAX = 16 << 20  # the list of snapshots is a single line
 # The background job kills the process group when the parent's end of a pipe closes. PR_SET_PDEATHSIG cannot do that:
-# it fires when the spawning thread exits, and trio spawns from temporary threads. restic would also inherit the
-# service's protection from the OOM killer, so the script makes it the first victim instead.
+# it fires when the spawning thread exits, and trio spawns from temporary threads.
 _WRAPPER = """
-echo 1000 >/proc/self/oom_score_adj
 (read -r _; kill -KILL 0) <"/proc/self/fd/$0" >/dev/null 2>&1 &
 exec "$@"
 """
+# The units of earlier releases kill a program that calls setpriority, so the script tries `nice` before relying on it.
+_LOW_PRIORITY = """
+echo 1000 >/proc/self/oom_score_adj
+{ nice -n "$0" true; } 2>/dev/null && exec nice -n "$0" "$@"
+exec "$@"
+"""
+_NICENESS = 5  # each thread gets about a tenth of the CPU share of a daemon, which has -5
+
+
+def with_low_priority(command: Sequence[str]) -> list[str]:
+    """Wrap a command so that it does not inherit the daemon's CPU priority and protection from the OOM killer."""
+    return ["/bin/sh", "-c", _LOW_PRIORITY, str(max(_NICENESS - os.getpriority(os.PRIO_PROCESS, 0), 0)), *command]
 
 
 async def run_restic(
@@ -65,7 +75,7 @@ async def run_restic(
     output, errors, exit_code = _Lines(on_line), _Lines(on_error_line), None
     with _open_lifeline() as watched, contextlib.suppress(ProgramTimeout), retrying:
         async with open_program(
-            ["/bin/sh", "-c", _WRAPPER, str(watched), *invocation.argv, *arguments],
+            with_low_priority(["/bin/sh", "-c", _WRAPPER, str(watched), *invocation.argv, *arguments]),
             seconds=timeout_seconds,
             stop_seconds=_STOP_SECONDS,  # restic removes its lock when it is interrupted
             on_stderr=errors.add,

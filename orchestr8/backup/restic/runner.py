@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
+import errno
 import functools
 import os
 import secrets
@@ -20,13 +21,15 @@ from typing import TypeVar
 import msgspec
 import trio
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic import snapshots as tags
 from orchestr8.backup.restic.address import CLUSTER_REPOSITORY, parse_address
-from orchestr8.backup.restic.messages import BackupRecord, Repository, Retention
+from orchestr8.backup.restic.messages import BackupRecord, Repository, Retention, TrialReport
 from orchestr8.backup.restic.output import RepositoryLocked, RepositoryMissing, ResticFailed, parse_message
 from orchestr8.backup.restic.process import run_restic
 from orchestr8.backup.restic.program import Invocation, find_restic, prepare_invocation
 from orchestr8.backup.restic.snapshots import Snapshot, Summary, complete_backups, expired_snapshots
+from orchestr8.backup.restic.survey import VolumeSurvey
 from orchestr8.util.async_programs import open_confined_view
 from orchestr8.util.confinement import VIEW_ROOT, ConfinedDirectory, ConfinedView
 
@@ -127,9 +130,10 @@ class Restic:
 
     async def restore(
         self, backup_id: str, directory: Path, *, verify: bool = False, on_progress: OnProgress = _ignore_progress
-    ) -> None:
-        """Restore a backup into an empty directory. With ``verify``, read the files back and compare their hashes.
+    ) -> FileNotes:
+        """Restore a backup into an empty directory, and return what the backup or the restore left out.
 
+        With ``verify``, read the files back and compare their hashes.
         restic cannot restore into the root of a confined view, so it is confined to the directory's parent.
         """
 
@@ -139,14 +143,23 @@ class Restic:
                 on_progress(message.bytes_restored, message.total_bytes)
 
         snapshot = await self._find(backup_id)
+        left_out = FileNotes()
         with _os_failures():
             if tags.EMPTY not in snapshot.tags:
-                target = f"{VIEW_ROOT}/{directory.name}"
-                options = ["--no-lock", "--sparse", "--target", target, *(["--verify"] if verify else [])]
+                # SELinux labels belong to the host, whose policy may forbid both setting and removing them.
+                options = ["--no-lock", "--sparse", "--exclude-xattr", "security.selinux"]
+                arguments = ["restore", snapshot.id, *options, "--target", f"{VIEW_ROOT}/{directory.name}"]
                 async with open_confined_view(directory.parent, writable=True) as view:
-                    await self._run(["restore", snapshot.id, *options], on_line=on_line, directory=view)
+                    command = [*arguments, "--verify"] if verify else arguments
+                    left_out = (await self._run(command, on_line=on_line, directory=view)).left_out
+                    if verify and left_out:  # restic skips its own verification after any error
+                        await self._compare_files(arguments, view)
+            # restic silently drops the attributes that a file system does not support.
+            if tags.ATTRIBUTES in snapshot.tags and not await trio.to_thread.run_sync(_supports_attributes, directory):
+                left_out = left_out.adding(".", "all extended attributes, which this file system does not support")
             uid, gid, mode = snapshot.tag(tags.ROOT).split(":")
             await trio.to_thread.run_sync(_set_permissions, directory, int(uid), int(gid), int(mode, 8))
+        return left_out + snapshot.files(tags.LEFT_OUT)
 
     async def dump(self, backup_id: str, name: str, destination: Path) -> None:
         """Write the file ``name`` of a backup to ``destination``, which is incomplete if this fails."""
@@ -158,15 +171,32 @@ class Restic:
             finally:
                 os.close(output_fd)
 
+    async def dump_archive(self, backup_id: str, output_fd: int) -> None:
+        """Write a backup's files to a descriptor as a tar archive, which also checks every hash."""
+        snapshot = await self._find(backup_id)
+        with _os_failures():
+            await self._run(["dump", "--no-lock", snapshot.id, "/"], output_fd=output_fd)
+
+    async def record_trial(self, backup_id: str, report: TrialReport) -> None:
+        """Store the verdict on a backup's databases with it, for listings and retention."""
+        backups = complete_backups(await self._snapshots())
+        backup = _choose(backups, backup_id)
+        # A backup without databases also gets a verdict if an older one has one, which retention can then let go.
+        is_relevant = report.sound_count or any(tags.SOUND in each.tags for each in backups)
+        is_sound = is_relevant and not report.corrupt and not report.unchecked
+        labels = [tags.SOUND] if is_sound else tags.files_tags(tags.CORRUPT, report.corrupt)
+        if not set(labels) <= set(backup.tags):
+            await self._past_stale_locks(functools.partial(self._save_note, backup, labels))
+
     async def prune(self, volume_uid: str, keep: Retention) -> None:
         """Forget the expired backups of one volume, and free their space and that of interrupted runs."""
         expired = expired_snapshots(await self._snapshots(must_be_complete=True), volume_uid, keep)[:_FORGET_MAX]
         arguments = ["forget", "--prune", *(each.id for each in expired)] if expired else ["prune"]
         await self._past_stale_locks(functools.partial(self._run, arguments))
 
-    async def check(self) -> None:
+    async def check(self, *, read_data: bool = False) -> None:
         """Check that the repository's index and packs hold everything that its snapshots refer to."""
-        await self._run(["check", "--no-lock"])
+        await self._run(["check", "--no-lock", *(["--read-data"] if read_data else [])])
 
     async def _back_up_once(
         self,
@@ -180,6 +210,12 @@ class Restic:
         root = await trio.Path(directory).stat()
         shared = [f"{tags.RUN}={secrets.token_hex(8)}", f"{tags.VOLUME}={volume_uid}"]
         labels = [*shared, *flags, f"{tags.ROOT}={root.st_uid}:{root.st_gid}:{stat.S_IMODE(root.st_mode):o}"]
+        is_live_copy, changed = tags.LIVE_COPY in flags, FileNotes()
+        path = source.path if isinstance(source, ConfinedView) else str(source)
+        survey = await trio.to_thread.run_sync(
+            VolumeSurvey, path, is_live_copy, trio.from_thread.check_cancelled, abandon_on_cancel=True
+        )
+        labels += tags.files_tags(tags.LEFT_OUT, survey.left_out) + [tags.ATTRIBUTES] * survey.has_attributes
         if await trio.to_thread.run_sync(_is_empty, directory):  # restic refuses to save an empty snapshot
             source, labels = self._private / tags.EMPTY, [*labels, tags.EMPTY]
             source.mkdir(exist_ok=True)
@@ -201,10 +237,11 @@ class Restic:
                     stalled.deadline = trio.current_time() + _STALLED_SECONDS
 
         async def save_files() -> None:
+            nonlocal changed
             # The path differs between generations and btrfs snapshots, so restic must find the parent by host alone.
             arguments = [*_backup_arguments(tags.FILES_HOST, now, labels), "--group-by", "host", "."]
             with stalled:
-                await self._run(arguments, on_line=on_line, directory=source, is_live_copy=tags.LIVE_COPY in flags)
+                await self._run(arguments, on_line=on_line, directory=source, is_live_copy=is_live_copy)
             if stalled.cancelled_caught:
                 raise ResticFailed(
                     f"restic backup made no progress for {_STALLED_SECONDS / 60:g} minutes: check that the volume's "
@@ -215,6 +252,11 @@ class Restic:
             # restic skips deleted files silently, even if the whole volume was deleted.
             if not await trio.Path(directory).exists() or not os.path.samestat(root, await trio.Path(directory).stat()):
                 raise ResticFailed("the volume was replaced or deleted during the backup, which does not count")
+            if is_live_copy and (
+                changed := await trio.to_thread.run_sync(survey.changed_files, abandon_on_cancel=True)
+            ):
+                saved = Snapshot(id=snapshot_id, time=now, tags=tuple(shared))
+                await self._save_note(saved, tags.files_tags(tags.CHANGED, changed))
             is_complete.set()
 
         async def confirmation() -> bytes:
@@ -238,14 +280,33 @@ class Restic:
             nursery.start_soon(run_step, save_receipt)
         if failures:
             raise failures[0]
-        return Snapshot(id=snapshot_id, time=now, tags=tuple(labels), summary=Summary(size_bytes)).to_record()
+        record = Snapshot(id=snapshot_id, time=now, tags=tuple(labels), summary=Summary(size_bytes)).to_record()
+        return msgspec.structs.replace(record, changed=changed, left_out=survey.left_out)
+
+    async def _save_note(self, backup: Snapshot, labels: Sequence[str]) -> None:
+        async def content() -> bytes:
+            await trio.lowlevel.checkpoint()
+            return f"{backup.id}\n".encode()
+
+        shared = [f"{name}={backup.tag(name)}" for name in (tags.RUN, tags.VOLUME)]
+        time = backup.time.astimezone(dt.UTC) - dt.timedelta(milliseconds=1)
+        arguments = _backup_arguments(tags.NOTE_HOST, time, [*shared, *labels])
+        await self._run([*arguments, "--force", "--stdin", "--stdin-filename", "note"], read_input=content)
+
+    async def _compare_files(self, restore_arguments: Sequence[str], view: ConfinedView) -> None:
+        """Raise unless a second restore would find the contents of every file already in place."""
+        summaries = []
+
+        def on_line(line: bytes) -> None:
+            if (message := parse_message(line)).message_type == "summary":
+                summaries.append(message.bytes_restored)
+
+        await self._run([*restore_arguments, "--dry-run"], on_line=on_line, directory=view)
+        if summaries != [0]:
+            raise ResticFailed("the restored files differ from the backup: check this node's disk")
 
     async def _find(self, backup_id: str) -> Snapshot:
-        backups = complete_backups(await self._snapshots())
-        found = [each for each in backups if backup_id in (each.id, each.id[: tags.SHORT_ID_CHARS])]
-        if len(found) != 1:
-            raise ResticFailed(f"the repository has no complete backup {backup_id!r}: list the backups and choose one")
-        return found[0]
+        return _choose(complete_backups(await self._snapshots()), backup_id)
 
     async def _snapshots(self, *, must_be_complete: bool = False) -> list[Snapshot]:
         printed = _Printed()
@@ -300,6 +361,13 @@ class _Printed:
             raise ResticFailed(f"restic's output is too long or not valid: {error}") from error
 
 
+def _choose(backups: Sequence[Snapshot], backup_id: str) -> Snapshot:
+    found = [each for each in backups if backup_id in (each.id, each.id[: tags.SHORT_ID_CHARS])]
+    if len(found) != 1:
+        raise ResticFailed(f"the repository has no complete backup {backup_id!r}: list the backups and choose one")
+    return found[0]
+
+
 def _backup_arguments(host: str, time: dt.datetime, labels: Sequence[str]) -> list[str]:
     return ["backup", "--host", host, "--time", f"{time:%F %T.%f}", *(f"--tag={each}" for each in labels)]
 
@@ -308,6 +376,14 @@ def _set_permissions(directory: Path, uid: int, gid: int, mode: int) -> None:
     with ConfinedDirectory(directory.parent) as parent, parent.subdirectory(directory.name) as restored:
         os.fchown(restored.descriptor, uid, gid)
         os.fchmod(restored.descriptor, mode)
+
+
+def _supports_attributes(directory: Path) -> bool:
+    try:
+        os.getxattr(directory, "user.orchestr8", follow_symlinks=False)
+    except OSError as error:
+        return error.errno != errno.ENOTSUP
+    return True
 
 
 def _is_empty(directory: Path) -> bool:

@@ -4,21 +4,29 @@ restic saves a snapshot even if it could not read every file, and the snapshot d
 therefore two snapshots with the same ``run`` tag: the files, and a tiny *receipt* that is saved only after the files
 were saved completely. Files without a receipt never count, wherever the run was interrupted. Tagging the snapshot
 afterwards would need an exclusive lock, which the abandoned lock of a dead node blocks for 30 minutes.
+
+For the same reason, what is learned after the files were saved goes in the tags of further tiny snapshots, the *notes*.
 """
 
 from __future__ import annotations
 
+import base64
 import datetime as dt
 from collections.abc import Sequence
 
 import msgspec
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic.messages import BackupRecord, Retention
 
-FILES_HOST, RECEIPT_HOST = "orchestr8", "orchestr8-receipt"
+FILES_HOST, RECEIPT_HOST, NOTE_HOST = "orchestr8", "orchestr8-receipt", "orchestr8-note"
 RUN, VOLUME, ROOT = "run", "volume", "root"  # tags with a value; ROOT is UID:GID:MODE of the top directory
 LIVE_COPY, MANUAL, EMPTY = "live-copy", "manual", "empty"
+ATTRIBUTES = "attributes"  # some files have extended attributes or ACLs
+SOUND = "sound"  # a trial restore found every database intact
+CHANGED, CORRUPT, LEFT_OUT = "changed", "corrupt", "left-out"  # tags whose value is a FileNotes
 SHORT_ID_CHARS = 8
+_EXAMPLES_STORED = 5  # every listing reads all tags
 _PERIODS = {"hourly": "%Y%m%d%H", "daily": "%Y%m%d", "weekly": "%G%V", "monthly": "%Y%m", "yearly": "%Y"}
 
 
@@ -39,6 +47,13 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
         """Return the value of the tag NAME=VALUE, or an empty string."""
         return next((tag.partition("=")[2] for tag in self.tags if tag.startswith(f"{name}=")), "")
 
+    def files(self, name: str) -> FileNotes:
+        """Return the value of a tag from ``files_tags``."""
+        try:
+            return msgspec.json.decode(base64.b64decode(self.tag(name)), type=FileNotes)
+        except (ValueError, msgspec.DecodeError):
+            return FileNotes()
+
     def to_record(self) -> BackupRecord:
         return BackupRecord(
             id=self.id[:SHORT_ID_CHARS],
@@ -47,24 +62,46 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
             size_bytes=self.summary.total_bytes_processed,
             is_live_copy=LIVE_COPY in self.tags,
             is_manual=MANUAL in self.tags,
+            changed=self.files(CHANGED),
+            corrupt=self.files(CORRUPT),
+            left_out=self.files(LEFT_OUT),
         )
 
 
+def files_tags(name: str, files: FileNotes) -> list[str]:
+    """Return a tag that names the first files, or no tag if there are none. restic would split plain JSON at commas."""
+    return [f"{name}={base64.b64encode(msgspec.json.encode(files.first(_EXAMPLES_STORED))).decode()}"] if files else []
+
+
 def complete_backups(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
-    """Return the snapshots of files that have a receipt, oldest first."""
+    """Return the snapshots of files that have a receipt, oldest first, with the tags of their notes added."""
     # A receipt is empty if its input was closed without confirmation, for example because the worker was killed.
     runs = {each.tag(RUN) for each in snapshots if each.hostname == RECEIPT_HOST and each.summary.total_bytes_processed}
-    complete = [each for each in snapshots if each.hostname == FILES_HOST and each.tag(RUN) in runs]
+    notes: dict[str, list[str]] = {}
+    for each in snapshots:
+        if each.hostname == NOTE_HOST:
+            notes.setdefault(each.tag(RUN), []).extend(each.tags)
+    complete = [
+        msgspec.structs.replace(each, tags=(*each.tags, *notes.get(each.tag(RUN), ())))
+        for each in snapshots
+        if each.hostname == FILES_HOST and each.tag(RUN) in runs
+    ]
     return sorted(complete, key=lambda each: each.time)
 
 
 def expired_snapshots(snapshots: Sequence[Snapshot], volume_uid: str, keep: Retention) -> list[Snapshot]:
-    """Return the snapshots of one volume to forget. The newest backup, and any run that began after it, always stay."""
+    """Return the snapshots of one volume to forget. The newest backup, and any run that began after it, always stay.
+
+    Newer backups may hold corrupt databases, so two more stay: the newest whose databases passed a trial restore, and
+    the newest that there is no reason to doubt.
+    """
     own = [each for each in snapshots if each.tag(RUN) and each.tag(VOLUME) == volume_uid]
     newest_first = complete_backups(own)[::-1]
     if not newest_first:
         return []
     kept = newest_first[: max(keep.last, 1)]
+    kept += [each for each in newest_first if SOUND in each.tags][:1]
+    kept += [each for each in newest_first if not _is_doubtful(each)][:1]
     for name, period in _PERIODS.items():
         newest_of_period: dict[str, Snapshot] = {}
         for each in newest_first:
@@ -73,3 +110,8 @@ def expired_snapshots(snapshots: Sequence[Snapshot], volume_uid: str, keep: Rete
         kept += [*newest_of_period.values(), newest_first[-1]][: max(getattr(keep, name), 0)]
     runs = {each.tag(RUN) for each in kept}
     return [each for each in own if each.tag(RUN) not in runs and each.time < newest_first[0].time]
+
+
+def _is_doubtful(backup: Snapshot) -> bool:
+    record = backup.to_record()
+    return bool(record.corrupt) or (record.has_changed_database and SOUND not in backup.tags)

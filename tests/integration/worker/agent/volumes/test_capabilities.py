@@ -1,4 +1,4 @@
-"""Tests that the capabilities of the worker's systemd unit are enough to pass test_disk.py."""
+"""Tests that the capabilities and system calls of the worker's systemd unit are enough to pass test_disk.py."""
 
 from __future__ import annotations
 
@@ -7,16 +7,13 @@ import sys
 from pathlib import Path
 
 from tests import ROOT
+from tests.support.units.restrictions import restricted
 
 
 def test_unit_capabilities_suffice_for_volume_operations() -> None:
-    unit = (ROOT / "systemd/orchestr8-worker.service").read_text().splitlines()
-    lines = [line.partition("=")[2] for line in unit if line.startswith("CapabilityBoundingSet=")]
-    rights = [name.removeprefix("CAP_").lower() for line in lines for name in line.split()]
-    bounded = ["setpriv", f"--bounding-set=-all,{','.join(f'+{name}' for name in rights)}", "--no-new-privs"]
     tests = Path(__file__).with_name("test_disk.py")
     done = subprocess.run(
-        [*bounded, sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(tests)],
+        [*restricted(), sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(tests)],
         cwd=ROOT,
         capture_output=True,
         text=True,
