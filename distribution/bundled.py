@@ -51,6 +51,7 @@ DEBIAN_PACKAGES = {
     "liblzma5": ("LicenseRef-public-domain", "liblzma.so.5"),
     "libexpat1": ("MIT", "libexpat.so.1"),
     "libffi8": ("MIT", "libffi.so.8"),
+    "libsqlite3-0": ("blessing", "libsqlite3.so.0"),
     "gcc-12-base": ("", ""),
     "base-files": ("", ""),
 }
@@ -58,9 +59,9 @@ DEBIAN_PACKAGES = {
 _UNDECLARED_LICENSES = {"pyrage": "MIT", "requests-unixsocket": "Apache-2.0"}
 # Parts of the standard library that nothing imports, or that would need more libraries.
 _UNUSED = (
-    *("test/*", "pydoc_data/*", "turtle.py", "venv/*", "distutils/*", "curses/*", "dbm/*", "sqlite3/*"),
+    *("test/*", "pydoc_data/*", "turtle.py", "venv/*", "distutils/*", "curses/*", "dbm/*"),
     *("sitecustomize.py", "EXTERNALLY-MANAGED", "lib-dynload/*test*", "lib-dynload/*xx*"),
-    *(f"lib-dynload/{name}.*" for name in ("_crypt", "_curses", "_curses_panel", "_dbm", "_sqlite3", "_uuid")),
+    *(f"lib-dynload/{name}.*" for name in ("_crypt", "_curses", "_curses_panel", "_dbm", "_uuid")),
     *(f"lib-dynload/{name}.*" for name in ("nis", "ossaudiodev", "readline")),
 )
 

@@ -9,6 +9,7 @@ import datetime as dt
 
 import msgspec
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.volume import PersistentVolume
 
 BACKUP_STATUS = "orchestr8.io/backup-status"
@@ -18,7 +19,8 @@ _ERROR_CHARS_MAX = 500
 class CompletedBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """A successful backup. A live copy was read from files that may have been changing, and not from a snapshot.
 
-    ``node`` read the volume. Earlier releases do not record it.
+    ``node`` read the volume, and ``changed`` names the files that were rewritten during a live copy. Earlier releases
+    record neither. ``had_command`` is whether the claim had a backup command.
     """
 
     id: str
@@ -26,14 +28,24 @@ class CompletedBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     size_bytes: int = 0
     is_live_copy: bool = False
     node: str = ""
+    changed: FileNotes = FileNotes()
+    has_changed_database: bool = False
+    had_command: bool = False
 
 
 class Attempt(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """A backup or a trial restore. ``error`` is empty if it succeeded. ``failures`` counts failures in a row."""
+    """A backup or a trial restore. ``error`` is empty if it succeeded. ``failures`` counts failures in a row.
+
+    Of a trial restore, ``last_backup`` is the ID of the volume's last backup when it began. ``corrupt`` names damaged
+    databases that a backup command's dump replaces, and ``unchecked`` the databases that could not be judged.
+    """
 
     at: dt.datetime
     error: str = ""
     failures: int = 0
+    last_backup: str = ""
+    corrupt: FileNotes = FileNotes()
+    unchecked: FileNotes = FileNotes()
 
 
 class VolumeBackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -58,13 +70,18 @@ def with_backup(status: VolumeBackupStatus, backup: CompletedBackup) -> VolumeBa
 
 
 def with_failure(status: VolumeBackupStatus, now: dt.datetime, error: str) -> VolumeBackupStatus:
-    return msgspec.structs.replace(status, failure=_next_attempt(status.failure, now, error))
+    return msgspec.structs.replace(status, failure=_counted(status.failure, Attempt(at=now, error=error)))
 
 
-def with_verification(status: VolumeBackupStatus, now: dt.datetime, error: str) -> VolumeBackupStatus:
-    return msgspec.structs.replace(status, verified=_next_attempt(status.verified, now, error))
+def with_verification(status: VolumeBackupStatus, trial: Attempt) -> VolumeBackupStatus:
+    return msgspec.structs.replace(status, verified=_counted(status.verified, trial))
 
 
-def _next_attempt(previous: Attempt | None, now: dt.datetime, error: str) -> Attempt:
-    failures = (previous.failures if previous else 0) + 1 if error else 0
-    return Attempt(at=now, error=error[:_ERROR_CHARS_MAX], failures=failures)
+def awaits_trial(last: CompletedBackup, verified: Attempt | None) -> bool:
+    """Return whether a database changed during the backup, and no trial restore has checked it yet."""
+    return last.has_changed_database and (verified is None or verified.last_backup != last.id)
+
+
+def _counted(previous: Attempt | None, attempt: Attempt) -> Attempt:
+    failures = (previous.failures if previous else 0) + 1 if attempt.error else 0
+    return msgspec.structs.replace(attempt, error=attempt.error[:_ERROR_CHARS_MAX], failures=failures)

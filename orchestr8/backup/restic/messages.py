@@ -49,6 +49,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     at: dt.datetime
     volume_uid: str = ""
     size_bytes: int = 0
+    hole_bytes: int = 0  # the part of the size that a restore of sparse files does not allocate
     is_live_copy: bool = False
     is_manual: bool = False
     changed: FileNotes = FileNotes()

@@ -215,7 +215,7 @@ class Restic:
         survey = await trio.to_thread.run_sync(
             VolumeSurvey, path, is_live_copy, trio.from_thread.check_cancelled, abandon_on_cancel=True
         )
-        labels += tags.files_tags(tags.LEFT_OUT, survey.left_out) + [tags.ATTRIBUTES] * survey.has_attributes
+        labels += _survey_labels(survey)
         if await trio.to_thread.run_sync(_is_empty, directory):  # restic refuses to save an empty snapshot
             source, labels = self._private / tags.EMPTY, [*labels, tags.EMPTY]
             source.mkdir(exist_ok=True)
@@ -359,6 +359,11 @@ class _Printed:
             return msgspec.json.decode(self.text, type=kind)
         except msgspec.DecodeError as error:
             raise ResticFailed(f"restic's output is too long or not valid: {error}") from error
+
+
+def _survey_labels(survey: VolumeSurvey) -> list[str]:
+    optional = {tags.ATTRIBUTES: survey.has_attributes, f"{tags.HOLES}={survey.hole_bytes}": survey.hole_bytes}
+    return [*tags.files_tags(tags.LEFT_OUT, survey.left_out), *(label for label, value in optional.items() if value)]
 
 
 def _choose(backups: Sequence[Snapshot], backup_id: str) -> Snapshot:

@@ -18,10 +18,12 @@ import msgspec
 
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic.messages import BackupRecord, Retention
+from orchestr8.util.digits import is_whole_number
 
 FILES_HOST, RECEIPT_HOST, NOTE_HOST = "orchestr8", "orchestr8-receipt", "orchestr8-note"
 RUN, VOLUME, ROOT = "run", "volume", "root"  # tags with a value; ROOT is UID:GID:MODE of the top directory
 LIVE_COPY, MANUAL, EMPTY = "live-copy", "manual", "empty"
+HOLES = "holes"  # its value is the number of bytes that sparse files do not need
 ATTRIBUTES = "attributes"  # some files have extended attributes or ACLs
 SOUND = "sound"  # a trial restore found every database intact
 CHANGED, CORRUPT, LEFT_OUT = "changed", "corrupt", "left-out"  # tags whose value is a FileNotes
@@ -60,6 +62,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
             at=self.time.astimezone(dt.UTC).replace(microsecond=0),
             volume_uid=self.tag(VOLUME),
             size_bytes=self.summary.total_bytes_processed,
+            hole_bytes=int(self.tag(HOLES)) if is_whole_number(self.tag(HOLES)) else 0,
             is_live_copy=LIVE_COPY in self.tags,
             is_manual=MANUAL in self.tags,
             changed=self.files(CHANGED),

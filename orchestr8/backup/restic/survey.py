@@ -23,11 +23,13 @@ from orchestr8.backup.restic.messages import DATABASE_CHANGED
 from orchestr8.backup.sqlite.headers import database_suffix
 from orchestr8.util import syscalls
 from orchestr8.util.confinement import ConfinedDirectory, WalkEntry
+from orchestr8.util.trees import BLOCK_BYTES
 
 _REMEMBERED_MAX = 20_000  # the most recently changed files; the others are judged by their timestamps alone
 _FINGERPRINTS_MAX, _ACTIVE_NANOSECONDS = 256, 600 * 10**9
 _SAMPLES, _SAMPLE_BYTES = 64, 64 << 10
 _HEAD_BYTES = 4096
+_HOLES_MAX, _FILLED_BYTES = 10_000, 1 << 20  # restic restores the start of a hole as part of the preceding chunk
 _USER_ATTRIBUTES = ("user.", "trusted.", "system.posix_acl_", "security.capability")
 _AT_SYMLINK_NOFOLLOW, _STATX_BTIME, _STATX_BYTES, _BTIME_OFFSET = 0x100, 0x800, 256, 80
 
@@ -51,6 +53,7 @@ class VolumeSurvey:
     def __init__(self, root: str, is_live: bool, checkpoint: Callable[[], None]) -> None:
         self.left_out = FileNotes()
         self.has_attributes = False
+        self.hole_bytes = 0
         self._root = root
         self._checkpoint = checkpoint
         self._fingerprints = 0
@@ -61,6 +64,7 @@ class VolumeSurvey:
                 self.left_out = self.left_out.adding(".", "extended attributes of the top directory")
             for entry, status in self._entries(volume):
                 self._note_omissions(entry, status)
+                self.hole_bytes += _hole_bytes(entry, status)
                 if is_live and stat.S_ISREG(status.st_mode):
                     files += 1
                     push = heapq.heappush if files <= _REMEMBERED_MAX else heapq.heappushpop
@@ -79,6 +83,8 @@ class VolumeSurvey:
         with ConfinedDirectory(self._root) as volume:
             for entry, status in self._entries(volume):
                 if not stat.S_ISREG(status.st_mode) or not self._was_written(entry, status):
+                    continue
+                if entry.name.endswith("-shm"):  # SQLite rebuilds this index of the WAL, and readers also write it
                     continue
                 with contextlib.suppress(OSError), entry.open_file() as file:
                     head = os.pread(file, _HEAD_BYTES, 0)
@@ -154,6 +160,22 @@ def _fingerprint(file: int, size: int) -> bytes:
     for offset in range(0, size, max(-(-size // _SAMPLES), _SAMPLE_BYTES)):
         digest.update(os.pread(file, min(_SAMPLE_BYTES, size - offset), offset))
     return digest.digest()
+
+
+def _hole_bytes(entry: WalkEntry, status: os.stat_result) -> int:
+    """Return how much of a sparse file a restore leaves unallocated, at least."""
+    if not stat.S_ISREG(status.st_mode) or status.st_size - status.st_blocks * BLOCK_BYTES <= _FILLED_BYTES:
+        return 0
+    total = end = 0
+    with contextlib.suppress(OSError), entry.open_file() as file:  # seeking from the end of the file also fails
+        for _ in range(_HOLES_MAX):
+            start = os.lseek(file, end, os.SEEK_HOLE)
+            try:
+                end = os.lseek(file, start, os.SEEK_DATA)
+            except OSError:
+                end = status.st_size
+            total += max(end - start - _FILLED_BYTES, 0)
+    return total
 
 
 def _birth_ns(entry: WalkEntry) -> int:

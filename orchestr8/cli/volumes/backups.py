@@ -8,8 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import click
+import msgspec
 
 from orchestr8.api.storage.archive_failure import FAILURE_BYTES, decode_failure
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
@@ -20,6 +22,7 @@ from orchestr8.client.failures import from_status
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 
 _TARGET_PATH = "/api/v1/namespaces/kube-system/configmaps/orchestr8-backup-target"
+_LEFT_OUT_SHOWN = 20
 _claim_argument = click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
 
 
@@ -34,14 +37,16 @@ def backup(cluster: Cluster, claim: str, where: Path | None) -> None:
     runs only before a backup to the target.
 
     Pods can keep running. A live copy reads their files one at a time, so a database in it may be inconsistent: stop
-    the pods, have the application write a dump, or use the storage class disk, whose backups to the target are taken
-    from a snapshot.
+    the pods, have the application write a dump, or use the storage class disk, which is read from a snapshot. A backup
+    to the target names the files that changed meanwhile.
     """
     if where is not None or not _has_target(cluster):
         _save_to_file(cluster, claim, where or Path(f"{claim}.tar"))
         return
     made = run_with_progress(cluster, claim_path(cluster, claim, "backups"), {}, "read")
     echo(f"backed up {claim} as {made['id']}, {format_size(made['sizeBytes'])} ({_source(made)})")
+    warn_of_damage(made, made["id"])
+    note_left_out(made)
 
 
 @click.command()
@@ -64,8 +69,29 @@ def backups(cluster: Cluster, claim: str, output_format: str | None) -> None:
         output.show_object({"backups": found["result"]}, output_format)
     elif found["result"]:
         output.TextTable(["ID", "Time", "Age", "Size", "Source", "Trigger", "Volume"]).show(map(_row, found["result"]))
+        warn_of_damage(found["result"][-1], found["result"][-1]["id"])
     else:
         echo(f"No backups of {claim} found in namespace {cluster.namespace}.", err=True)
+
+
+def warn_of_damage(backup: dict[str, Any], backup_id: str) -> None:
+    """Print the changed and corrupt files of a backup, or of the plan to restore it."""
+    if corrupt := _files(backup, "corrupt"):
+        echo(f"warning: backup {backup_id} has a corrupt database: {corrupt.describe()}", err=True)
+    if changed := _files(backup, "changed"):
+        echo(f"warning: backup {backup_id} may be inconsistent: {changed.describe()} changed during the copy", err=True)
+    if backup.get("remedy"):
+        click.echo(f"next:  {backup['remedy']}", err=True)  # not wrapped, so that it can be pasted
+
+
+def note_left_out(result: dict[str, Any]) -> None:
+    """Print what a backup or a restore left out."""
+    if left_out := _files(result, "leftOut"):
+        echo(f"note: left out {left_out.describe(_LEFT_OUT_SHOWN)}", err=True)
+
+
+def _files(result: dict[str, Any], field: str) -> FileNotes:
+    return msgspec.convert(result.get(field, {}), FileNotes)  # earlier releases do not send these fields
 
 
 def _has_target(cluster: Cluster) -> bool:
@@ -121,4 +147,7 @@ def _row(entry: dict[str, Any]) -> list[str]:
 
 
 def _source(entry: dict[str, Any]) -> str:
-    return "live copy" if entry["isLiveCopy"] else "snapshot"
+    source = "live copy" if entry["isLiveCopy"] else "snapshot"
+    if _files(entry, "corrupt"):
+        return f"{source}, corrupt"
+    return f"{source}, files changed" if _files(entry, "changed") else source

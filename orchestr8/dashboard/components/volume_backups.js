@@ -15,6 +15,7 @@ const STATES = {
   OptedOut: ["idle", "Opted out"],
   Missing: ["warn", "Missing"],
   Old: ["warn", "Overdue"],
+  FilesChanged: ["warn", "May be inconsistent"],
   Failed: ["bad", "Failed"],
   VerificationFailed: ["bad", "Trial restore failed"],
 };
@@ -24,8 +25,19 @@ const detail = (text) => text && h("div", { class: "muted" }, text);
 
 export const isManaged = (volume) => volume.phase === "Bound" && volume.backup?.state in STATES;
 
+function fileList({ count, examples }) {
+  const rest = count > examples.length ? ` and ${count - examples.length} more` : "";
+  return examples.map(({ path, reason }) => `${path} (${reason})`).join(", ") + rest;
+}
+
+const changedFiles = (changed) => changed && `${fileList(changed)} changed during the live copy`;
+
 /** @param {ApiObject} volume */
-export const backupState = ({ backup }) => [status(...STATES[backup.state]), detail(backup.error)];
+export const backupState = ({ backup }) => [
+  status(...STATES[backup.state]),
+  detail(backup.error),
+  detail(changedFiles(backup.last?.changed)),
+];
 
 /**
  * Calls `draw({volumes, error})` periodically, and returns a function that refreshes immediately. It does not wait for
@@ -73,8 +85,14 @@ export function lastBackup({ backup: { last } }) {
   return [age(last.at), " ago", detail(`${last.isLiveCopy ? "live copy" : "snapshot"}, ${bytes(last.sizeBytes ?? 0)}`)];
 }
 
-const trialRestore = ({ backup: { verified } }) =>
-  verified ? [verified.error ? "failed " : "passed ", age(verified.at), " ago"] : muted("none");
+function trialRestore({ backup: { last, verified } }) {
+  if (!verified) return muted("none");
+  const when = [age(verified.at), " ago"];
+  if (verified.error) return ["failed ", when];
+  if (last?.hasChangedDatabase && verified.lastBackup !== last.id) return muted("none yet");
+  if (verified.corrupt) return ["found damage ", when, detail(fileList(verified.corrupt))];
+  return ["passed ", when, detail(verified.unchecked && `not checked: ${fileList(verified.unchecked)}`)];
+}
 
 const backupTable = (refresh) =>
   table({

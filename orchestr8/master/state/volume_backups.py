@@ -19,6 +19,7 @@ UNMANAGED = "Unmanaged"  # of a type that orchestr8 does not back up, or not bou
 NO_TARGET, OPTED_OUT = "NoTarget", "OptedOut"
 PENDING = "Pending"  # the first backup is not overdue yet
 OK, MISSING, OLD, FAILED, UNVERIFIED = "Ok", "Missing", "Old", "Failed", "VerificationFailed"
+CHANGED = "FilesChanged"  # files were rewritten during the last live copy, and no backup command makes up for that
 _OVERDUE_AFTER = dt.timedelta(hours=6)  # leaves time for a large backup, and for others on the same node
 _FIRST_AFTER = dt.timedelta(minutes=10)  # a new volume's application must start before its backup command can work
 _DAY = dt.timedelta(days=1)
@@ -55,6 +56,8 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
         state = OLD
     elif status.verified is not None and status.verified.error:
         state, error = UNVERIFIED, status.verified.error
+    elif status.last.changed and not status.last.had_command:
+        state = CHANGED
     return BackupHealth(state=state, last=status.last, verified=status.verified, error=error)
 
 

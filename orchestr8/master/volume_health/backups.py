@@ -14,9 +14,12 @@ from typing import Any
 import msgspec
 
 from orchestr8.api.machinery.columns import age
+from orchestr8.api.storage.backup_policy import COMMAND
+from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, awaits_trial
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.layout import supports_backups
-from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.storage.layout import BTRFS, layout_of, supports_backups
+from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
+from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.master.state import volume_backups as states
 from orchestr8.master.state.volume_backups import BackupHealth, backup_health
 from orchestr8.problems import CLUSTER, Problem, affected_object
@@ -29,6 +32,7 @@ _PROBLEMS = {
     states.MISSING: ("VolumeBackupMissing", "its first backup is overdue", "have no backup"),
     states.OLD: ("VolumeBackupOld", "its backup is overdue", "have an overdue backup"),
     states.UNVERIFIED: ("VolumeVerificationFailed", "its backup may be unusable", "failed their trial restore"),
+    states.CHANGED: ("VolumeBackupInconsistent", "its backup may be inconsistent", "changed during their backup"),
 }
 REASONS = frozenset(reason for reason, _, _ in _PROBLEMS.values())
 _WITHOUT_BACKUP = {
@@ -44,6 +48,7 @@ class ClaimedVolume(msgspec.Struct, frozen=True):
     namespace: str
     claim: str
     volume: PersistentVolume
+    has_backup_command: bool = False
 
     @property
     def subject(self) -> str:
@@ -65,7 +70,7 @@ def _index_claims(view: View) -> Mapping[tuple[str, str], ClaimedVolume]:
         volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
         if volume is not None and claim.status.phase == "Bound" and supports_backups(volume):
             key = claim.metadata.namespace, claim.metadata.name
-            found[key] = ClaimedVolume(*key, volume)
+            found[key] = ClaimedVolume(*key, volume, COMMAND in claim.metadata.annotations)
     return found
 
 
@@ -73,11 +78,43 @@ def describe_backup(health: BackupHealth, now: dt.datetime) -> str:
     """Return a phrase that follows "has", such as ``a backup that is 3h old (live copy, no trial restore yet)``."""
     if health.last is None:
         return _WITHOUT_BACKUP.get(health.state, "no backup")
-    trial = "no trial restore yet"
-    if health.verified is not None:
-        trial = f"trial restore {'failed' if health.verified.error else 'passed'} {age(health.verified.at, now)} ago"
+    trial = _describe_trial(health.last, health.verified, now)
     source = "live copy" if health.last.is_live_copy else "snapshot"
     return f"a backup that is {age(health.last.at, now)} old ({source}, {trial})"
+
+
+def _describe_trial(last: CompletedBackup, trial: Attempt | None, now: dt.datetime) -> str:
+    if trial is None or (awaits_trial(last, trial) and not trial.error):
+        return "no trial restore yet"
+    when = f"{age(trial.at, now)} ago"
+    if trial.error:
+        return f"trial restore failed {when}"
+    if trial.corrupt:
+        return f"trial restore {when} found {trial.corrupt.describe(1)} corrupt, so use the backup command's copy"
+    unchecked = f", but could not check {trial.unchecked.describe(1)}" if trial.unchecked else ""
+    return f"trial restore passed {when}{unchecked}"
+
+
+def backup_remedy(backup: BackupRecord, claim: PersistentVolumeClaim | None, volume: PersistentVolume | None) -> str:
+    """Return the command that keeps files from changing during later backups, or "" if none is needed."""
+    if not backup.changed or claim is None or volume is None or COMMAND in claim.metadata.annotations:
+        return ""
+    claimed = ClaimedVolume(claim.metadata.namespace, claim.metadata.name, volume)
+    return _consistency_remedy(claimed, has_database=backup.has_changed_database)
+
+
+def _consistency_remedy(claimed: ClaimedVolume, *, has_database: bool, had_command: bool = False) -> str:
+    """Return the command after which the backups of a volume whose files change are consistent."""
+    fs_type = layout_of(claimed.volume).fs_type
+    if fs_type == BTRFS or (claimed.has_backup_command and not had_command):  # fixed since the last backup
+        return f"orchestr8 volume backup {claimed.arguments}"
+    if is_locally_provisioned(claimed.volume) and not fs_type:
+        return f"orchestr8 volume move {claimed.arguments} --class disk --stop-pods  # its backups use snapshots"
+    example = 'sqlite3 FILE ".backup FILE.bak"' if has_database else "COMMAND"
+    return (
+        f"orchestr8 annotate pvc {claimed.arguments} --overwrite {COMMAND}='{example}'"
+        "  # a command that writes a consistent copy to the volume"
+    )
 
 
 def backup_problem(claimed: ClaimedVolume, health: BackupHealth, now: dt.datetime) -> Problem | None:
@@ -85,11 +122,17 @@ def backup_problem(claimed: ClaimedVolume, health: BackupHealth, now: dt.datetim
         return None
     reason, fault, _ = _PROBLEMS[health.state]
     error = f": {health.error.rstrip('.')}" if health.error else ""
+    remedy = f"orchestr8 volume backup {claimed.arguments}"
+    last = health.last
+    if health.state in (states.CHANGED, states.UNVERIFIED) and last is not None and last.changed:
+        error += f"{'; ' if error else ': '}{last.changed.describe()} changed during the live copy"
+        if health.state == states.CHANGED or last.has_changed_database:
+            remedy = _consistency_remedy(claimed, has_database=last.has_changed_database, had_command=last.had_command)
     return Problem(
         reason=reason,
         cause=f"{fault}{error}; it has {describe_backup(health, now)}",
         hurts=claimed.subject,
-        remedy=f"orchestr8 volume backup {claimed.arguments}",
+        remedy=remedy,
     )
 
 
@@ -106,7 +149,8 @@ def backup_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
         else:
             reason, _, fault = _PROBLEMS[state]
             cause = f"{len(problems)} volumes {fault}. For example, {problems[0].hurts}: {problems[0].cause}"
-            yield Problem(reason=reason, cause=cause, hurts=CLUSTER, remedy="orchestr8 volume list")
+            remedy = problems[0].remedy if state == states.CHANGED else "orchestr8 volume list"
+            yield Problem(reason=reason, cause=cause, hurts=CLUSTER, remedy=remedy)
 
 
 def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
@@ -125,6 +169,10 @@ def backup_coverage(view: View, now: dt.datetime) -> dict[str, Any] | None:
         if current:
             live = sum(each.is_live_copy for each in current)
             parts[0] += f" (oldest {age(min(each.at for each in current), now)}, {live} as a live copy)"
-        others = {states.PENDING: "waiting for the first backup", states.OPTED_OUT: "opted out"}
+        others = {
+            states.CHANGED: "changed during a live copy",
+            states.PENDING: "waiting for the first backup",
+            states.OPTED_OUT: "opted out",
+        }
         line = ", ".join([*parts, *(f"{counts[state]} {words}" for state, words in others.items() if counts[state])])
     return {"states": dict(sorted(counts.items())), "line": line}

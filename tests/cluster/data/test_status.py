@@ -1,14 +1,17 @@
-"""The reports about a database's backup on an SFTP server, before and after its node loses power."""
+"""The reports about a database's backup on an SFTP server: of a live copy, and when its node loses power."""
 
 from __future__ import annotations
 
+import base64
 import shlex
+from pathlib import Path
 
 from tests.cluster.api import until
-from tests.cluster.cluster import Cluster
+from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.manifests import container, stateful_set
 from tests.cluster.space import space
 from tests.cluster.volumes.objects import claim, inside, mount, node_of, of_claim, runs, secret, volume_of
+from tests.support.backup.databases import create_torn_database
 from tests.support.backup.servers import Sshd
 from tests.support.problems.advice import fixes
 
@@ -65,4 +68,53 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, s
             assert inside(cluster, here, "db-0", "cat /data/rows") == "precious" and not volume_problems()
         finally:
             cluster.repair()
+            cluster.cli("backup", "target", "remove")
+
+
+@fixes("VolumeBackupInconsistent")
+def test_database_that_changes_during_a_live_copy_is_reported(cluster: Cluster, sshd: Sshd, tmp_path: Path) -> None:
+    with space(cluster.api, "changing") as here:
+
+        def cli(*arguments: str) -> str:
+            """Return the command's output together with its warnings."""
+            command = shlex.join([str(ORCHESTR8), *arguments, "-n", here.name])
+            words = ["env", f"KUBECONFIG={cluster.kubeconfig}", "sh", "-c", f"{command} 2>&1"]
+            return " ".join(cluster.lab.outside(words, timeout_seconds=180).split())
+
+        def problems() -> dict[str, dict]:
+            return {each["reason"]: each for each in cluster.status()["problems"] if here.name in each["hurts"]}
+
+        def back_up_until(words: str) -> str:
+            return until(
+                "a file changes", lambda: cli("volume", "backup", "data"), holds=lambda it: words in it, seconds=180
+            )
+
+        script = "trap exit TERM; while :; do echo $((n += 1)) 1<>/data/counter; touch -c /data/app.db; sleep 0.1; done"
+        main = container(script, volumeMounts=[mount("data", "/data")])
+        database = stateful_set("db", replicas=1, containers=[main], volumes=[of_claim("data")])
+        here.create(secret("keys", **sshd.credentials), claim("data"), database)
+        runs(here, "db-0")
+        volume = volume_of(here, "data")
+        node, files = cluster.lab[node_of(volume)], volume["spec"]["local"]["path"]
+        cli("backup", "target", "set", sshd.address, "--secret=keys")
+        try:
+            remedy = "orchestr8 volume move data -n changing --class disk --stop-pods"
+            assert remedy in back_up_until("counter (rewritten) changed during the copy")
+            assert problems()["VolumeBackupInconsistent"]["remedy"].startswith(remedy)
+            assert "counter (rewritten) changed during the live copy" in cli("why", "pvc/data")
+
+            create_torn_database(tmp_path / "app.db")
+            script = f"base64 -d >{files}/new && mv {files}/new {files}/app.db && mknod {files}/null c 1 3"
+            node.run(["sh", "-c", script], input=base64.b64encode((tmp_path / "app.db").read_bytes()).decode())
+            back_up_until("app.db (SQLite)")
+            failed = until("the trial fails", problems, holds=lambda it: "VolumeVerificationFailed" in it, seconds=180)
+            assert "has a corrupt database: app.db (" in failed["VolumeVerificationFailed"]["cause"]
+            assert "live copy, corrupt" in cli("volume", "backups", "data")
+
+            inside(cluster, here, "db-0", "rm -f /data/app.db /data/null")
+            cluster.cli(*shlex.split(remedy)[1:], timeout_seconds=180)
+            runs(here, "db-0")
+            assert cli("volume", "backup", "data").endswith("(snapshot)")
+            until("the problems are gone", problems, holds=lambda it: not it, seconds=180)
+        finally:
             cluster.cli("backup", "target", "remove")

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 import trio
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic.messages import (
     BackupRecord,
     BackupRequest,
@@ -16,6 +17,7 @@ from orchestr8.backup.restic.messages import (
     Repository,
     RestoreRequest,
     Retention,
+    TrialReport,
     VerifyRequest,
 )
 from orchestr8.worker.agent.assignments import Assignments
@@ -65,13 +67,15 @@ class BackupNode:
         keep = Retention(last=last, daily=0, weekly=0, monthly=0)
         await self._call("backup.prune", PruneRequest(repository=self.repository, volume_uid="uid", keep=keep))
 
-    async def verify(self, backup: BackupRecord, **options: bool) -> None:
-        await self._call("backup.verify", VerifyRequest(repository=self.repository, backup=backup, **options))
+    async def verify(self, backup: BackupRecord, **options: bool) -> TrialReport:
+        request = VerifyRequest(repository=self.repository, backup=backup, **options)
+        return msgspec.convert(await self._call("backup.verify", request), TrialReport)
 
-    async def restore(self, backup: BackupRecord) -> None:
-        await self._call("backup.restore", RestoreRequest(name=VOLUME, repository=self.repository, backup=backup))
+    async def restore(self, backup: BackupRecord, **options: Any) -> FileNotes:
+        request = RestoreRequest(name=VOLUME, repository=self.repository, backup=backup, **options)
+        return msgspec.convert(await self._call("backup.restore", request, "leftOut"), FileNotes)
 
-    async def _call(self, method: str, request: msgspec.Struct) -> Any:
+    async def _call(self, method: str, request: msgspec.Struct, field: str = "result") -> Any:
         stream = _Stream()
         await self._service.streams[method](None, msgspec.to_builtins(request), stream)
-        return stream.last.get("result")
+        return stream.last[field]

@@ -15,7 +15,7 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND, BackupPolicy, is_opted_out
-from orchestr8.api.storage.backup_status import Attempt, VolumeBackupStatus
+from orchestr8.api.storage.backup_status import Attempt, VolumeBackupStatus, awaits_trial
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Retention
 from orchestr8.master.state.backup_target import read_target
@@ -26,6 +26,8 @@ from orchestr8.store.view import View
 
 RUNS_MAX = 4  # in the whole cluster, because all nodes share the target and often one uplink
 _VERIFY_EVERY = dt.timedelta(days=30)
+# A trial restore downloads the whole backup, so the extra ones for changed databases are rationed by its size.
+_TRIAL_BYTES_PER_HOUR, _TRIAL_DELAY_MAX = 1 << 30, dt.timedelta(days=7)
 _KEEP_MANUAL_FOR = dt.timedelta(days=2)
 # The delay after the first failure, and the limit up to which it doubles.
 _BACKUP_RETRY = dt.timedelta(minutes=1), dt.timedelta(hours=1)
@@ -161,6 +163,9 @@ def _next_verification_at(status: VolumeBackupStatus) -> dt.datetime | None:
     # A new backup is the remedy for a failed trial restore, so it is tried without the backoff.
     if status.verified is None or (status.verified.error and status.last.at > status.verified.at):
         return status.last.at
+    if awaits_trial(status.last, status.verified):
+        delay = min(dt.timedelta(hours=status.last.size_bytes // _TRIAL_BYTES_PER_HOUR), _TRIAL_DELAY_MAX)
+        return max(status.last.at, status.verified.at + delay)
     return _retry_at(status.verified, *_VERIFY_RETRY) if status.verified.error else status.verified.at + _VERIFY_EVERY
 
 

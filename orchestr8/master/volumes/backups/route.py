@@ -21,6 +21,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Send, StreamResponse
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.state.backup_target import target_repository
+from orchestr8.master.volume_health.backups import backup_remedy
 from orchestr8.master.volumes import listing
 from orchestr8.master.volumes.backups.catalog import list_backups
 from orchestr8.master.volumes.backups.runner import BackupRunner
@@ -35,8 +36,14 @@ def answer_backups(deps: ApiDeps, method: str, namespace: str, claim: str, verb:
     view = deps.store.view()
     match method, verb:
         case "POST", "backups":
-            runner = BackupRunner(deps, deps.store.propose, listing.find(view, namespace, claim))
-            return progress_response(lambda progress: runner.back_up(progress, is_manual=True))
+            bound = listing.find(view, namespace, claim)
+            runner = BackupRunner(deps, deps.store.propose, bound)
+
+            async def back_up(progress: Progress) -> dict[str, Any]:
+                backup = await runner.back_up(progress, is_manual=True)
+                return {**msgspec.to_builtins(backup), "remedy": backup_remedy(backup, bound.claim, bound.volume)}
+
+            return progress_response(back_up)
         case "GET", "backups":
             stored = view.get(PersistentVolumeClaim, namespace, claim)
             is_bound = stored is not None and stored.status.phase == "Bound"  # any claim can name any volume
@@ -46,7 +53,12 @@ def answer_backups(deps: ApiDeps, method: str, namespace: str, claim: str, verb:
             async def list_all(_progress: Progress) -> list[dict[str, Any]]:
                 backups = await list_backups(view, deps.sessions, namespace, claim, volume)
                 return [
-                    {**msgspec.to_builtins(each), "isEarlierVolume": each.volume_uid not in own} for each in backups
+                    {
+                        **msgspec.to_builtins(each),
+                        "isEarlierVolume": each.volume_uid not in own,
+                        "remedy": backup_remedy(each, stored, volume),
+                    }
+                    for each in backups
                 ]
 
             return progress_response(list_all)

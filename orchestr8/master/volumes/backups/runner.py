@@ -10,9 +10,10 @@ import msgspec
 
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.storage.backup_policy import read_policy
+from orchestr8.api.storage.backup_policy import COMMAND, read_policy
 from orchestr8.api.storage.backup_status import (
     BACKUP_STATUS,
+    Attempt,
     CompletedBackup,
     VolumeBackupStatus,
     read_backup_status,
@@ -21,10 +22,18 @@ from orchestr8.api.storage.backup_status import (
     with_verification,
 )
 from orchestr8.api.storage.csi_volume import allows_many_nodes
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.backup.restic.messages import BackupRecord, BackupRequest, PruneRequest, Repository, VerifyRequest
+from orchestr8.backup.restic.messages import (
+    BackupRecord,
+    BackupRequest,
+    PruneRequest,
+    Repository,
+    TrialReport,
+    VerifyRequest,
+)
 from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -84,11 +93,20 @@ class BackupRunner:
             backup = await self._create(progress, is_manual)
         # The schedule is computed from this time, so it comes from the master's clock and not from the node's.
         last = CompletedBackup(
-            id=backup.id, at=started, size_bytes=backup.size_bytes, is_live_copy=backup.is_live_copy, node=self._node
+            id=backup.id,
+            at=started,
+            size_bytes=backup.size_bytes,
+            is_live_copy=backup.is_live_copy,
+            node=self._node,
+            changed=backup.changed.first(),
+            has_changed_database=backup.has_changed_database,
+            had_command=COMMAND in self._bound.claim.metadata.annotations,
         )
         await self._record(lambda status: with_backup(status, last))
         source = "as a live copy" if backup.is_live_copy else "from a snapshot"
-        await self._emit("Normal", "BackedUp", f"Backed up the volume {source}")
+        await self._emit(
+            "Normal", "BackedUp", f"Backed up the volume {source}{_list_files('Left out', backup.left_out)}"
+        )
         return backup
 
     async def prune(self) -> None:
@@ -108,25 +126,32 @@ class BackupRunner:
 
     async def verify(self) -> None:
         """Have the node restore the newest backup to spare space and check it, and record the outcome."""
-        why = ""
+        why, report, last = "", TrialReport(), status_in(self._target, self._bound.volume).last
         try:
             check_has_restic(self._bound.node)
             repository = self._repository()
             backups = await self._own_backups(repository)
             if not backups:
                 raise NotFound("the target no longer has a backup of this volume: run `orchestr8 volume backup`")
-            request = VerifyRequest(
-                repository=repository, backup=backups[-1], may_stream=not is_locally_provisioned(self._bound.volume)
-            )
-            await call_node(self._deps.sessions, self._node, "backup.verify", request)
-            event = "Normal", "BackupVerified", f"Read backup {backups[-1].id} back and verified it"
+            has_command = last is not None and last.had_command
+            request = VerifyRequest(repository=repository, backup=backups[-1], has_backup_command=has_command)
+            response = await call_node(self._deps.sessions, self._node, "backup.verify", request)
+            report = msgspec.convert(response["result"], TrialReport)
+            event = "Normal", "BackupVerified", _describe_trial(backups[-1], report)
         except Unavailable as error:  # losing the node says nothing about the backup, so the verification stays due
             await self._emit("Warning", "BackupVerificationInterrupted", f"The trial restore stopped: {error.message}")
             raise
         except Orchestr8Error as error:
             why = error.message
             event = "Warning", "BackupVerificationFailed", f"The trial restore failed: {why}"
-        await self._record(lambda status: with_verification(status, self._deps.clock.now(), why))
+        trial = Attempt(
+            at=self._deps.clock.now(),
+            error=why,
+            last_backup=last.id if last else "",
+            corrupt=report.corrupt.first(),
+            unchecked=report.unchecked.first(),
+        )
+        await self._record(lambda status: with_verification(status, trial))
         await self._emit(*event)
 
     @asynccontextmanager
@@ -210,3 +235,13 @@ class BackupRunner:
         if txn.writes:
             with suppress(Orchestr8Error):  # a lost event does not change the outcome
                 await self._propose(txn)
+
+
+def _describe_trial(backup: BackupRecord, report: TrialReport) -> str:
+    sound = f". Sound SQLite databases: {report.sound_count}" if report.sound_count else ""
+    lists = {"Corrupt": report.corrupt, "Not checked": report.unchecked, "Left out": report.left_out}
+    return f"Read backup {backup.id} back{sound}" + "".join(_list_files(*each) for each in lists.items())
+
+
+def _list_files(title: str, files: FileNotes) -> str:
+    return f". {title}: {files.describe()}" if files else ""

@@ -7,15 +7,14 @@ their own, because somebody is waiting for them.
 from __future__ import annotations
 
 import contextlib
-import os
-import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import msgspec
 import trio
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic.messages import (
     BackupRecord,
     BackupRequest,
@@ -24,11 +23,13 @@ from orchestr8.backup.restic.messages import (
     RefillRequest,
     Repository,
     RestoreRequest,
+    TrialReport,
     VerifyRequest,
 )
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.program import remove_abandoned_files, trim_cache
 from orchestr8.backup.restic.runner import OnProgress, Restic, open_restic
+from orchestr8.backup.restic.trial import try_restore
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
@@ -40,7 +41,6 @@ T = TypeVar("T")
 
 _PROGRESS_SECONDS = 1.0
 _RESTORES_MAX, _LISTS_MAX = 2, 4
-_FREE_FRACTION_MIN = 0.1  # below this, the node would evict pods and empty its trash
 
 
 class VolumeBackupService:
@@ -111,34 +111,32 @@ class VolumeBackupService:
     async def _verify(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, VerifyRequest)
 
-        async def work(on_progress: OnProgress) -> None:
+        async def work(on_progress: OnProgress) -> TrialReport:
             async with self._turn(self._background, request.repository) as restic:
                 try:
-                    files = await trio.to_thread.run_sync(
-                        _create_trial_directory, self._trial, request.backup.size_bytes
-                    )
-                except ResticFailed:
-                    if not request.may_stream:
-                        raise
-                    await restic.dump(request.backup.id, "", Path(os.devnull))  # also checks every hash
-                else:
-                    await restic.restore(request.backup.id, files, verify=True, on_progress=on_progress)
+                    with volume_failures():
+                        return await try_restore(restic, request.backup, self._trial, on_progress)
                 finally:
                     await self._remove_trial()
-                await restic.check()
 
-        await _with_progress(stream, work)
-        await stream.send({"result": {}})
+        report = await _with_progress(stream, work)
+        # This is an error and not a result, so that a master of an earlier release also reports it.
+        if report.corrupt and not _is_replaced_by_dump(request, report):
+            advice = "" if request.backup.has_changed_database else ". Repair or delete it in the volume"
+            raise ResticFailed(
+                f"backup {request.backup.id} has a corrupt database: {report.corrupt.describe()}{advice}"
+            )
+        await stream.send({"result": msgspec.to_builtins(report)})
 
     async def _restore(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, RestoreRequest)
-        async with self._replacer.replacing(request, stream) as directory:
+        request, reporting = msgspec.convert(params, RestoreRequest), _ReportingStream(stream)
+        async with self._replacer.replacing(request, cast(MessageStream, reporting)) as directory:
 
-            async def work(on_progress: OnProgress) -> None:
+            async def work(on_progress: OnProgress) -> FileNotes:
                 async with self._turn(self._restores, request.repository) as restic:
-                    await restic.restore(request.backup.id, Path(directory), on_progress=on_progress)
+                    return await restic.restore(request.backup.id, Path(directory), on_progress=on_progress)
 
-            await _with_progress(stream, work)
+            reporting.left_out = await _with_progress(stream, work)
 
     async def _refill(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, RefillRequest)
@@ -147,12 +145,12 @@ class VolumeBackupService:
                 await stream.send({"mounted": True})
                 await stream.receive()
 
-                async def work(on_progress: OnProgress) -> None:
+                async def work(on_progress: OnProgress) -> FileNotes:
                     async with self._turn(self._restores, request.repository) as restic, replacing_files(root) as path:
-                        await restic.restore(request.backup.id, path, on_progress=on_progress)
+                        return await restic.restore(request.backup.id, path, on_progress=on_progress)
 
-                await _with_progress(stream, work)
-        await stream.send({})
+                left_out = await _with_progress(stream, work)
+        await stream.send({"leftOut": msgspec.to_builtins(left_out)})
 
     @contextlib.asynccontextmanager
     async def _turn(self, limiter: trio.CapacityLimiter, repository: Repository) -> AsyncIterator[Restic]:
@@ -169,19 +167,27 @@ class VolumeBackupService:
             await trio.to_thread.run_sync(lambda: remove_tree(self._trial, ignore_errors=True))
 
 
-def _create_trial_directory(directory: Path, size_bytes: int) -> Path:
-    with volume_failures():
-        usage = shutil.disk_usage(directory.parent)
-        spare_bytes = max(usage.free - int(usage.total * _FREE_FRACTION_MIN), 0)
-        if size_bytes > spare_bytes:
-            raise ResticFailed(
-                f"cannot verify the backup: a trial restore needs {-(-size_bytes >> 20)} MiB, but this node can spare "
-                f"only {spare_bytes >> 20} MiB. Free some space on the node"
-            )
-        directory.mkdir(mode=0o700)
-        files = directory / "files"  # restic is confined to its target's parent
-        files.mkdir()
-        return files
+class _ReportingStream:
+    """Adds what a restore left out to the later messages of a stream. Masters of earlier releases ignore the field."""
+
+    def __init__(self, stream: MessageStream) -> None:
+        self._stream = stream
+        self.left_out = FileNotes()
+
+    async def send(self, value: dict[str, Any]) -> None:
+        await self._stream.send({**value, "leftOut": msgspec.to_builtins(self.left_out)})
+
+    async def receive(self) -> Any:
+        return await self._stream.receive()
+
+
+def _is_replaced_by_dump(request: VerifyRequest, report: TrialReport) -> bool:
+    """Return whether only the live copy damaged the databases, and the backup command has left a sound one."""
+    changed = request.backup.changed
+    is_partial_list = changed.count > len(changed.examples) and request.backup.has_changed_database
+    names = {each.path.removesuffix("-wal").removesuffix("-journal") for each in changed.examples}
+    were_changing = is_partial_list or all(each.path in names for each in report.corrupt.examples)
+    return request.has_backup_command and were_changing and report.sound_count > 0
 
 
 async def _with_progress(stream: MessageStream, work: Callable[[OnProgress], Awaitable[T]]) -> T:

@@ -161,9 +161,7 @@ async def test_full_target_and_full_node_lose_nothing(tmp_path: Path) -> None:
         assert await node.backups() == [good]
 
         (disk / "filler").write_bytes(bytes(11 * MIB))
-        with pytest.raises(ResticFailed, match="can spare only 0 MiB"):
-            await node.verify(good)
-        await node.verify(good, may_stream=True)
+        await node.verify(good)
         with pytest.raises(ResticFailed, match="no space left"):
             await node.restore(good)
         assert await node.files() == table.parent
@@ -178,6 +176,9 @@ async def test_full_target_and_full_node_lose_nothing(tmp_path: Path) -> None:
             if pack.stat().st_size > 10_000:
                 pack.write_bytes(bytes(pack.stat().st_size))
         with pytest.raises(ResticFailed, match="restic restore failed"):
+            await node.verify(good)
+        (disk / "filler").write_bytes(bytes(8 * MIB))
+        with pytest.raises(ResticFailed, match="restic dump failed"):
             await node.verify(good)
 
 

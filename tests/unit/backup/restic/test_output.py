@@ -29,3 +29,23 @@ def test_error_is_one_short_line_without_secrets_or_control_characters() -> None
     assert "key *** [2J 999x" in message
     assert message.isprintable()
     assert len(message) < 1_300
+
+
+@pytest.mark.parametrize(
+    ("error", "is_tolerated"),
+    [
+        ("xattr.LRemove /x/a security.ima: permission denied", True),
+        ("xattr.LSet /x/a user.a: no space left on device", False),
+        ("lchown /x/mknod a: operation not permitted", False),
+        ("mknod /x/a: operation not permitted: input/output error", False),
+    ],
+)
+def test_restore_may_leave_out_only_devices_and_attributes(error: str, is_tolerated: bool) -> None:
+    diagnostics = Diagnostics([])
+    for text in [error, *["mknod /x/a: operation not permitted"] * 500]:
+        line = {"message_type": "error", "during": "restore", "item": "/" + "a" * 4000, "error": {"message": text}}
+        diagnostics.add(json.dumps(line).encode())
+    assert diagnostics.failure("restore", 1) is not None  # restic has not finished
+    diagnostics.add(json.dumps({"message_type": "exit_error", "message": "Fatal: There were 501 errors\n"}).encode())
+    assert (diagnostics.failure("restore", 1) is None) == is_tolerated
+    assert len(diagnostics.left_out.examples) == 100 and len(diagnostics.left_out.describe()) < 500

@@ -2,8 +2,11 @@ from __future__ import annotations
 
 import datetime as dt
 
-from orchestr8.backup.restic.messages import Retention
-from orchestr8.backup.restic.snapshots import Snapshot, Summary, complete_backups, expired_snapshots
+import pytest
+
+from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.backup.restic.messages import DATABASE_CHANGED, Retention
+from orchestr8.backup.restic.snapshots import Snapshot, Summary, complete_backups, expired_snapshots, files_tags
 
 START = dt.datetime(2030, 1, 1, 3, tzinfo=dt.UTC)
 NOTHING = Retention(last=0, daily=0, weekly=0, monthly=0)
@@ -35,3 +38,23 @@ def test_retention_keeps_the_newest_backup_of_each_period() -> None:
     expired = expired_snapshots(snapshots, "v", Retention(last=1, daily=2, weekly=3, monthly=6))
     kept = [each.time.strftime("%m-%d") for each in complete_backups(snapshots) if each not in expired]
     assert kept == ["01-01", "01-31", "02-28", "03-03", "03-10", "03-11"]
+
+
+@pytest.mark.parametrize(
+    ("history", "kept"),
+    [
+        (["quiet", "changed sound", "changed corrupt", "changed"], {1, 3}),
+        (["quiet", "quiet", "changed", "changed"], {1, 3}),
+        (["quiet sound", "quiet", "quiet corrupt"], {0, 1, 2}),
+        (["changed corrupt", "quiet sound", "changed sound"], {2}),
+    ],
+)
+def test_doubtful_backups_never_displace_the_last_sound_one(history: list[str], kept: set[int]) -> None:
+    files, snapshots = FileNotes().adding("a,b.db", DATABASE_CHANGED), []
+    for day, words in enumerate(history):
+        snapshots += run(day)
+        for word in words.removeprefix("quiet").split():
+            tags = (*snapshots[-1].tags[:2], *([word] if word == "sound" else files_tags(word, files)))
+            snapshots.append(Snapshot(id=f"{word}{day}", time=snapshots[-1].time, hostname="orchestr8-note", tags=tags))
+    expired = expired_snapshots(snapshots, "v", Retention(last=1, daily=0, weekly=0, monthly=0))
+    assert expired == [each for each in snapshots if int(each.tag("run")) not in kept]

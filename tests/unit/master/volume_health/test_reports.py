@@ -5,9 +5,13 @@ from __future__ import annotations
 import datetime as dt
 import json
 
+import msgspec
 import pytest
 
+from orchestr8.api.fields import change
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
 from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.metrics.volume_backups import write_volume
@@ -53,6 +57,28 @@ def test_rollback_that_does_not_finish_is_reported_with_its_command(minutes, rea
     objects = [node("w1"), *claimed(annotations={storage.BUSY: f"{NEVER_EXPIRES} mark", ROLLBACK: json.dumps(record)})]
     assert [each.reason for each in problems(user("data"), *objects)] == reasons
     assert "orchestr8 rollback deployment/app -n shop --with-data" in why(user("data"), *objects)
+
+
+def test_files_that_changed_are_reported_with_the_fix_for_the_volume():
+    changed = {"count": 3, "examples": [{"path": "app.db", "reason": "SQLite"}]}
+    last = {**BACKED_UP["last"], "changed": changed, "hasChangedDatabase": True}
+
+    def remedies(last, *, has_command=False, **spec):
+        claim, volume = claimed(backup={**BACKED_UP, "last": last})
+        claim = with_metadata(claim, annotations={COMMAND: "dump"} if has_command else {})
+        if spec:
+            volume = change(volume, spec=msgspec.convert(msgspec.to_builtins(volume.spec) | spec, type(volume.spec)))
+            volume = with_metadata(volume, annotations=volume.metadata.annotations | {storage.PROVISIONED_BY: "nas"})
+        found = [each for each in problems(TARGET, node("w1"), claim, volume) if each.reason.startswith("VolumeBackup")]
+        assert all("app.db (SQLite) and 2 more changed" in each.cause and "passed" not in each.cause for each in found)
+        return [each.remedy.partition("  #")[0] for each in found]
+
+    assert remedies(last) == ["orchestr8 volume move data -n shop --class disk --stop-pods"]
+    assert remedies(last, csi={"driver": "nas", "volumeHandle": "1"}) == [
+        f"orchestr8 annotate pvc data -n shop --overwrite {COMMAND}='sqlite3 FILE \".backup FILE.bak\"'"
+    ]
+    assert remedies(last, has_command=True) == ["orchestr8 volume backup data -n shop"]
+    assert remedies(last | {"hadCommand": True}, has_command=True) == []
 
 
 def test_current_backup_is_described():

@@ -31,6 +31,7 @@ from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.state.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
 from orchestr8.master.state.volume_backups import BackupHealth, backup_health
+from orchestr8.master.volume_health.backups import describe_backup
 from orchestr8.master.volumes.backups import leader
 from orchestr8.master.volumes.backups.route import answer_backups
 from tests.support.apiserver.local_api import Api
@@ -57,6 +58,8 @@ class World:
         self.calls: list[tuple[str, str, dict[str, Any]]] = []
         self.backups: list[dict[str, Any]] = []
         self.failing: set[str] = set()
+        self.findings: dict[str, Any] = {}  # more fields of each new backup
+        self.report: dict[str, Any] = {}
         self.error: Exception = BadRequest("the target is down")
         self.exit_code, self.seconds, self.command_seconds = 0, 1, 1
         key = {"key": RecoveryKey(bytes(32)).text().encode()}
@@ -135,9 +138,9 @@ class World:
         await trio.sleep(self.command_seconds if method == "pod.exec" else self.seconds)
         if self.failing & {method, node}:
             raise self.error
-        result: Any = self.backups if method == "backup.list" else {}
+        result: Any = self.backups if method == "backup.list" else self.report
         if method == "backup.create":
-            result = {"id": f"b{len(self.backups)}", "at": at, "volumeUid": params["volumeUid"]}
+            result = {"id": f"b{len(self.backups)}", "at": at, "volumeUid": params["volumeUid"], **self.findings}
             self.backups.append(result | {"isManual": params["isManual"]})
         sender, receiver = trio.open_memory_channel[Any](1)
         sender.send_nowait({"exit_code": self.exit_code} if method == "pod.exec" else {"result": result})
@@ -223,6 +226,36 @@ async def test_failed_verification_is_reported_and_suspends_pruning(world: World
     await world.lead(3 * MINUTE)
     assert set(await world.lead(DAY)) == {"create", "verify"}
     assert world.health().state == "VerificationFailed"
+
+
+async def test_backup_of_a_changing_database_is_checked_soon_and_reported(
+    world: World, autojump_clock: MockClock
+) -> None:
+    def described() -> str:
+        return describe_backup(world.health(), world.deps.clock.now())
+
+    world.add("data", {SCHEDULE: "@every 720h"})
+    await world.lead(3 * MINUTE)
+    files = {"count": 1, "examples": [{"path": "app.db", "reason": "SQLite"}]}
+    world.findings = {"changed": files}
+    made = (await world.ask("POST", "data"))["result"]
+    assert made["remedy"].startswith("orchestr8 volume move data -n default --class disk --stop-pods")
+    assert world.health().state == "FilesChanged" and described().endswith("no trial restore yet)")
+    world.report = {"unchecked": files}
+    assert await world.lead(HOUR) == ["verify"]
+    assert "but could not check app.db" in described()
+
+    world.findings["sizeBytes"] = 5 << 30
+    await world.ask("POST", "data")
+    assert await world.lead(3 * HOUR) == []
+    world.report = {"corrupt": files}
+    assert await world.lead(3 * HOUR) == ["verify"]
+    assert "found app.db (SQLite) corrupt" in described() and "passed" not in described()
+
+    world.findings = {}
+    await world.ask("POST", "data")
+    assert await world.lead(HOUR) == []
+    assert world.health().state == "Ok"
 
 
 async def test_lost_connection_does_not_count_against_the_backup(world: World, autojump_clock: MockClock) -> None:
