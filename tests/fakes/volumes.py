@@ -11,6 +11,7 @@ import trio
 from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotReference
+from orchestr8.api.storage.transfer_messages import ArchiveNotes, WriteResult
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
@@ -180,10 +181,11 @@ class FakeVolumes:
         yield FrozenFiles(path=await self.ensure_directory(name, make=False))
 
     @asynccontextmanager
-    async def read(self, name: str) -> AsyncIterator[AsyncIterator[bytes]]:
+    async def read(self, name: str, on_notes) -> AsyncIterator[AsyncIterator[bytes]]:
         await trio.lowlevel.checkpoint()
         if name not in self.data:
             raise VolumeFailed(f"persistentvolume {name!r} has no directory on this node")
+        on_notes(ArchiveNotes())
         yield _pieces(self.data[name])
 
     @asynccontextmanager
@@ -213,12 +215,12 @@ class _Writing:
         await trio.lowlevel.checkpoint()
         self._pieces += piece
 
-    async def finish(self, replaced: TrashOrigin) -> int:
+    async def finish(self, replaced: TrashOrigin) -> WriteResult:
         await trio.lowlevel.checkpoint()
         if not self._pieces.endswith(b"."):
             raise VolumeFailed("cannot restore the archive: the trailer is missing")
         self._volumes.replace(self._name, self._pieces[:-1], replaced)
-        return len(self._pieces) - 1
+        return WriteResult(bytes=len(self._pieces) - 1)
 
 
 async def _pieces(data: bytes) -> AsyncIterator[bytes]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import TrashOrigin
@@ -21,6 +22,26 @@ class ReplaceRequest(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     layout: VolumeLayout = VolumeLayout()
     origin: TrashOrigin | None = None
     data_is_missing: bool = False
+
+
+class ReadRequest(ReplaceRequest, frozen=True, kw_only=True):
+    """Parameters of ``volume.read``. ``with_notes`` asks for ArchiveNotes after the last chunk."""
+
+    with_notes: bool = False
+
+
+class ArchiveNotes(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The files that an archive lacks, and those that were rewritten while it was read from the live files."""
+
+    left_out: FileNotes = FileNotes()
+    changed: FileNotes = FileNotes()
+
+
+class WriteResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The response of ``volume.write``: the archive's size, and the files that the volume did not receive."""
+
+    bytes: int
+    left_out: FileNotes = FileNotes()
 
 
 class UndeleteRequest(ReplaceRequest, frozen=True, kw_only=True):

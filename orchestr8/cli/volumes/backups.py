@@ -10,7 +10,7 @@ from typing import Any
 import click
 import msgspec
 
-from orchestr8.api.storage.archive_failure import FAILURE_BYTES, decode_failure
+from orchestr8.api.storage.archive_suffixes import FAILURE_BYTES, NOTES_BYTES, decode_failure, decode_notes
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
@@ -37,8 +37,8 @@ def backup(cluster: Cluster, claim: str, where: Path | None) -> None:
     runs only before a backup to the target.
 
     Pods can keep running. A live copy reads their files one at a time, so a database in it may be inconsistent: stop
-    the pods, have the application write a dump, or use the storage class disk, which is read from a snapshot. A backup
-    to the target names the files that changed meanwhile.
+    the pods, have the application write a dump, or use the storage class disk, which is read from a snapshot. The
+    command names the files that changed meanwhile.
     """
     if where is not None or not _has_target(cluster):
         _save_to_file(cluster, claim, where or Path(f"{claim}.tar"))
@@ -113,25 +113,32 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
         with temporary.open("wb") as file, output.ProgressLine() as progress:
             temporary.chmod(0o600)
             for chunk in cluster.api.stream(
-                claim_path(cluster, claim, "backup"),
+                f"{claim_path(cluster, claim, 'backup')}?notes=true",
                 accept="application/octet-stream",
                 silent_seconds=IDLE_TIMEOUT_SECONDS,
             ):
-                file.write(chunk)
-                check.feed(chunk)
-                length_bytes += len(chunk)
-                last_bytes = (last_bytes + chunk[-FAILURE_BYTES:])[-FAILURE_BYTES:]
+                received = last_bytes + chunk
+                data, last_bytes = received[:-NOTES_BYTES], received[-NOTES_BYTES:]
+                length_bytes += file.write(data)
+                check.feed(data)
                 progress.update(f"{format_size(length_bytes)} received")
+            if (notes := decode_notes(last_bytes)) is None:
+                length_bytes += file.write(last_bytes)
+                check.feed(last_bytes)
         if problem := check.problem():
             raise Unavailable(f"the backup of {claim} is incomplete: {problem}")
         temporary.rename(path)
     except Orchestr8Error as error:
-        if reason := decode_failure(last_bytes):
+        if reason := decode_failure(last_bytes[-FAILURE_BYTES:]):
             raise Unavailable(f"the backup of {claim} is incomplete: {reason}") from error
         raise
     finally:
         temporary.unlink(missing_ok=True)
     echo(f"wrote {path}, {format_size(length_bytes)}")
+    if notes is not None:
+        remedy = f"orchestr8 volume move {claim} -n {cluster.namespace} --class disk --stop-pods  # or stop its pods"
+        warn_of_damage(msgspec.to_builtins(notes) | {"remedy": notes.changed and remedy}, str(path))
+        note_left_out(msgspec.to_builtins(notes))
 
 
 def _row(entry: dict[str, Any]) -> list[str]:

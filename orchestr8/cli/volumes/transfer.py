@@ -15,6 +15,7 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.volumes.backups import note_left_out
 from orchestr8.cli.volumes.common import (
     CLAIM_ARGUMENT,
     IDLE_TIMEOUT_SECONDS,
@@ -103,12 +104,14 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
         confirm(f"This replaces the data of {claim} with the contents of {file}. {consequences} Continue?")
     path += f"?{urlencode({'node': node, 'stopPods': 'true'})}"
     statuses: list[bytes] = []
+    results: list[bytes] = []  # a released master sends none
     size, sent = file.stat().st_size, 0
 
     with Channels(cluster.api, path) as channels, output.ProgressLine() as progress:
 
         def receive() -> None:
-            statuses.extend(data for channel, data in channels.received() if channel == STATUS)
+            for channel, data in channels.received():
+                (statuses if channel == STATUS else results).append(data)
 
         for chunk in _read_chunks(file):
             if statuses:
@@ -126,6 +129,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
     if status.get("status") != "Success":
         raise from_status(status)
     echo(f"restored {claim} from {file}")
+    note_left_out(json.loads(b"".join(results) or b"{}"))
     _announce_rebuild(plan)
 
 
@@ -157,6 +161,7 @@ def move(cluster: Cluster, claim: str, node: str | None, storage_class: str | No
     result = run_with_progress(cluster, path, body, "copied", silent_seconds=IDLE_TIMEOUT_SECONDS)
     in_class = f" in class {storage_class}" if storage_class else ""
     echo(f"moved {claim} to {node or result['node']}{in_class}, {format_size(result['bytes'])}")
+    note_left_out(result)
     _announce_rebuild(result)
 
 

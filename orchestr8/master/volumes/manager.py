@@ -17,7 +17,13 @@ import trio
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.transfer_messages import ReplaceRequest, UndeleteRequest
+from orchestr8.api.storage.transfer_messages import (
+    ArchiveNotes,
+    ReadRequest,
+    ReplaceRequest,
+    UndeleteRequest,
+    WriteResult,
+)
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Repository, RestoreRequest
@@ -81,38 +87,43 @@ class VolumeDataManager:
         }
 
     @asynccontextmanager
-    async def read(self, bound: BoundClaim) -> AsyncIterator[ReadChunk]:
-        """Stream a claim's current data as an archive, even while pods use it."""
-        params = msgspec.to_builtins(ReplaceRequest(name=bound.volume.metadata.name, layout=layout_of(bound.volume)))
-        async with self._sessions.open_stream(bound.node.metadata.name, "volume.read", params) as stream:
+    async def read(self, bound: BoundClaim, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[ReadChunk]:
+        """Stream a claim's current data as an archive, even while pods use it. An older node sends no notes."""
+        request = ReadRequest(name=bound.volume.metadata.name, layout=layout_of(bound.volume), with_notes=True)
+        node = bound.node.metadata.name
+        async with self._sessions.open_stream(node, "volume.read", msgspec.to_builtins(request)) as stream:
 
             async def read_chunk() -> bytes | None:
                 try:
-                    return bytes(await stream.receive())
+                    while isinstance(message := await stream.receive(), Mapping):
+                        on_notes(msgspec.convert(message, ArchiveNotes))
                 except trio.EndOfChannel:
                     return None
+                return bytes(message)
 
             yield read_chunk
 
     async def restore_archive(
         self, volume: PersistentVolume, to: Destination, read_chunk: ReadChunk, *, stop_pods: bool
-    ) -> int:
-        """Replace the data with the archive, and return its size."""
+    ) -> WriteResult:
+        """Replace the data with the archive."""
         progress = Progress()
 
-        async def fill(free_volume: FreeVolume) -> int:
+        async def fill(free_volume: FreeVolume) -> WriteResult:
             return await self._write(volume, to, read_chunk, progress, free_volume)
 
         return await self._replace(volume, to, "restore", fill, progress, stop_pods=stop_pods)
 
-    async def move(self, bound: BoundClaim, to: Destination, progress: Progress, *, stop_pods: bool) -> int:
-        """Move the data to another node or class, and return its size."""
+    async def move(self, bound: BoundClaim, to: Destination, progress: Progress, *, stop_pods: bool) -> WriteResult:
+        """Move the data to another node or class."""
 
-        async def fill(free_volume: FreeVolume) -> int:
+        async def fill(free_volume: FreeVolume) -> WriteResult:
             await free_volume()  # before reading, or the copy would miss the last writes
             placement.check_has_newest_data(self._store.view(), bound)
-            async with self.read(bound) as read_chunk:
-                return await self._write(bound.volume, to, read_chunk, progress, free_volume)
+            notes: list[ArchiveNotes] = []
+            async with self.read(bound, notes.append) as read_chunk:
+                written = await self._write(bound.volume, to, read_chunk, progress, free_volume)
+            return WriteResult(bytes=written.bytes, left_out=sum((each.left_out for each in notes), written.left_out))
 
         operation = f"move-to-{to.node.metadata.name}"
         return await self._replace(bound.volume, to, operation, fill, progress, stop_pods=stop_pods)
@@ -207,7 +218,7 @@ class VolumeDataManager:
         read_chunk: ReadChunk,
         progress: Progress,
         free_volume: FreeVolume,
-    ) -> int:
+    ) -> WriteResult:
         node, request = to.node.metadata.name, msgspec.to_builtins(_replace_request(volume, to))
         async with self._sessions.open_stream(node, "volume.write", request) as stream:
             sent = 0
@@ -220,7 +231,7 @@ class VolumeDataManager:
                 await stream.send({"end": True})
             except trio.BrokenResourceError:
                 pass  # the node's response contains the error
-            return int((await receive_response(stream, node))["bytes"])
+            return msgspec.convert(await receive_response(stream, node), WriteResult)
 
     async def _commit(self, volume: PersistentVolume, to: Destination, mark: str) -> None:
         """Record the new data in one transaction. If the outcome is unknown, read the state to find out."""

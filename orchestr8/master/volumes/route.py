@@ -2,8 +2,9 @@
 
     GET  volumes                            all volumes, with their nodes and usage
     GET  volumes/NS/CLAIM/backup            the data as an archive (worker/agent/host/volumes/archive.py)
+                                            (query: notes=true appends api/storage/archive_suffixes.py's notes)
     GET  volumes/NS/CLAIM/restore           a WebSocket: the client sends an archive on channel 0 and closes it;
-                                            the server responds with a Status on channel 3
+                                            the server responds with a WriteResult on channel 1 and a Status on 3
                                             (query: node=NAME, stopPods=true)
     POST volumes/NS/CLAIM/restore           restore from the target or the trash (restore.py), with progress.py's lines
     POST volumes/NS/CLAIM/move              {node, storageClass, stopPods}; the response is like that of a restore
@@ -25,8 +26,9 @@ import msgspec
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status
-from orchestr8.api.storage.archive_failure import encode_failure
+from orchestr8.api.storage.archive_suffixes import encode_failure, encode_notes
 from orchestr8.api.storage.nas import NfsExport
+from orchestr8.api.storage.transfer_messages import ArchiveNotes
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
@@ -58,7 +60,7 @@ from orchestr8.master.volumes.restore import ClaimRestore, RestoreParams
 
 SUBPROTOCOL = "v5.channel.k8s.io"
 _OCTETS = "application/octet-stream"
-_DATA, _STATUS, _CLOSE = 0, 3, 255
+_DATA, _RESULT, _STATUS, _CLOSE = 0, 1, 3, 255
 
 
 class _MoveParams(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
@@ -110,7 +112,7 @@ class VolumeHandler:
                 placement.check_not_csi(bound.volume)
                 match request.method, verb:
                     case "GET", "backup":
-                        return self._backup(bound)
+                        return self._backup(bound, with_notes=request.query.flag("notes"))
                     case "POST", "move":
                         return self._move(bound, request.json(_MoveParams))
         raise NotFound(NO_SUCH_RESOURCE)
@@ -122,11 +124,11 @@ class VolumeHandler:
     async def _list(self, send: Send) -> None:
         await send(msgspec.json.encode(await self._manager.list_volumes()))
 
-    def _backup(self, bound: BoundClaim) -> StreamResponse:
+    def _backup(self, bound: BoundClaim, *, with_notes: bool) -> StreamResponse:
         async def run(send: Send) -> None:
-            has_begun = False
+            has_begun, notes = False, [ArchiveNotes()]
             try:
-                async with self._manager.read(bound) as next_chunk:
+                async with self._manager.read(bound, notes.append) as next_chunk:
                     while (data := await next_chunk()) is not None:
                         has_begun = True
                         await send(data)
@@ -134,6 +136,8 @@ class VolumeHandler:
                 if has_begun:
                     await send(encode_failure(error.message))
                 raise
+            if with_notes:
+                await send(encode_notes(notes[-1]))
 
         return StreamResponse(run, content_type=_OCTETS)
 
@@ -159,8 +163,9 @@ class VolumeHandler:
 
             try:
                 volume = await restore.provisioned(to)
-                length_bytes = await self._manager.restore_archive(volume, to, next_chunk, stop_pods=stop_pods)
-                status = Status(status="Success", message=str(length_bytes))
+                written = await self._manager.restore_archive(volume, to, next_chunk, stop_pods=stop_pods)
+                await socket.send(bytes((_RESULT,)) + msgspec.json.encode(written))
+                status = Status(status="Success", message=str(written.bytes))
             except Orchestr8Error as error:
                 status = status_of(error)
             await socket.send(bytes((_STATUS,)) + codec.encode(status))
@@ -170,8 +175,8 @@ class VolumeHandler:
     def _move(self, bound: BoundClaim, params: _MoveParams) -> StreamResponse:
         async def move(progress: Progress) -> dict[str, Any]:
             to = placement.move_destination(self._store.view(), bound, params.node, params.storage_class)
-            length_bytes = await self._manager.move(bound, to, progress, stop_pods=params.stop_pods)
+            written = await self._manager.move(bound, to, progress, stop_pods=params.stop_pods)
             is_replicated = placement.will_be_replicated(bound.volume, to.storage_class)
-            return {"bytes": length_bytes, "node": to.node.metadata.name, "isReplicated": is_replicated}
+            return {**msgspec.to_builtins(written), "node": to.node.metadata.name, "isReplicated": is_replicated}
 
         return progress_response(move)

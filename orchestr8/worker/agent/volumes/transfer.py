@@ -2,8 +2,8 @@
 
     volume.usage     UsageRequest     the node responds with a page of {name: bytes} of its own or the export's volumes
     volume.create    ReplaceRequest   the node creates the directory of a new volume on an export and responds with {}
-    volume.read      ReplaceRequest   the node sends the archive in chunks
-    volume.write     ReplaceRequest   the master sends chunks, then {end: true}; the node responds with {bytes}
+    volume.read      ReadRequest      the node sends the archive in chunks, and then ArchiveNotes
+    volume.write     ReplaceRequest   the master sends chunks, then {end: true}; the node responds with a WriteResult
     volume.undelete  UndeleteRequest  the node replaces the volume's data with a trash entry and responds with {}
     volume.remove    ReplaceRequest   the node moves the volume's data to the trash and responds with {}
     volume.check_export  NfsExport    the node writes to the export and responds with {hasRootAccess}
@@ -24,7 +24,14 @@ import trio
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.transfer_messages import USAGE_PAGE_NAMES, ReplaceRequest, UndeleteRequest, UsageRequest
+from orchestr8.api.storage.transfer_messages import (
+    USAGE_PAGE_NAMES,
+    ArchiveNotes,
+    ReadRequest,
+    ReplaceRequest,
+    UndeleteRequest,
+    UsageRequest,
+)
 from orchestr8.api.storage.trash_entry import MOVED, REPLACED, TrashOrigin, origin_of
 from orchestr8.errors import BadRequest, Conflict
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
@@ -148,11 +155,17 @@ class VolumeTransferService:
         return self._volumes.opened(request.layout.export, request.name)
 
     async def _read(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, ReplaceRequest)
+        request = msgspec.convert(params, ReadRequest)
+        notes: list[ArchiveNotes] = []
         with reporting_failures():
-            async with self._volumes.opened(request.layout.export) as volumes, volumes.read(request.name) as chunks:
+            async with (
+                self._volumes.opened(request.layout.export) as volumes,
+                volumes.read(request.name, notes.append) as chunks,
+            ):
                 async for chunk in chunks:
                     await stream.send(chunk)
+        if request.with_notes:
+            await stream.send(msgspec.to_builtins(notes[0]))
 
     async def _write(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, ReplaceRequest)
@@ -165,8 +178,8 @@ class VolumeTransferService:
                 else:
                     raise BadRequest("the upload is incomplete; the volume was not changed")
                 await self._replacer.wait_until_replaceable(request.name)
-                length_bytes = await receiver.finish(self._replacer.origin(request))
-        await stream.send({"bytes": length_bytes})
+                result = await receiver.finish(self._replacer.origin(request))
+        await stream.send(msgspec.to_builtins(result))
 
     async def _undelete(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         request = msgspec.convert(params, UndeleteRequest)

@@ -137,7 +137,7 @@ async def quietly(sent_bytes: int) -> None:
 
 async def test_move_copies_the_data_and_repins_the_volume(autojump_clock: trio.abc.Clock) -> None:
     ground = Ground()
-    assert await ground.move() == 9
+    assert (await ground.move()).bytes == 9
     bound = ground.bound
     assert bound.node.metadata.name == "w2" and ground.nodes.data["w2"] == {ground.name: b"some data"}
     assert bound.volume.metadata.annotations[storage.STALE_ON] == "w1"
@@ -198,7 +198,7 @@ async def test_commit_with_unknown_outcome_is_verified_in_the_store(autojump_clo
         return done
 
     ground.store.propose = done_and_lost  # type: ignore[method-assign]
-    assert await ground.move() == 9
+    assert (await ground.move()).bytes == 9
     assert ground.bound.node.metadata.name == "w2" and ground.name in ground.nodes.data["w2"]
 
 
@@ -217,7 +217,7 @@ async def test_pod_scheduled_just_before_the_hold_aborts_the_move(autojump_clock
 
 async def test_restore_replaces_the_data_or_reports_the_error(autojump_clock: trio.abc.Clock) -> None:
     ground = Ground()
-    assert await ground.restore(b"new", b"er") == 5
+    assert (await ground.restore(b"new", b"er")).bytes == 5
     assert ground.nodes.data["w1"] == {ground.name: b"newer"}
     ground.nodes.broken[("w1", "volume.write")] = BadRequest("the checksum does not match")
     with pytest.raises(BadRequest, match="checksum"):

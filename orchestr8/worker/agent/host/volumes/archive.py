@@ -11,17 +11,29 @@ only if it is complete and unmodified.
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import hashlib
+import stat
 import subprocess
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import TypeVar
+
+import trio
 
 from orchestr8 import limits
+from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.api.storage.transfer_messages import ArchiveNotes, WriteResult
 from orchestr8.api.storage.trash_entry import TrashOrigin
+from orchestr8.backup.restic.survey import VolumeSurvey
 from orchestr8.util.async_programs import RunningProgram, open_confined_view, open_program
-from orchestr8.worker.agent.host.volumes.base import Staging, VolumeFailed, volume_failures
+from orchestr8.util.confinement import ConfinedDirectory, ConfinedView
+from orchestr8.worker.agent.host.volumes.base import FrozenFiles, Staging, VolumeFailed, volume_failures
+from orchestr8.worker.agent.host.volumes.omissions import CopyMessages, c_locale
 
+T = TypeVar("T")
 END_BYTES = 512
 _MARK = b"orchestr8 volume 1\n"
 _TAR = ["tar", "--numeric-owner", "--xattrs", "--xattrs-include=*", "--acls", "--sparse", "--format=posix"]
@@ -60,46 +72,68 @@ class ArchiveCheck:
 
 
 @asynccontextmanager
-async def read(directory: str) -> AsyncIterator[AsyncIterator[bytes]]:
-    """Stream an archive of a directory.
+async def read(files: FrozenFiles, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[AsyncIterator[bytes]]:
+    """Stream an archive of the files, and call ``on_notes`` before its trailer.
 
     Raises VolumeFailed. If tar could not read a file, the error is raised at the end of the stream.
     """
-    async with _run_tar(directory, ["--create", "--file=-", "."], writable=False) as tar:
-        yield _read_chunks(tar)
+
+    async def read_chunks() -> AsyncIterator[bytes]:
+        digest, length_bytes = hashlib.sha256(), 0
+        while chunk := await tar.receive():
+            digest.update(chunk)
+            length_bytes += len(chunk)
+            yield chunk
+        with volume_failures():
+            messages.check((await tar.finish()).returncode, also_ok=_CHANGED_WHILE_READ)
+            changed = await _in_thread(survey.changed_files) if survey else FileNotes()
+            split_links = await _in_thread(functools.partial(_find_split_links, view))
+        on_notes(ArchiveNotes(left_out=messages.left_out + split_links, changed=changed))
+        yield archive_end(digest.hexdigest(), length_bytes)
+
+    with volume_failures():
+        async with open_confined_view(Path(files.path)) as view:
+            start_survey = functools.partial(VolumeSurvey, view.path, True, trio.from_thread.check_cancelled)
+            survey = None if files.is_snapshot else await _in_thread(start_survey)
+            async with _run_tar(view, ["--create", "--file=-", "."], subprocess.DEVNULL) as (tar, messages):
+                yield read_chunks()
+
+
+def _find_split_links(view: ConfinedView) -> FileNotes:
+    """tar silently stores each name of a hard-linked pipe or device as a file of its own."""
+    found = FileNotes()
+    with ConfinedDirectory(view.path) as volume:
+        for entry in volume.walk(one_file_system=False, skip_unreadable=True):
+            trio.from_thread.check_cancelled()
+            with contextlib.suppress(OSError):  # a pod has deleted it
+                status = entry.status()
+                if status.st_nlink > 1 and stat.S_IFMT(status.st_mode) in (stat.S_IFIFO, stat.S_IFCHR, stat.S_IFBLK):
+                    found = found.adding(entry.relative_path, "hard link to a special file")
+    return found
+
+
+async def _in_thread(function: Callable[[], T]) -> T:
+    return await trio.to_thread.run_sync(function, abandon_on_cancel=True)
 
 
 @asynccontextmanager
-async def _run_tar(directory: str, arguments: list[str], *, writable: bool) -> AsyncIterator[RunningProgram]:
-    with volume_failures():
-        async with (
-            open_confined_view(Path(directory), writable=writable) as view,
-            open_program(
-                [*_TAR, *arguments],
-                seconds=limits.VOLUME_COPY_SECONDS,
-                stdin=subprocess.PIPE if writable else subprocess.DEVNULL,
-                **view.program_options(),
-            ) as tar,
-        ):
-            yield tar
-
-
-async def _read_chunks(tar: RunningProgram) -> AsyncIterator[bytes]:
-    digest, length_bytes = hashlib.sha256(), 0
-    while chunk := await tar.receive():
-        digest.update(chunk)
-        length_bytes += len(chunk)
-        yield chunk
-    with volume_failures():
-        (await tar.finish()).check(also_ok=_CHANGED_WHILE_READ)
-    yield archive_end(digest.hexdigest(), length_bytes)
+async def _run_tar(
+    view: ConfinedView, arguments: list[str], stdin: int
+) -> AsyncIterator[tuple[RunningProgram, CopyMessages]]:
+    command = [*_TAR, *arguments]
+    messages, options = CopyMessages(command), view.program_options(c_locale())
+    async with open_program(
+        command, seconds=limits.VOLUME_COPY_SECONDS, stdin=stdin, on_stderr=messages.add, **options
+    ) as tar:
+        yield tar, messages
 
 
 class ArchiveWriter:
     """Extracts an archive into a volume. Implements ``ArchiveReceiver``."""
 
-    def __init__(self, staging: Staging, tar: RunningProgram) -> None:
+    def __init__(self, staging: Staging, tar: RunningProgram, messages: CopyMessages) -> None:
         self._staging = staging
+        self._messages = messages
         self._tar = tar
         self._check = ArchiveCheck()
         self._bytes = 0
@@ -111,22 +145,27 @@ class ArchiveWriter:
             await self._wait_for_tar()
             raise VolumeFailed("tar stopped reading the archive")
 
-    async def finish(self, replaced: TrashOrigin) -> int:
+    async def finish(self, replaced: TrashOrigin) -> WriteResult:
         if problem := self._check.problem():
             raise VolumeFailed(f"cannot restore the archive: {problem}")
         await self._tar.close_input()
         await self._wait_for_tar()
         await self._staging.publish(replaced)
-        return self._bytes
+        return WriteResult(bytes=self._bytes, left_out=self._messages.left_out)
 
     async def _wait_for_tar(self) -> None:
         with volume_failures():
-            (await self._tar.finish()).check()
+            self._messages.check((await self._tar.finish()).returncode)
 
 
 @asynccontextmanager
 async def write(staging: Staging) -> AsyncIterator[ArchiveWriter]:
     """Extract into a staging directory that replaces the volume's files on ``finish``. Raises VolumeFailed."""
-    arguments = ["--extract", "--file=-", "--preserve-permissions", "--same-owner"]
-    async with _run_tar(staging.path, arguments, writable=True) as tar:
-        yield ArchiveWriter(staging, tar)
+    # SELinux labels belong to the host, whose policy may forbid setting them.
+    options = ["--preserve-permissions", "--same-owner", "--xattrs-exclude=security.selinux", "--warning=no-timestamp"]
+    with volume_failures():
+        async with (
+            open_confined_view(Path(staging.path), writable=True) as view,
+            _run_tar(view, ["--extract", "--file=-", *options], subprocess.PIPE) as (tar, messages),
+        ):
+            yield ArchiveWriter(staging, tar, messages)

@@ -8,7 +8,7 @@ named after its PersistentVolume. Backups and moves transfer a tar of the direct
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
@@ -23,6 +23,7 @@ from orchestr8.api.storage.snapshot_messages import (
     SnapshotReference,
     SnapshotRequest,
 )
+from orchestr8.api.storage.transfer_messages import ArchiveNotes, WriteResult
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.agent.host.volumes.replicas import ReplicaHost
@@ -76,8 +77,8 @@ class ArchiveReceiver(Protocol):
 
     async def send(self, chunk: bytes) -> None: ...
 
-    async def finish(self, replaced: TrashOrigin) -> int:
-        """Commit the files and return their size. Raises VolumeFailed if the archive is incomplete or corrupt."""
+    async def finish(self, replaced: TrashOrigin) -> WriteResult:
+        """Commit the files. Raises VolumeFailed if the archive is incomplete or corrupt."""
         ...
 
 
@@ -274,7 +275,9 @@ class VolumeHost(Protocol):
         """Unmount everything that was mounted for the pod. Idempotent. Raises VolumeFailed."""
         ...
 
-    def read(self, name: str) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
+    def read(
+        self, name: str, on_notes: Callable[[ArchiveNotes], None]
+    ) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
         """Stream the volume's files as an archive. Raises VolumeFailed, possibly during iteration."""
         ...
 

@@ -18,6 +18,7 @@ import trio
 from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, NfsExport
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
+from orchestr8.api.storage.transfer_messages import ArchiveNotes
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.program import installed_restic
 from orchestr8.util.trees import disk_bytes
@@ -227,8 +228,8 @@ class LinuxVolumes:
         self._nfs.forget_pod(pod_uid)
 
     @asynccontextmanager
-    async def read(self, name: str) -> AsyncIterator[AsyncIterator[bytes]]:
-        async with self.frozen(name) as files, archive.read(files.path) as chunks:
+    async def read(self, name: str, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[AsyncIterator[bytes]]:
+        async with self.frozen(name) as files, archive.read(files, on_notes) as chunks:
             yield chunks
 
     @asynccontextmanager

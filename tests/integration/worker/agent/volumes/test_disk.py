@@ -152,7 +152,7 @@ async def test_fs_group_is_reapplied_after_a_reboot_resets_ownership(volumes: Li
 
 
 async def archived(volumes: LinuxVolumes, name: str) -> bytes:
-    async with volumes.read(name) as pieces:
+    async with volumes.read(name, lambda notes: None) as pieces:
         return b"".join([piece async for piece in pieces])
 
 

@@ -23,7 +23,7 @@ def volumes(request: pytest.FixtureRequest, tmp_path: Path) -> VolumeHost:
 
 
 async def archived(volumes: VolumeHost, name: str) -> list[bytes]:
-    async with volumes.read(name) as pieces:
+    async with volumes.read(name, lambda notes: None) as pieces:
         return [piece async for piece in pieces]
 
 

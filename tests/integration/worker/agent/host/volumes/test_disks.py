@@ -146,7 +146,7 @@ async def test_backup_sees_one_instant_and_a_restart_removes_its_snapshot(
 async def test_archives_convert_between_the_classes(volumes: LinuxVolumes, tmp_path: Path) -> None:
     await create(volumes, VolumeLayout())
     for layout in (SMALL, VolumeLayout(fs_type=EXT4, size_bytes=MIB), VolumeLayout()):
-        async with volumes.read("pv") as chunks:
+        async with volumes.read("pv", lambda notes: None) as chunks:
             archive = b"".join([chunk async for chunk in chunks])
         async with volumes.write("pv", layout) as receiver:
             await receiver.send(archive)
