@@ -18,6 +18,7 @@ import trio
 from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, NfsExport
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
+from orchestr8.api.storage.transfer_messages import ArchiveNotes
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.program import installed_restic
 from orchestr8.util.trees import disk_bytes
@@ -73,7 +74,8 @@ class LinuxVolumes:
         self._pods = state / "pods"
         self.trash = LinuxTrash(self._directories.trash)
         self.disks = LinuxDisks(self._directories)
-        self.replicas = DrbdHost(self._directories, FenceHandler(state, run))
+        self._fence_handler = FenceHandler(state, run)
+        self.replicas = DrbdHost(self._directories, self._fence_handler)
         # Checked only once: systemd lets the worker open DRBD's devices only if the module was loaded at its start.
         self._has_drbd = drbd_status.is_available()
         self._limiter = trio.CapacityLimiter(_THREADS)
@@ -82,6 +84,7 @@ class LinuxVolumes:
         self._directories.prepare()
         self._mounts.prepare()
         self._exports.prepare()
+        self._fence_handler.upgrade()
         for name in self._exports.pods():  # left by a crash; their server may be down, so startup does not wait
             threading.Thread(target=self._unmount_export, args=(name,), daemon=True).start()
 
@@ -225,8 +228,8 @@ class LinuxVolumes:
         self._nfs.forget_pod(pod_uid)
 
     @asynccontextmanager
-    async def read(self, name: str) -> AsyncIterator[AsyncIterator[bytes]]:
-        async with self.frozen(name) as files, archive.read(files.path) as chunks:
+    async def read(self, name: str, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[AsyncIterator[bytes]]:
+        async with self.frozen(name) as files, archive.read(files, on_notes) as chunks:
             yield chunks
 
     @asynccontextmanager

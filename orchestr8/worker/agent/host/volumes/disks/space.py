@@ -10,14 +10,13 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
-import stat
 import time
 from collections.abc import Generator, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from orchestr8.limits import MIB
-from orchestr8.util.confinement import ConfinedDirectory, WalkEntry
+from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.worker.agent.host.volumes.disks import btrfs
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
 from orchestr8.worker.agent.host.volumes.durable import sync_file_system
@@ -78,9 +77,10 @@ def compact(files: Path) -> Generator[None, None, None]:
         for entry in directory.walk(skip_unreadable=True):
             yield
             # A file may be removed or leased meanwhile, and one that is damaged must not stop the others.
-            with contextlib.suppress(OSError), _open_if_large(entry) as file:
-                if file is None:
+            with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+                if entry.is_directory or entry.status().st_size < _FILE_BYTES_MIN:
                     continue
+                file = stack.enter_context(entry.open_file())
                 for extent in _find_wasteful_extents(file):
                     yield
                     # Leave the pods a quarter as much as the copy takes.
@@ -106,17 +106,6 @@ def _vacate(file: int, extent: _Extent) -> None:
         ranges = [(part.offset, part.offset + part.size_bytes) for part in parts if part.address == extent.address]
         if not ranges:
             return
-
-
-@contextlib.contextmanager
-def _open_if_large(entry: WalkEntry) -> Iterator[int | None]:
-    """Open a regular file. Its type is checked on a descriptor, because a pod may replace it with a device."""
-    with contextlib.ExitStack() as stack:
-        stack.callback(os.close, found := os.open(entry.name, os.O_PATH | os.O_NOFOLLOW, dir_fd=entry.parent))
-        status, file = os.fstat(found), None
-        if stat.S_ISREG(status.st_mode) and status.st_size >= _FILE_BYTES_MIN:
-            stack.callback(os.close, file := os.open(f"/proc/self/fd/{found}", os.O_RDONLY | os.O_NONBLOCK))
-        yield file
 
 
 def _find_wasteful_extents(file: int) -> Iterator[_Extent]:
