@@ -26,6 +26,7 @@ from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
 from orchestr8.worker.agent.host.volumes.durable import sync_file_system
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from tests.support.disks import FullDatabase, ReleasedWorker, keeping, start
+from tests.support.units.restrictions import call_restricted
 
 SMALL = VolumeLayout(fs_type=BTRFS, size_bytes=16 * MIB)
 PAGE = 4096
@@ -74,7 +75,7 @@ async def snapshot(volumes: LinuxVolumes, name: str, *, automatic: bool = True) 
 
 async def move(volumes: LinuxVolumes, layout: VolumeLayout = SMALL) -> Path:
     async with volumes.write("pv", layout) as receiver:
-        async with volumes.read("pv") as chunks:
+        async with volumes.read("pv", lambda notes: None) as chunks:
             async for chunk in chunks:
                 await receiver.send(chunk)
         await receiver.finish(TrashOrigin(volume="pv", reason=REPLACED))
@@ -116,14 +117,24 @@ async def test_full_database_survives_ten_times_its_size_in_updates_only_with_co
         assert database.is_intact()
 
 
-async def test_worker_warns_of_a_snapshot_that_it_deletes_and_then_frees_the_overwritten_data(root: Path) -> None:
-    volumes = start(root)
-    files = await create(volumes)
+async def create_nearly_full(root: Path) -> Path:
+    """Create a volume that is 6 MiB above its margin, and 6 MiB below it once half of its table has been copied."""
+    files = await create(start(root))
     space = VolumeSpace.measure(files)
-    # The overwritten pages take the volume from 6 MiB above its margin to 6 MiB below.
     with (files / "other").open("wb") as other:
         os.posix_fallocate(other.fileno(), 0, space.free_bytes - space.margin_bytes - 30 * MIB)
     (files / "table").write_bytes(b"o" * 24 * MIB)
+    return files
+
+
+async def keep_until_space_is_free(root: Path, files: Path) -> list[object]:
+    async with keeping(start(root), SMALL) as sent:
+        await until(lambda: not VolumeSpace.measure(files).is_low)
+    return sent
+
+
+async def test_worker_warns_of_a_snapshot_that_it_deletes_and_then_frees_the_overwritten_data(root: Path) -> None:
+    volumes, files = start(root), await call_restricted(create_nearly_full, root)
     os.mkfifo(files / "pipe")
     await snapshot(volumes, "a1")
     await volumes.disks.trim_automatic("pv")
@@ -131,20 +142,13 @@ async def test_worker_warns_of_a_snapshot_that_it_deletes_and_then_frees_the_ove
     overwrite_every_other_page(files / "table", 24 * MIB)
     before = (files / "table").stat()
     assert VolumeSpace.measure(files).is_low
-    async with keeping(volumes, SMALL) as sent:
-        await until(lambda: not VolumeSpace.measure(files).is_low)
-    assert sent == [("Warning", "SnapshotDeleted")]
+    assert await call_restricted(keep_until_space_is_free, root, files) == [("Warning", "SnapshotDeleted")]
     assert (files / "table").read_bytes() == (b"n" * PAGE + b"o" * PAGE) * (12 * MIB // PAGE)
     assert (files / "table").stat().st_mtime_ns == before.st_mtime_ns
 
 
 async def test_compaction_copies_nothing_that_a_snapshot_holds_and_resumes_when_it_is_deleted(root: Path) -> None:
-    volumes = start(root)
-    files = await create(volumes)
-    space = VolumeSpace.measure(files)
-    with (files / "other").open("wb") as other:
-        os.posix_fallocate(other.fileno(), 0, space.free_bytes - space.margin_bytes - 30 * MIB)
-    (files / "table").write_bytes(b"o" * 24 * MIB)
+    volumes, files = start(root), await create_nearly_full(root)
     await snapshot(volumes, "manual", automatic=False)
     overwrite_every_other_page(files / "table", 24 * MIB)
     assert await volumes.disks.wait_until_low_on_space("pv", 0)
