@@ -6,6 +6,10 @@ pods wait for limits.ANSWERING_EVICTION_SECONDS. After a site-wide power failure
 no master has seen since the masters started gets Kubernetes' longer default delay. So does a node whose remote site
 was unreachable at any time during its silence, because the nodes of a site do not all reconnect at the same moment.
 
+A pod whose replicated volumes can fail over waits less, because a wrong guess costs it only a restart. After a power
+failure it waits no longer than for a host that responds. If a second copy has lost its link as well, the pod cannot
+write, so a response to a probe no longer delays its replacement.
+
 Silence is measured in monotonic seconds since the last heartbeat or the start of this leadership term, whichever is
 later. Neither a clock step nor a leader change can make a node appear dead.
 """
@@ -21,6 +25,7 @@ from orchestr8 import limits
 from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.storage.replication.pods import Standby
 
 _NO_NODE = ""  # no node has this name
 
@@ -100,17 +105,21 @@ class FailureDetector(msgspec.Struct, frozen=True):
         """Return whether the host has responded to a probe since the worker's last heartbeat."""
         return self.hosts.evidence(node).answered_at > now.monotonic_seconds - self.silent_seconds(node, now)
 
-    def eviction_delay_seconds(self, node: str, pod: Pod, now: Moment) -> int:
+    def eviction_delay_seconds(self, node: str, pod: Pod, now: Moment, standby: Standby = Standby.NONE) -> int:
         """Return the delay between lease expiry and eviction, for a pod that does not set its own toleration."""
         evidence = self.hosts.evidence(node)
         silent_since = now.monotonic_seconds - self.silent_seconds(node, now)
-        is_unmanaged = controller_of(pod) is None and pod.metadata.deletion_timestamp is None
-        if is_unmanaged or not evidence.worker_was_heard or evidence.site_lost_at > silent_since:
-            min_seconds = limits.PATIENT_EVICTION_SECONDS
-        elif is_dead(evidence, silent_since, now.monotonic_seconds):
+        patient, brief = limits.PATIENT_EVICTION_SECONDS, limits.ANSWERING_EVICTION_SECONDS
+        if controller_of(pod) is None and pod.metadata.deletion_timestamp is None:
+            min_seconds = patient
+        elif not evidence.worker_was_heard:
+            min_seconds = patient if standby is Standby.NONE else brief
+        elif evidence.site_lost_at > silent_since:  # with its link up, the pod has kept working in its site
+            min_seconds = brief if standby is Standby.LINK_LOST else patient
+        elif standby is Standby.LINK_LOST or is_dead(evidence, silent_since, now.monotonic_seconds):
             min_seconds = 0
         else:
-            min_seconds = limits.ANSWERING_EVICTION_SECONDS
+            min_seconds = brief
         return max(min_seconds, self.eviction_seconds)
 
 

@@ -41,6 +41,7 @@ from orchestr8.api.well_known import (
 )
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
+from orchestr8.master.controllers.storage.replication.pods import Standby, standby_of
 from orchestr8.master.policy.disruption import with_disruption_target
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
@@ -72,7 +73,7 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     updated = _updated_node(node, silence, detector.has_heartbeat(key.name), is_mass, now.wall)
     writes: list[Write] = [Update(updated)] if updated != node else []
     pods = [pod for pod in view.pods_on(key.name) if not pod.has_finished]
-    evicted, due_at = _evictions(updated, pods, silent, is_mass, now, detector)
+    evicted, due_at = _evictions(view, updated, pods, silent, is_mass, now, detector)
     events = [
         PlannedEvent(pod, "Normal", "TaintManagerEviction", f"Deleting pod: node {key.name} is lost") for pod in evicted
     ]
@@ -211,7 +212,7 @@ def _with_pod_ready(pod: Pod, value: str, reason: str | None, now: datetime) -> 
 
 
 def _evictions(
-    node: Node, pods: list[Pod], silent: bool, held: bool, now: Moment, detector: FailureDetector
+    view: View, node: Node, pods: list[Pod], silent: bool, held: bool, now: Moment, detector: FailureDetector
 ) -> tuple[list[Pod], float | None]:
     """Return the pods to evict now, and the seconds until the next eviction."""
     evicted: list[Pod] = []
@@ -219,7 +220,7 @@ def _evictions(
     for pod in pods:
         if pod.metadata.deletion_timestamp is not None and not _should_force_delete(node, pod, silent):
             continue  # the worker is terminating it, or will when it reconnects
-        remaining = _seconds_left(node, pod, held, now, detector)
+        remaining = _seconds_left(node, pod, standby_of(view, pod) if silent else Standby.NONE, held, now, detector)
         if remaining is None:
             continue
         if remaining <= 0:
@@ -227,6 +228,13 @@ def _evictions(
         else:
             waits.append(remaining)
     return evicted, min(waits, default=None)
+
+
+def seconds_until_eviction(view: View, node: Node, pod: Pod, now: Moment, detector: FailureDetector) -> float | None:
+    """Return when the pod is evicted if its unhealthy node does not recover, or None if it never is."""
+    held = is_mass_failure(view, node.metadata.name, now, detector)
+    spec = msgspec.structs.replace(node.spec, taints=desired_taints(node, now.wall, held=held))
+    return _seconds_left(msgspec.structs.replace(node, spec=spec), pod, standby_of(view, pod), held, now, detector)
 
 
 def _should_force_delete(node: Node, pod: Pod, silent: bool) -> bool:
@@ -240,11 +248,13 @@ def _should_force_delete(node: Node, pod: Pod, silent: bool) -> bool:
     return silent and any(taint.key == OUT_OF_SERVICE_TAINT for taint in node.spec.taints)
 
 
-def _seconds_left(node: Node, pod: Pod, held: bool, now: Moment, detector: FailureDetector) -> float | None:
+def _seconds_left(
+    node: Node, pod: Pod, standby: Standby, held: bool, now: Moment, detector: FailureDetector
+) -> float | None:
     """Return the seconds until a NoExecute taint evicts the pod, or None if it tolerates them all indefinitely."""
     remaining: list[float] = []
     default_delays = {
-        UNREACHABLE_TAINT: detector.eviction_delay_seconds(node.metadata.name, pod, now),
+        UNREACHABLE_TAINT: detector.eviction_delay_seconds(node.metadata.name, pod, now, standby),
         NOT_READY_TAINT: limits.NOT_READY_EVICTION_SECONDS,
     }
     for taint in _evicting_taints(node):

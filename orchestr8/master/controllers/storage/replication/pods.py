@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
-from orchestr8.api.storage.replication import Replication, read_replication
-from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.storage.replication import INTACT, Replication, read_replication, read_reports
+from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.master.policy.disruption import with_disruption_target
 from orchestr8.master.state.pod_volumes import volumes_of_pod
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Remove, merge
@@ -17,6 +19,46 @@ from orchestr8.store.view import View
 
 # A template with a nodeName yields the same misplaced pod again and again, so a new pod is not evicted at once.
 _MIN_AGE = timedelta(seconds=5)
+
+
+class Standby(enum.Enum):
+    """Whether the second copies of a pod's volumes could take over from the pod's node."""
+
+    NONE = enum.auto()  # the pod has no replicated volume, or a volume that cannot leave the node
+    READY = enum.auto()
+    LINK_LOST = enum.auto()  # ready, and a copy has lost its link, which freezes the pod's writes
+
+
+def standby_of(view: View, pod: Pod) -> Standby:
+    volumes = [each for each in volumes_of_pod(view, pod) if each is not None and is_locally_provisioned(each)]
+    found = {_standby_of_volume(view, each, pod.spec.node_name or "") for each in volumes}
+    if not found or Standby.NONE in found or needs_fencing(view, pod):
+        return Standby.NONE
+    return Standby.LINK_LOST if Standby.LINK_LOST in found else Standby.READY
+
+
+def _standby_of_volume(view: View, volume: PersistentVolume, node: str) -> Standby:
+    record = read_replication(volume)
+    if record is None or record.stage != "Active" or not record.is_verified(view.revision):
+        return Standby.NONE
+    peer = view.get(Node, "", record.peer_of(node))
+    if peer is None or not peer.is_ready or peer.metadata.name not in record.current:
+        return Standby.NONE
+    report = read_reports(volume).get(peer.metadata.name)
+    is_cut = report is not None and report.epoch == record.epoch and report.disk in INTACT and not report.is_connected
+    return Standby.LINK_LOST if is_cut else Standby.READY
+
+
+def needs_fencing(view: View, pod: Pod) -> bool:
+    """Return whether the pod's replacement would wait for `orchestr8 node fence` if the pod's node were lost.
+
+    A StatefulSet's replacement waits until the pod is gone, which needs all of its claims to be taken from the node.
+    """
+    owner = controller_of(pod)
+    if owner is None or owner.kind != "StatefulSet":
+        return False
+    records = _records(view, pod)
+    return not records or None in records
 
 
 def pods_of(view: View, volume: PersistentVolume) -> list[Pod]:
@@ -60,12 +102,9 @@ def _evict(pod: Pod, record: Replication, now: datetime) -> Plan:
 
 
 def _is_replaceable(view: View, pod: Pod, ready: frozenset[str]) -> bool:
-    """Return whether the pod is being deleted on a lost node, and a replacement can start without that node.
-
-    A StatefulSet's replacement waits until the pod is gone, which needs all of its claims to be taken from the node.
-    """
-    is_lost, owner = pod.metadata.deletion_timestamp is not None and pod.spec.node_name not in ready, controller_of(pod)
-    return is_lost and (owner is None or owner.kind != "StatefulSet" or None not in _records(view, pod))
+    """Return whether the pod is being deleted on a lost node, and a replacement can start without that node."""
+    is_lost = pod.metadata.deletion_timestamp is not None and pod.spec.node_name not in ready
+    return is_lost and not needs_fencing(view, pod)
 
 
 def _is_fenced(view: View, record: Replication | None, pod: Pod) -> bool:

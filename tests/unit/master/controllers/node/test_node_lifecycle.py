@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import math
 from datetime import timedelta
 
 import msgspec
@@ -11,11 +12,14 @@ from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import OwnerReference, with_metadata
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
 from orchestr8.api.pods.pod import Pod, PodSpec, Toleration
+from orchestr8.api.storage.replication import CopyReport, with_reports
 from orchestr8.api.well_known import NOT_READY_TAINT, OUT_OF_SERVICE_TAINT, UNREACHABLE_TAINT
 from orchestr8.master.controllers.node import node_lifecycle
 from orchestr8.master.controllers.node.failure_detector import FailureDetector, HostEvidence, is_dead
 from orchestr8.store.command import Key
 from tests.support.controllers.cluster import World, node, pod
+from tests.support.problems.volumes import claimed, user
+from tests.support.volumes.replicated_states import in_state
 
 LEASE, EVICTION = limits.NODE_LEASE_SECONDS, limits.EVICTION_SECONDS
 
@@ -31,6 +35,7 @@ class Cluster(World):
         self.answering: set[str] = set()  # hosts that respond to probes although their worker is silent
         self.booting: set[str] = set()  # hosts whose worker has not been seen since all masters restarted
         self.answered: dict[str, float] = {}
+        self.site_lost_at = -math.inf
         self.judge = FailureDetector(self, self.seconds, hosts=self)
         for name in nodes:
             self.put(node(name))
@@ -42,7 +47,7 @@ class Cluster(World):
         return self.expected.get(name, 0.0)
 
     def evidence(self, name: str) -> HostEvidence:
-        return HostEvidence(self.answered.get(name, 0.0), self.seconds, worker_was_heard=name not in self.booting)
+        return HostEvidence(self.answered.get(name, 0.0), self.seconds, name not in self.booting, self.site_lost_at)
 
     def pass_time(self, seconds: float) -> None:
         """Advance time in one-second steps. In each, live nodes send a heartbeat and every node is reconciled."""
@@ -516,3 +521,47 @@ def test_fencing_a_live_node_evicts_its_pods_gracefully():
     cluster.change(cluster.get(Node, "n1", ""), spec={"taints": (taint,)})
     cluster.pass_time(2)
     assert cluster.get(Pod, "db-0").metadata.deletion_timestamp is not None
+
+
+MINUTE, PATIENT = limits.ANSWERING_EVICTION_SECONDS, limits.PATIENT_EVICTION_SECONDS
+LINK_UP, LINK_LOST = CopyReport(epoch=5, disk="UpToDate", is_connected=True), CopyReport(epoch=5, disk="UpToDate")
+
+
+@pytest.mark.parametrize(
+    ("host", "report", "state", "owner", "claims", "delay"),
+    [
+        ("answers", LINK_LOST, "Protected", "StatefulSet", "data", EVICTION),
+        ("answers", LINK_LOST, "Protected", "ReplicaSet", "data nas", EVICTION),
+        ("answers", LINK_UP, "Protected", "StatefulSet", "data", MINUTE),
+        ("answers", CopyReport(epoch=4, disk="UpToDate"), "Protected", "StatefulSet", "data", MINUTE),
+        ("answers", CopyReport(epoch=5, disk="Outdated"), "Protected", "StatefulSet", "data", MINUTE),
+        ("answers", LINK_LOST, "Degraded", "StatefulSet", "data", MINUTE),
+        ("answers", LINK_LOST, "Protected", "StatefulSet", "data nas", MINUTE),
+        ("answers", LINK_LOST, "Protected", "ReplicaSet", "data local", MINUTE),
+        ("answers", LINK_LOST, "Protected", "", "data", PATIENT),
+        ("blackout", LINK_LOST, "Protected", "StatefulSet", "data", MINUTE),
+        ("blackout", LINK_UP, "Protected", "StatefulSet", "data", MINUTE),
+        ("blackout", LINK_LOST, "Degraded", "StatefulSet", "data", PATIENT),
+        ("blackout of both", LINK_LOST, "Protected", "StatefulSet", "data", PATIENT),
+        ("site lost", LINK_LOST, "Protected", "StatefulSet", "data", MINUTE),
+        ("site lost", LINK_UP, "Protected", "StatefulSet", "data", PATIENT),
+    ],
+)
+def test_pod_with_a_replicated_volume_waits_less_only_if_the_other_copy_can_take_over(
+    host, report, state, owner, claims, delay
+):
+    cluster = Cluster("w1", "w2", "w3", "w4", "w5")
+    claim, volume = claimed()
+    owners = [{"kind": owner, "name": "db", "uid": "d", "controller": True}] if owner else []
+    db = user(*claims.split(), metadata={"ownerReferences": owners}, nodeName="w1", status={"phase": "Running"})
+    db = msgspec.structs.replace(db, spec=with_default_tolerations(db.spec, EVICTION))
+    for each in (claim, with_reports(in_state(volume, state), {"w2": report}), *claimed("local"), db):
+        cluster.put(each)
+    cluster.dead = {"w1", "w2"} if host == "blackout of both" else {"w1"}
+    cluster.answering = cluster.dead if host == "answers" else set()
+    cluster.booting = cluster.dead if host.startswith("blackout") else set()
+    cluster.site_lost_at = cluster.seconds + 1 if host == "site lost" else -math.inf
+    cluster.pass_time(LEASE + delay - 1)
+    assert cluster.untouched_pods() == {"db"}
+    cluster.pass_time(1)
+    assert cluster.untouched_pods() == set()
