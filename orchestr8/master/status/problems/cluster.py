@@ -48,7 +48,8 @@ def _find_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
     data = pod_data_problem(view, pod, now)
     if data is None:
         return own
-    return msgspec.structs.replace(data, since=data.since or (own.since if own else pod.metadata.creation_timestamp))
+    pending_since = pod.metadata.creation_timestamp if pod.status.phase in (None, "Pending") else None
+    return msgspec.structs.replace(data, since=data.since or (own.since if own else pending_since))
 
 
 def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:

@@ -162,7 +162,6 @@ def _without_a_controller(view: View) -> list[Problem]:
             cause="not served: ingress is disabled, and no other ingress controller is installed",
             hurts=f"ingress {full_name(each)}",
             remedy=f"orchestr8 patch clustersettings cluster --type merge -p '{_ENABLE_PATCH}'",
-            since=each.metadata.creation_timestamp,
             lasting=True,
         )
         for each in routing.served_ingresses(view)

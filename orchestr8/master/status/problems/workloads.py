@@ -186,7 +186,8 @@ def pending_claims(view: View, now: dt.datetime) -> Iterator[Problem]:
                     "re-create the claim"
                 )
                 cause = f"no volume is available: {event.message}"
-                yield Problem(reason="ClaimWaits", cause=cause, hurts=_subject(claim), remedy=remedy, since=created_at)
+                since = event.first_timestamp  # the claim may have waited for its first pod for a long time
+                yield Problem(reason="ClaimWaits", cause=cause, hurts=_subject(claim), remedy=remedy, since=since)
 
 
 def failed_images(view: View, now: dt.datetime) -> Iterator[Problem]:
