@@ -64,6 +64,7 @@ from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX, SOURCE_PREF
 from orchestr8.master.status import report, store_health
 from orchestr8.master.status.cluster_status import ApiPortChecks, ClockChecks, ClusterStatus, probe_port
 from orchestr8.master.status.doctor import ClusterDoctor
+from orchestr8.master.status.failover_forecast import FailoverChecks
 from orchestr8.master.status.issuer_checks import IssuerChecks
 from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.store_health import record_lost_writes, record_store_events
@@ -207,7 +208,8 @@ async def serve_master(
         rpc_service.include(mirror_pod_service(store, context.clock, context.names))
         keeper = TrustKeeper(trust, store, nodes.workers, context.trust_storage, context.clock, context.names)
         rpc_service.include(keeper.service())
-        deps = _api_deps(settings, context, keeper, store, masters, nodes, clocks, backups, rpc_service)
+        failover = FailoverChecks(context.clock)
+        deps = _api_deps(settings, context, keeper, store, masters, nodes, clocks, failover, backups, rpc_service)
         keys_dir = Path(settings.master.data_dir) / "pki" / "oidc"
         oidc = OidcAuthenticator(store, trust, context.clock, functools.partial(request_provider, deps), keys_dir)
         deps = with_oidc(deps, oidc)
@@ -264,6 +266,7 @@ async def serve_master(
                     run_with_restarts, "the update of owners", follow_owner_groups, deps, oidc.logins, OWNER_RECORDS
                 )
             nursery.start_soon(nodes.run)
+            nursery.start_soon(run_with_restarts, "the failover forecast", failover.run)
             nursery.start_soon(record_store_events, store, context.clock, context.names)
             nursery.start_soon(record_lost_writes, store, context.clock, context.names)
             nursery.start_soon(masters.follow, nodes.set_members)
@@ -318,6 +321,7 @@ def _api_deps(
     masters: MasterMembership,
     nodes: NodeService,
     clocks: ClockChecks,
+    failover: FailoverChecks,
     backups: BackupHandler | None,
     rpc_service: RpcService,
 ) -> ApiDeps:
@@ -333,7 +337,17 @@ def _api_deps(
     api_ports = ApiPortChecks(store.node_id, port, probe) if probe is not None else None
     manager = backups.keeper if backups is not None else None
     cluster_status = ClusterStatus(
-        store, masters, nodes, context.clock, clocks, api_ports, context.encryption, manager, keeper, context.ping
+        store,
+        masters,
+        nodes,
+        context.clock,
+        clocks,
+        api_ports,
+        context.encryption,
+        manager,
+        keeper,
+        context.ping,
+        failover,
     )
     rpc_service.include(cluster_status.service())
     return ApiDeps(

@@ -206,6 +206,14 @@ _VOLUME_RULES = [
         "orchestr8 status",
     ),
     _rule(
+        "Orchestr8VolumeFailoverAtRisk",
+        f"count(max by ({_CLAIM}) (orchestr8_volume_failover_at_risk) == 1)",
+        "15m",
+        _WARNING,
+        "Protected volumes whose pods could stay down after the loss of a host: {{ $value }}.",
+        "orchestr8 status",
+    ),
+    _rule(
         "Orchestr8VolumeUnprotected",
         f'count(max by ({_CLAIM}) (orchestr8_volume_replication_state{{state=~"Creating|Degraded|Rebuilding"}}))',
         "15m",

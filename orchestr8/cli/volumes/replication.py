@@ -32,9 +32,12 @@ def protect(cluster: Cluster, claim: str, no_wait: bool, yes: bool) -> None:
     """Replicate a claim's data to a second node.
 
     The claim's pods restart once, and run while the second copy is built. Once the volume is Protected, it survives the
-    loss of either node. Both nodes need DRBD 8.4, and failover needs three masters.
+    loss of either node. Both nodes need DRBD 8.4, and failover needs three masters. The command warns if the loss
+    of one host would still leave a pod down.
     """
     plan = _request(cluster, claim, "protect", {"dryRun": True})
+    warnings = plan.get("warnings", [])  # released masters send none
+    output.print_warnings(f"{claim}: {each}" for each in warnings)
     if plan["state"] == "Protected":
         echo(f"{claim} is already protected, with copies on {plan['node']} and {plan['secondary']}")
         return
@@ -52,6 +55,7 @@ def protect(cluster: Cluster, claim: str, no_wait: bool, yes: bool) -> None:
         return
     echo("waiting for the second copy; it is still built if you press Ctrl-C", err=True)
     done = _request(cluster, claim, "protect", {})
+    output.print_warnings(f"{claim}: {each}" for each in done.get("warnings", []) if each not in warnings)
     echo(f"protected {claim}, with copies on {done['node']} and {done['secondary']}")
 
 
@@ -91,7 +95,9 @@ Examples:
 """
 )
 @CLAIM_ARGUMENT
-@click.option("--accept-loss", is_flag=True, help="Give up the writes that the surviving copy lacks.")
+@click.option(
+    "--accept-loss", is_flag=True, help="Continue from the chosen copy, and give up any writes that it lacks."
+)
 @click.option("--from", "node", default="", metavar="NODE", help="Node whose copy to keep; default: the surviving one.")
 @_YES
 @with_cluster
@@ -99,20 +105,27 @@ def recover(cluster: Cluster, claim: str, accept_loss: bool, node: str, yes: boo
     """Continue a replicated volume from an outdated copy.
 
     Use this for a volume in the state Waiting, when the node with the newest data will not return. If it does return,
-    it moves its copy to the trash.
+    it moves its copy to the trash. If that node only had a disk error, name it with --from to keep its data.
     """
     plan = _request(cluster, claim, "recover", {"node": node})
     loss, others = describe_loss(plan), " and ".join(plan["otherNodes"])
+    failed, target = plan.get("failedNode"), f"{claim} -n {cluster.namespace}"
+    if failed and failed != plan["node"]:
+        loss += f" The disk of {failed} had an error, but may still have these writes."
     if not accept_loss:
-        target = f"{claim} -n {cluster.namespace}"
         echo(f"{loss} You can:")
-        if others:
+        if failed and failed != plan["node"]:
+            echo(f"- Check that disk, and keep its data: `orchestr8 volume recover {target} --from {failed}`")
+        elif others and not failed:
             echo(f"- Bring {others} back. The volume then continues by itself, and nothing is lost.")
         echo(f"- Use this copy: `orchestr8 volume recover {target} --accept-loss --from {plan['node']}`")
         echo(f"- Restore a backup: `orchestr8 volume restore {target} --from latest`")
-        raise Failure(f"{claim} was not recovered", "to give up the missing writes, add --accept-loss")
+        purpose = "continue from this copy as it is" if failed == plan["node"] else "give up the missing writes"
+        raise Failure(f"{claim} was not recovered", f"to {purpose}, add --accept-loss")
     sentences = [loss]
-    if others:
+    if others and failed:
+        sentences.append(f"The copy on {others} goes to the trash.")
+    elif others:
         sentences.append(
             f"Make sure that no pod still uses the volume on {others}: a lost host must really be off, or it may keep "
             "acknowledging writes that are then lost. Its copy goes to the trash when it returns."
@@ -125,6 +138,11 @@ def recover(cluster: Cluster, claim: str, accept_loss: bool, node: str, yes: boo
 def describe_loss(plan: dict[str, Any]) -> str:
     """Return a sentence about the writes that the copy in a recovery plan lacks."""
     subject = f"The copy on {plan['node']}"
+    if plan.get("failedNode") == plan["node"]:
+        return (
+            f"{subject} is the newest, but its disk had an error. If the disk works again and has kept its data, "
+            "nothing is lost. orchestr8 cannot verify that, so check the disk first."
+        )
     if plan["staleSince"]:
         since = dt.datetime.fromisoformat(plan["staleSince"]).astimezone(dt.UTC)
         return f"{subject} lacks the writes since {since:%F %T} UTC ({output.age_of(plan['staleSince'])} ago)."

@@ -32,14 +32,17 @@ export function volumesDependingOn(node, volumes) {
   });
 }
 
-/** Renders the state, the progress of a rebuild, the nodes of the copies, and why the volume is not Protected. */
-export function replicationView({ state, message, percent, primary, copies, current }) {
+/** Renders the state, the progress of a rebuild, the nodes of the copies, and why the volume may not fail over. */
+export function replicationView({ state, message, percent, primary, copies, current, warnings = [] }) {
+  const risks = state === "Protected" ? warnings : [];
+  const tone = risks.length ? "warn" : (TONES[state] ?? "busy");
   const role = (node) => (node === primary ? " (primary)" : current.includes(node) ? "" : " (not current)");
   return h(
     "div",
-    h("div", { class: "row" }, status(TONES[state] ?? "busy", state), state === "Rebuilding" && progress(percent)),
+    h("div", { class: "row" }, status(tone, state), state === "Rebuilding" && progress(percent)),
     h("div", copies.map((node) => `${node}${role(node)}`).join(", ")),
     message && h("div", { class: "muted" }, message),
+    risks.map((text) => h("div", { class: "muted" }, `Warning: ${text}`)),
   );
 }
 

@@ -58,6 +58,7 @@ async function askAndRun(volume, verb) {
   const sentences = [...describe(plan), plan.pods?.length && `These pods will restart: ${plan.pods.join(", ")}.`];
   const content = [
     notice(danger ? "warn" : "idle", sentences.filter(Boolean).join("\n")),
+    ...(plan.warnings ?? []).map((text) => notice("warn", `Warning: ${text}`)),
     command(`orchestr8 volume ${verb} ${quote(volume.claim)} -n ${quote(volume.namespace)}`),
     progress,
   ];

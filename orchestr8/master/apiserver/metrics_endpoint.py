@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import trio
@@ -25,6 +25,7 @@ from orchestr8.master.metrics.objects import WRITERS, write_object
 from orchestr8.master.metrics.volume_backups import write_volume
 from orchestr8.master.metrics.volume_replication import write_replication
 from orchestr8.master.volume_health.backups import claimed_volumes
+from orchestr8.master.volume_health.failover import FAILOVER_REASONS
 from orchestr8.problems import FAILURE, WARNING, Problem, shown
 from orchestr8.util.exposition import Exposition
 
@@ -52,7 +53,7 @@ class MetricsEndpoint:
         if request.query.flag("objects", leads):
             async with self._writing_objects:
                 parts += await self._object_series(request.identity)
-                parts.append(await self._volume_series(request.identity))
+                parts.append(await self._volume_series(request.identity, recent.problems.values()))
         else:
             parts.append(b"# The series kube_* come from the leader, and from any master with ?objects=true.\n")
         return Response(body=b"".join(parts), content_type=TEXT)
@@ -101,13 +102,14 @@ class MetricsEndpoint:
                 await trio.lowlevel.checkpoint()
         return parts
 
-    async def _volume_series(self, identity: Identity) -> bytes:
+    async def _volume_series(self, identity: Identity, problems: Iterable[Problem]) -> bytes:
         view, now, series = self._deps.store.view(), self._deps.clock.now(), Exposition("orchestr8")
         if not authorization.is_allowed(identity, Attributes("list", "", "persistentvolumeclaims"), view):
             return b""
+        at_risk = {each.hurts for each in problems if each.reason in FAILOVER_REASONS}
         for number, claimed in enumerate(claimed_volumes(view).values(), 1):
             write_volume(series, self._deps.store.view(), claimed, now)
-            write_replication(series, claimed)
+            write_replication(series, claimed, at_risk)
             if number % _OBJECTS_PER_CHECKPOINT == 0:
                 await trio.lowlevel.checkpoint()
         return series.text()

@@ -19,6 +19,7 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.owners import owner_chain
+from orchestr8.master.volume_health.failover import FAILOVER_REASONS, protected_claims
 from orchestr8.master.volume_health.replication import pod_replication_warnings
 from orchestr8.problems import Problem, affected_object, by_id, problem_json, worst_first
 from orchestr8.store.view import View
@@ -49,8 +50,13 @@ def explain_application(view: View, obj: Object, known: Iterable[Problem], now: 
     else:
         _inspect_workload(view, obj, found)
     # Pod problems are computed afresh, because the cluster's list omits those that have only just started.
-    listed = (each for each in known if each.hurts in found.subjects and not each.pods)
     pods = found.pods.values()
+    claims = {each.subject for each in protected_claims(view, pods)}
+    listed = (
+        each
+        for each in known
+        if each.hurts in (claims if each.reason in FAILOVER_REASONS else found.subjects) and not each.pods
+    )
     current = (*workload_problems(view, pods, now), *pod_replication_warnings(view, pods, now))
     problems = worst_first([*current, *map(_without_referral, listed)])
     if len(problems) > _MAX_PROBLEMS:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+from collections.abc import Sequence
 from typing import Any
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -15,12 +16,14 @@ from orchestr8.master.status.problems.workloads import pending_claims
 from orchestr8.master.volume_health.availability import unavailable_data
 from orchestr8.master.volume_health.backups import backup_problem, claimed_volumes, describe_backup
 from orchestr8.master.volume_health.replication import replication_warning
-from orchestr8.problems import ProblemSubject, problem_json
+from orchestr8.problems import Problem, ProblemSubject, problem_json
 from orchestr8.store.view import View
 
 
-def explain_claim(view: View, namespace: str, name: str, now: dt.datetime) -> dict[str, Any]:
-    """Return the response of `orchestr8 why pvc/NAME`. Raises NotFound."""
+def explain_claim(
+    view: View, namespace: str, name: str, now: dt.datetime, warnings: Sequence[Problem] = ()
+) -> dict[str, Any]:
+    """Return the response of `orchestr8 why pvc/NAME`. ``warnings`` are those about its failover. Raises NotFound."""
     claim = view.get(PersistentVolumeClaim, namespace, name)
     if claim is None:
         raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
@@ -40,6 +43,8 @@ def explain_claim(view: View, namespace: str, name: str, now: dt.datetime) -> di
             text += "\nnext:  orchestr8 backup target set --help"
     if problem is not None:
         text = f"Claim {name}: {problem.cause}\nnext:  {problem.remedy}"
+    text += "".join(f"\nwarning: {each.cause}\nnext:  {each.remedy}" for each in warnings)
+    problem = problem or next(iter(warnings), None)
     return {"text": text, "backup": health, "problem": problem_json(problem.id, problem) if problem else None}
 
 

@@ -27,8 +27,11 @@ from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.explain.reachability import compute_reach, load_neighbourhood
 from orchestr8.master.scheduler import explain
 from orchestr8.master.status import problems_route
+from orchestr8.master.status.failover_forecast import failover_warnings
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.volume_health.availability import pod_data_problem
+from orchestr8.master.volume_health.backups import claimed_volumes
+from orchestr8.master.volume_health.failover import is_protected, protected_claims
 from orchestr8.master.volume_health.replication import pod_replication_warnings
 from orchestr8.problems import problem_json
 
@@ -59,7 +62,8 @@ async def why(deps: ApiDeps, call: Call) -> Response:
         explanation = msgspec.structs.replace(explanation, hints=())  # the scheduler would suggest moving the volume
     problem = pod_problem(view, pod, now)
     text = explain_pod(pod, problem, explain.format_table(explanation, now), now)
-    for warning in pod_replication_warnings(view, [pod], now):
+    warnings = pod_replication_warnings(view, [pod], now) + await failover_warnings(deps, protected_claims(view, [pod]))
+    for warning in warnings:
         text = f"{text.rstrip()}\nwarning: {warning.text(now)}"
     problem_data = problem_json(problem.id, problem) if problem is not None else None
     return json_response({"text": text, "explanation": explanation, "problem": problem_data})
@@ -70,7 +74,9 @@ async def _why_claim(deps: ApiDeps, call: Call) -> Response:
     await _prepare_read(deps, call)
     if not call.may(Attributes("get", path=call.request.path)):
         call.require(Attributes("get", resource=_CLAIMS, namespace=namespace, name=name))
-    return json_response(explain_claim(deps.store.view(), namespace, name, deps.clock.now()))
+    claimed = claimed_volumes(deps.store.view()).get((namespace, name))
+    warnings = await failover_warnings(deps, [claimed] if claimed is not None and is_protected(claimed) else [])
+    return json_response(explain_claim(deps.store.view(), namespace, name, deps.clock.now(), warnings))
 
 
 async def _why_application(deps: ApiDeps, call: Call) -> Response:

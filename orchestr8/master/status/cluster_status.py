@@ -28,6 +28,7 @@ from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.status import report as status
+from orchestr8.master.status.failover_forecast import FailoverChecks
 from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.problems.absent_hosts import absent_addresses
 from orchestr8.master.status.problems.certificates import certificate_problems
@@ -161,6 +162,7 @@ class ClusterStatus:
         backups: BackupManager | None,
         keeper: TrustKeeper,
         ping: Ping | None,
+        failover: FailoverChecks,
     ) -> None:
         self._store = store
         self._masters = masters
@@ -173,6 +175,7 @@ class ClusterStatus:
         self._keeper = keeper
         self._ping = ping
         self._proxies = ProxyChecks(nodes.workers)
+        self._failover = failover
         # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.
         self._clock_problems: list[Problem] = []
         self._peer_problems: dict[str, tuple[Problem, ...]] = {}
@@ -223,6 +226,8 @@ class ClusterStatus:
                     measured.encryption = await self._encryption.status(store.node_id, store.view(), ask_masters)
         measured.problems += await self._proxies.problems(store.view(), self._clock.now())
         await warm_up(ingress.warm_caches, store.view(), self._clock)  # the status reports unserved Ingresses
+        masters = status.master_list(store.status(), store.members(), measured.progress)["masters"]
+        await self._failover.refresh(store.view(), masters)
         return measured
 
     async def _ping_host(self, measured: _Measured, subject: str, address: str) -> None:
@@ -253,6 +258,7 @@ class ClusterStatus:
         known = [
             *self._clock_problems,
             *measured.problems,
+            *self._failover.problems(view),
             *self._backup_problems(now),
             *(each for name in sorted(raft.connected) for each in self._peer_problems.get(name, ())),
             *certificate_problems(view, self._keeper.hosts(), self._keeper.trust.authorities, now),

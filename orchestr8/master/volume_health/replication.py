@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import math
 from collections.abc import Iterable, Iterator
 
 from orchestr8.api.cluster.node import Node
@@ -16,12 +17,15 @@ from orchestr8.api.storage.replication import (
     REPLICATION,
     REPLICATION_FEATURE,
     is_replicated_class,
+    read_replication,
     read_reports,
 )
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
+from orchestr8.master.controllers.storage.replication.pods import pods_of
 from orchestr8.master.state.node_absence import is_rebooting
 from orchestr8.master.state.volume_backups import backup_health
 from orchestr8.master.volume_health.backups import ClaimedVolume, claimed_volumes, describe_backup
+from orchestr8.master.volume_health.failover import seconds_until_failover
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -53,17 +57,56 @@ def replication_warning(view: View, claimed: ClaimedVolume, now: dt.datetime) ->
     volume = as_replicated(claimed.volume)
     if volume is None or volume.status.state not in _WARNINGS:
         return None
-    status = volume.status
-    since = status.unprotected_since or claimed.volume.metadata.creation_timestamp
-    if status.state == "Creating" and since is not None and now - since < _CREATION_OVERDUE_AFTER:
+    status, record = volume.status, volume.record
+    earliest = status.unprotected_since or claimed.volume.metadata.creation_timestamp
+    if status.state == "Creating" and earliest is not None and now - earliest < _CREATION_OVERDUE_AFTER:
         return None
     reason, fault = _WARNINGS[status.state]
+    since = status.unprotected_since or _down_since(view, record.primary) or _down_since(view, record.secondary)
     if status.state == "Rebuilding":
         fault += f" ({status.percent}%)"
         remedy = f"wait, and keep node {volume.record.primary} running; orchestr8 volume list shows the progress"
+    elif status.state == "Degraded" and (unusable := _while_unusable(view, claimed, volume, now)) is not None:
+        fault, remedy = unusable
     else:
         remedy = _second_copy_remedy(view, volume, now)
     return Problem(reason=reason, cause=_with_message(fault, volume), hurts=claimed.subject, remedy=remedy, since=since)
+
+
+def _while_unusable(
+    view: View, claimed: ClaimedVolume, volume: ReplicatedVolume, now: dt.datetime
+) -> tuple[str, str] | None:
+    """Return the fault and the remedy of a Degraded volume that no pod can use, or None if its primary serves it."""
+    primary, secondary = volume.record.primary, volume.record.secondary
+    node, report = view.get(Node, "", primary), read_reports(claimed.volume).get(primary)
+    if secondary not in volume.record.current:
+        return None
+    if node is not None and node.is_ready:
+        if report is None or report.is_mounted:
+            return None
+        remedy = f"wait a few seconds; if that does not help, run orchestr8 doctor --all and check node {primary}"
+        return f"its volume is unusable until node {primary} has mounted it", remedy
+    down_seconds = (now - (_down_since(view, primary) or now)).total_seconds()
+    seconds = seconds_until_failover(view, node, pods_of(view, claimed.volume), down_seconds, now) if node else 0.0
+    if seconds == math.inf:
+        return (
+            f"its volume is unusable, and will not move to node {secondary} while a pod stays on {primary}",
+            f"bring node {primary} back, or make sure that its host is off and run: orchestr8 node fence {primary}",
+        )
+    when = f"within {math.ceil(seconds)} s" if seconds >= 1 else "within a minute"
+    return (
+        f"its volume is unusable until it moves to node {secondary} {when}",
+        f"wait: the pods start again on node {secondary}, unless node {primary} returns first",
+    )
+
+
+def failed_newest_copy(view: View, volume: PersistentVolume) -> str:
+    """Return the ready node whose disk had an error while it held the only current copy, or ""."""
+    record = read_replication(volume)
+    if record is None or record.verification or len(record.current) != 1 or _absent_nodes(view, record.current):
+        return ""
+    report = read_reports(volume).get(record.primary)
+    return record.primary if report is not None and report.has_failed else ""
 
 
 def waiting_problem(
@@ -75,7 +118,7 @@ def waiting_problem(
     secondary = volume.record.secondary
     report = read_reports(claimed.volume).get(secondary)
     is_usable = report is None or report.disk in (*INTACT, "Outdated")  # an interrupted rebuild leaves no usable copy
-    last_resorts = []
+    last_resorts, failed = [], failed_newest_copy(view, claimed.volume)
     if secondary and is_usable and not _absent_nodes(view, [secondary]):
         last_resorts.append(f"orchestr8 volume recover {claimed.arguments} --accept-loss")
     if health.last is not None:
@@ -83,6 +126,12 @@ def waiting_problem(
     remedy = "orchestr8 doctor --all"
     if absent:
         remedy = f"bring node {' or '.join(absent)} back with its disk, which loses no writes"
+    elif failed:
+        cause += f"; the newest data may still be intact on node {failed}"
+        remedy = (
+            f"check or reconnect the disk of node {failed}, then continue with the data that it holds: "
+            f"orchestr8 volume recover {claimed.arguments} --from {failed}"
+        )
     if last_resorts:
         precaution = ", make sure that the host is off and run" if absent else ""
         remedy += f"; to give up the newest writes instead{precaution}: {', or '.join(last_resorts)}"
@@ -91,7 +140,7 @@ def waiting_problem(
         cause=cause,
         hurts=claimed.subject,
         remedy=_planned_reboot(view, absent, now) or remedy,
-        since=_down_since(view, volume.record.primary) or volume.status.unprotected_since,
+        since=_down_since(view, volume.record.primary),  # it may have been Degraded for much longer
     ).as_outage()
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
 
 import msgspec
 
@@ -18,13 +19,18 @@ from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler import volume_space
 from orchestr8.master.state.volume_backups import BackupHealth, backup_health
+from orchestr8.master.volume_health.failover import FAILOVER_REASONS
 from orchestr8.master.volumes.lock_steps import holder_of, pods_using
 from orchestr8.master.volumes.serving_nodes import node_serving
+from orchestr8.problems import Problem, as_message
 from orchestr8.store.view import View
 
 
 class ReplicationRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The state of a replicated volume. ``copies`` starts with the primary, and ``current`` have every write."""
+    """The state of a replicated volume. ``copies`` starts with the primary, and ``current`` have every write.
+
+    ``warnings`` say why the pods of a Protected volume would stay down after the loss of a host.
+    """
 
     state: str
     message: str
@@ -32,6 +38,7 @@ class ReplicationRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     primary: str
     copies: tuple[str, ...]
     current: tuple[str, ...]
+    warnings: tuple[str, ...] = ()
 
 
 class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -120,6 +127,21 @@ def _replication_row(volume: PersistentVolume) -> ReplicationRow | None:
         copies=tuple(node for node in (record.primary, record.secondary) if node),
         current=record.current,
     )
+
+
+def with_failover_warnings(rows: Iterable[VolumeRow], problems: Iterable[Problem]) -> list[VolumeRow]:
+    """Return the rows with the warnings about failover that are among the cluster's ``problems``."""
+    texts = defaultdict[tuple[str, str], list[str]](list)
+    for each in (each for each in problems if each.reason in FAILOVER_REASONS):
+        texts[each.subject.namespace, each.subject.name].append(as_message(each.cause, each.remedy))
+
+    def with_warnings(row: VolumeRow) -> VolumeRow:
+        if row.replication is None or row.replication.state != "Protected":
+            return row
+        warnings = tuple(texts[row.namespace, row.claim])
+        return msgspec.structs.replace(row, replication=msgspec.structs.replace(row.replication, warnings=warnings))
+
+    return list(map(with_warnings, rows))
 
 
 def node_disk_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> list[NodeDiskRow]:

@@ -94,7 +94,7 @@ class VolumeHandler:
                     return answer_backups(self._deps, request.method, namespace, claim, verb)
                 deps = self._deps
                 restore = ClaimRestore(deps, namespace, claim)
-                replication = ClaimReplication(deps.store, deps.sessions, deps.clock, deps.names, namespace, claim)
+                replication = ClaimReplication(deps, namespace, claim)
                 match request.method, verb:
                     case "POST", "protect":
                         return progress_response(functools.partial(replication.protect, request.json(ProtectParams)))
@@ -122,7 +122,11 @@ class VolumeHandler:
             raise Forbidden(f'User "{identity.user}" may not access volume data: only administrators may')
 
     async def _list(self, send: Send) -> None:
-        await send(msgspec.json.encode(await self._manager.list_volumes()))
+        listed = await self._manager.list_volumes()
+        if any(row.replication for row in listed["volumes"]):
+            problems = (await self._deps.recent_status_fn()).problems.values()
+            listed["volumes"] = listing.with_failover_warnings(listed["volumes"], problems)
+        await send(msgspec.json.encode(listed))
 
     def _backup(self, bound: BoundClaim, *, with_notes: bool) -> StreamResponse:
         async def run(send: Send) -> None:

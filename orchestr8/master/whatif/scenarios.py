@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import msgspec
 
@@ -23,6 +23,7 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.formats.manifests import read_manifests
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected, is_autoscaled
 from orchestr8.master.apiserver.routes import ResourceTarget
+from orchestr8.master.controllers.node.host_loss import MasterRows, voters_after_loss
 from orchestr8.master.controllers.node.node_lifecycle import is_mass_failure
 from orchestr8.master.policy.disruption import budgets_for, current_status
 from orchestr8.master.state.batches import TransactionStep, put, transaction
@@ -162,25 +163,21 @@ async def _evict(trial: Trial, client: ObjectClient, pods: list[Pod], findings: 
     return blocked
 
 
-async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], findings: TrialFindings) -> None:
+async def lose(trial: Trial, question: Lose, masters: MasterRows, findings: TrialFindings) -> None:
     """Stop the nodes' heartbeats. If ``masters`` would lose their quorum, no controller reacts."""
-    nodes = [node for node in trial.view().list(Node) if node.metadata.name in question.nodes]
-    names = [node.metadata.name for node in nodes]
-    addresses = {each.address for node in nodes for each in node.status.addresses}
-    voters = [each for each in masters if each["role"] != "learner"]
-    lost = [each["name"] for each in voters if each["name"] in question.nodes or _host(each) in addresses]
-    remaining = sum(each.get("connected", True) and each["name"] not in lost for each in voters)
+    names = [node.metadata.name for node in trial.view().list(Node) if node.metadata.name in question.nodes]
+    voters = voters_after_loss(trial.view(), masters, question.nodes)
     trial.lose(names)
     findings.held = {pod.metadata.uid: pod for name in names for pod in trial.view().pods_on(name) if is_active(pod)}
-    if lost and 2 * remaining <= len(voters):
+    if voters.loses_quorum:
         findings.has_quorum, findings.outage_reason = False, "the masters would have no quorum"
         findings.notes.append(
-            f"{remaining} of {len(voters)} masters would remain, leaving no quorum: pods on other nodes keep "
+            f"{voters.remaining} of {voters.total} masters would remain, leaving no quorum: pods on other nodes keep "
             "running, but nothing can be replaced or changed until a master returns"
         )
         return
-    if lost:
-        findings.notes.append(f"{remaining} of {len(voters)} masters would remain, which is a quorum")
+    if voters.lost:
+        findings.notes.append(f"{voters.remaining} of {voters.total} masters would remain, which is a quorum")
     await trial.settle()
     if any(is_mass_failure(trial.view(), name, trial.now, trial.detector) for name in names):
         findings.outage_reason = "more than half of the nodes would be unhealthy"
@@ -188,10 +185,6 @@ async def lose(trial: Trial, question: Lose, masters: list[dict[str, Any]], find
             "More than half of the nodes would be unhealthy, which is treated as a network failure: their pods are "
             "replaced only once the nodes are removed (orchestr8 node remove NODE --force)"
         )
-
-
-def _host(master: dict[str, Any]) -> str:
-    return str(master["address"]).rpartition(":")[0].strip("[]")
 
 
 async def add(trial: Trial, question: Add, target: ResourceTarget, caller: Identity, findings: TrialFindings) -> None:

@@ -42,6 +42,7 @@ from orchestr8.master.controller_registry import ControllerSettings, controllers
 from orchestr8.master.controllers import Controller, Moment
 from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
+from orchestr8.master.controllers.node.host_loss import LONG_AGO_SECONDS, REST_SECONDS
 from orchestr8.master.controllers.transactions import lazy_transactions, within_namespace_limits
 from orchestr8.master.scheduler.cache import SchedulerCache
 from orchestr8.master.scheduler.decisions import binding_decisions, pending_decision, transaction_step
@@ -50,15 +51,12 @@ from orchestr8.master.scheduler.queue import SchedulingQueue
 from orchestr8.master.scheduler.rounds import RoundMeter, plan_round
 from orchestr8.master.state.batches import TransactionStep, transaction
 from orchestr8.master.whatif.volume_copies import copies_controller
-from orchestr8.master.whatif.workers import LONG_AGO_SECONDS, Workers
+from orchestr8.master.whatif.workers import Workers
 from orchestr8.store.command import Key, Result, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.store.view import Change, View
 from orchestr8.util.clock import Clock
 
-# The copy has settled after this long without a change. No pod waits longer for a lost node, except by its own
-# toleration.
-REST_SECONDS = limits.PATIENT_EVICTION_SECONDS + 30
 # These controllers act on the passage of time, regardless of the scenario.
 _TIME_DRIVEN_CONTROLLERS = frozenset({"cronjob-controller", "event-expiry-controller", "pod-garbage-collector"})
 _FAILED_CREATE_PREFIX = "Error creating: "
@@ -111,8 +109,9 @@ class Trial:
             for each in controllers(settings, real.names, self.detector)
             if each.name not in _TIME_DRIVEN_CONTROLLERS
         )
-        self._controllers = [(each, KeyQueue(0.0)) for each in (*selected, copies_controller(self.lost_nodes))]
+        self._controllers = [(each, KeyQueue(0.0)) for each in selected]
         self._nodes = self._workers.controller(), KeyQueue(0.0)
+        self._copies = copies_controller(self.lost_nodes), KeyQueue(0.0)
         self._waiting = SchedulingQueue()
         self._changed_services: set[Key] = set()
         self._is_out_of_memory = False
@@ -215,7 +214,7 @@ class Trial:
         if self._waiting:
             await self._schedule()
             return True
-        return await self._run(*self._nodes)
+        return await self._run(*self._copies) or await self._run(*self._nodes)
 
     async def _run(self, controller: Controller, queue: KeyQueue) -> bool:
         """Reconcile each due key of one controller once."""
@@ -293,7 +292,7 @@ class Trial:
 
     def _queue_affected_keys(self, change: Change) -> None:
         view = self.view()
-        for controller, queue in (*self._controllers, self._nodes):
+        for controller, queue in (*self._controllers, self._copies, self._nodes):
             if controller.kinds is None or change.key.kind in controller.kinds:
                 for key in controller.affected(change, view):
                     queue.add(key)

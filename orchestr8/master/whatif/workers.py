@@ -6,41 +6,32 @@ status that their nodes reported.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 from ipaddress import ip_address
 from itertools import count
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.fields import change
-from orchestr8.api.machinery.conditions import condition_status, replace_condition
+from orchestr8.api.machinery.conditions import replace_condition
 from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.api.pods.status import PodIP
 from orchestr8.master.controllers import Controller, Moment
+from orchestr8.master.controllers.node.host_loss import SimulatedHeartbeats
 from orchestr8.store.command import Key
 from orchestr8.store.index import node_of
 from orchestr8.store.plan import NOTHING, Plan, Remove, UpdateStatus
 from orchestr8.store.view import Change, View
 from orchestr8.util.clock import to_seconds
 
-LONG_AGO_SECONDS = -1e6
 _FIRST_ADDRESSES = (ip_address("240.0.0.0"), ip_address("100::"))  # reserved ranges; no traffic is sent to them
 
 
-class Workers:
+class Workers(SimulatedHeartbeats):
     """All simulated nodes. ``seconds`` is the current time, in seconds since the trial started."""
 
     def __init__(self, view: View) -> None:
-        self.seconds = 0.0
-        silent = (node for node in view.list(Node) if condition_status(node, "Ready") == "Unknown")
-        self.silent_since = {node.metadata.name: LONG_AGO_SECONDS for node in silent} | {"": LONG_AGO_SECONDS}
+        super().__init__(view)
         self._numbers = count(1)
-
-    def last_seen(self, node: str) -> float:
-        return self.silent_since.get(node, self.seconds)
-
-    def expected_until(self, node: str) -> float:
-        return -math.inf
 
     def controller(self) -> Controller:
         return Controller("workers", _affected, lambda view: (), self._decide, frozenset({"Pod"}))

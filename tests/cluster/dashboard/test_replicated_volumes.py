@@ -73,9 +73,11 @@ def test_volume_is_protected_shows_its_copies_and_is_unprotected(api, visit):
     expect(dialog).to_contain_text(re.compile("Nothing was changed: .*copies-gone"))
     button(dialog, "Close").click()
 
-    bodies = _answer(tab, "protect", {"node": "copies-a", "secondary": "copies-b", "pods": ["db-0"]})
+    plan = {"node": "copies-a", "secondary": "copies-b", "pods": ["db-0"], "warnings": [HOSTILE]}
+    bodies = _answer(tab, "protect", plan)
     button(volume, "Protect").click()
     expect(dialog).to_contain_text(re.compile("second copy on node copies-b.*will restart: db-0", re.DOTALL))
+    expect(dialog).to_contain_text(f"Warning: {HOSTILE_SHOWN}")
     submit(tab, "Protect")
     assert bodies == [{"dryRun": True}, {"wait": False}]
 

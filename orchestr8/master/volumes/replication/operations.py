@@ -15,8 +15,11 @@ import trio
 from orchestr8.api.storage.replication import Replication, ReplicationStatus, read_replication, read_status
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, DeadlineExceeded
-from orchestr8.master.apiserver.deps import ApiStore, Sessions
+from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.status.failover_forecast import failover_warnings
+from orchestr8.master.volume_health.backups import ClaimedVolume
+from orchestr8.master.volume_health.replication import failed_newest_copy
 from orchestr8.master.volumes import listing, lock_steps
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
@@ -25,9 +28,8 @@ from orchestr8.master.volumes.replication import protection, recovery
 from orchestr8.master.volumes.replication.protection import ProtectPlan, UnprotectPlan
 from orchestr8.master.volumes.replication.recovery import RecoveryPlan
 from orchestr8.master.volumes.streams import has_volume_data
+from orchestr8.problems import as_message
 from orchestr8.store.view import View
-from orchestr8.util.clock import Clock
-from orchestr8.util.names import NameGenerator
 
 STALL_SECONDS = 180.0
 _POLL_SECONDS = 0.25
@@ -51,18 +53,22 @@ class RecoverParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel", f
     accept_loss: bool = False
 
 
+class RecoveryPreview(RecoveryPlan, frozen=True, kw_only=True, rename="camel"):
+    """The result of a dry run. ``failed_node`` had a disk error, but may still have the newest data."""
+
+    failed_node: str = ""
+
+
 class ClaimReplication:
     """The operations on one claim. They raise NotFound, BadRequest or Conflict before they change anything."""
 
-    def __init__(
-        self, store: ApiStore, sessions: Sessions, clock: Clock, names: NameGenerator, namespace: str, claim: str
-    ) -> None:
-        self._store = store
-        self._sessions = sessions
+    def __init__(self, deps: ApiDeps, namespace: str, claim: str) -> None:
+        self._deps = deps
+        self._store = deps.store
         self._namespace = namespace
         self._claim = claim
-        self._locks = VolumeLocks(store, clock, names)
-        self._manager = VolumeDataManager(store, sessions, clock, names)
+        self._locks = VolumeLocks(deps.store, deps.clock, deps.names)
+        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
 
     async def protect(self, params: ProtectParams, progress: Progress) -> ProtectPlan:
         """Start replicating the volume unless it is replicated already, and wait until it is Protected."""
@@ -71,7 +77,7 @@ class ClaimReplication:
         bound = listing.find(view, self._namespace, self._claim)
         plan = protection.plan_protect(view, bound)
         if params.dry_run:
-            return plan
+            return await self._with_warnings(plan)
         if plan.converts:
             await self._manager.move(bound, protection.conversion(view, bound), progress, stop_pods=True)
         elif not plan.state:
@@ -85,7 +91,15 @@ class ClaimReplication:
         )
         if record is None:
             raise Conflict(f'another command ended the replication of "{self._claim}" before it was protected')
-        return msgspec.structs.replace(plan, node=record.primary, secondary=record.secondary)
+        return await self._with_warnings(msgspec.structs.replace(plan, node=record.primary, secondary=record.secondary))
+
+    async def _with_warnings(self, plan: ProtectPlan) -> ProtectPlan:
+        if not plan.secondary:
+            return plan
+        view = self._store.view()
+        volume = protection.as_protected(view, protection.find_replicable(view, self._namespace, self._claim), plan)
+        found = await failover_warnings(self._deps, [ClaimedVolume(self._namespace, self._claim, volume)], [volume])
+        return msgspec.structs.replace(plan, warnings=tuple(as_message(each.cause, each.remedy) for each in found))
 
     async def unprotect(self, params: UnprotectParams, progress: Progress) -> UnprotectPlan:
         """End the replication, and wait until the primary's copy is a plain disk volume."""
@@ -107,11 +121,12 @@ class ClaimReplication:
         """Continue from a copy that may lack writes, and wait until pods can use it."""
         volume = protection.find_replicable(self._store.view(), self._namespace, self._claim)
         is_outside = recovery.needs_inspection(self._store.view(), volume, params.node)
-        is_found = is_outside and await has_volume_data(self._sessions, params.node, volume.metadata.name)
+        is_found = is_outside and await has_volume_data(self._deps.sessions, params.node, volume.metadata.name)
         found_on = (params.node,) if is_found else ()
         plan = recovery.plan_recovery(self._store.view(), volume, params.node, found_on)
         if not params.accept_loss:
-            return plan
+            failed = failed_newest_copy(self._store.view(), volume)
+            return RecoveryPreview(**msgspec.structs.asdict(plan), failed_node=failed)
         await self._commit(
             volume,
             "recover",

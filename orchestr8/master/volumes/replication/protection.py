@@ -12,12 +12,16 @@ from orchestr8.api.storage.replication import (
     REPLICATED_CLASS,
     REPLICATION_FEATURE,
     Replication,
+    ReplicationStatus,
+    VolumeCopy,
     is_replicated_class,
     read_replication,
     read_reports,
     read_status,
     with_new_replication,
+    with_replication,
     with_replication_ending,
+    with_status,
 )
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.errors import BadRequest, Conflict
@@ -33,6 +37,7 @@ class ProtectPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """What `volume protect` does. ``state`` is the volume's state beforehand, or "" if it is not replicated yet.
 
     ``pods`` are restarted. If the plan ``converts`` the volume, its directory is first copied into a file system.
+    ``warnings`` say why the pods would stay down after the loss of a host, although the volume is Protected.
     """
 
     node: str
@@ -40,6 +45,7 @@ class ProtectPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     pods: tuple[str, ...] = ()
     converts: bool = False
     state: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 class UnprotectPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -84,6 +90,20 @@ def plan_protect(view: View, bound: BoundClaim) -> ProtectPlan:
             f'no node can hold a second copy of "{bound.claim.metadata.name}": {candidate.problem}{_setup_hint(view)}'
         )
     return ProtectPlan(node=node, secondary=candidate.node, pods=restarted_pods(view, volume), converts=converts)
+
+
+def as_protected(view: View, volume: PersistentVolume, plan: ProtectPlan) -> PersistentVolume:
+    """Return the volume as it will be once the plan's second copy is complete."""
+    nodes = (plan.node, plan.secondary)
+    record = Replication(
+        epoch=1,
+        checked_revision=view.revision,
+        stage="Active",
+        copies=tuple(VolumeCopy(node=node, since=1) for node in nodes),
+        primary=plan.node,
+        current=nodes,
+    )
+    return with_status(with_replication(volume, record), ReplicationStatus(state="Protected"))
 
 
 def conversion(view: View, bound: BoundClaim) -> Destination:

@@ -73,6 +73,9 @@ CASES = {
     "Orchestr8VolumeRestorePending": {
         'orchestr8_volume_unavailable{reason="VolumeRestorePending"}': ("1x5 stale", "1x30")
     },
+    "Orchestr8VolumeFailoverAtRisk": {
+        'orchestr8_volume_failover_at_risk{namespace="shop",persistentvolumeclaim="data"}': ("1x5 0x25", "1x30")
+    },
     # The state changes shortly before the end, which must not restart the alert's timer.
     "Orchestr8VolumeUnprotected": {
         f'{REPLICATION},state="Protected"}}': ("_x6 1x24", ""),
@@ -116,7 +119,7 @@ def case(alert, series, *, fires):
 def test_each_rule_fires_once_for_its_fault_and_not_without_it(cli, tmp_path):
     rules = cli.ok("monitoring rules")
     assert [rule["alert"] for group in yaml.safe_load(rules)["groups"] for rule in group["rules"]] == list(CASES)
-    assert len(CASES) == 22
+    assert len(CASES) == 23
     (tmp_path / "rules.yaml").write_text(rules)
     tests = [case(alert, series, fires=fires) for alert, series in CASES.items() for fires in (False, True)]
     name = "Orchestr8VolumeNeedsRestore"

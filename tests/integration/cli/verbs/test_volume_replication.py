@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
+import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
@@ -10,12 +12,15 @@ from pathlib import Path
 import trio
 from click.testing import CliRunner, Result
 
+from orchestr8.api.fields import change
+from orchestr8.api.pods.pod import Toleration
 from orchestr8.api.storage import volume as storage
 from orchestr8.cli.main import main
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.problems import Problem, RecentStatus, by_id
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.cli.api_server import status
-from tests.support.volumes.protectable import ProtectableClaim
+from tests.support.volumes.protectable import ProtectableClaim, node
 from tests.support.volumes.replicated_states import in_state
 
 
@@ -46,6 +51,51 @@ async def test_protect_and_unprotect_ask_first(tmp_path):
         assert world.record is None
         unknown = await volume("protect other")
         assert (unknown.exit_code, '"other" not found' in unknown.stderr) == (3, True)
+
+
+async def test_protect_warns_before_it_changes_anything_and_when_the_volume_is_already_protected(tmp_path):
+    world = ProtectableClaim()
+    world.store.put(change(world.pod, spec=change(world.pod.spec, tolerations=(Toleration(operator="Exists"),))))
+    warning = "data: losing host w1 would leave pod db-0 down: it tolerates a lost node"
+    async with volume_command(world, tmp_path) as volume, world.running():
+        declined = await volume("protect data", "n\n")
+        assert (warning in " ".join(declined.stderr.split()), world.record) == (True, None)
+        world.replicate()
+        again = await volume("protect data")
+        assert (again.exit_code, again.stdout) == (0, "data is already protected, with copies on w1 and w2\n")
+        assert warning in " ".join(again.stderr.split()) and "orchestr8 master add" in " ".join(again.stderr.split())
+
+
+async def test_recover_does_not_call_a_copy_with_a_disk_error_a_loss(tmp_path):
+    world = ProtectableClaim()
+    world.replicate()
+    world.lose_primary_while_degraded()
+    world.store.put(node("w1"))
+    world.report("w1", disk="Diskless", has_failed=True, is_mounted=False, asks_to_write_alone=False)
+    world.reconcile()
+    async with volume_command(world, tmp_path) as volume:
+        stale = await volume("recover data")
+        assert "keep its data: `orchestr8 volume recover data -n default --from w1`" in " ".join(stale.stdout.split())
+        newest = await volume("recover data --from w1")
+        assert newest.stdout.startswith("The copy on w1 is the newest, but its disk had an error.")
+        assert (stale.exit_code, newest.exit_code) == (1, 1)
+        assert "Bring" not in stale.output + newest.output and "give up" not in newest.output
+
+
+async def test_list_has_the_warnings_of_the_status(tmp_path):
+    world = ProtectableClaim()
+    world.replicate()
+    problem = Problem(
+        reason="VolumeNeedsMasters", cause="why", hurts="persistentvolumeclaim default/data", remedy="fix"
+    )
+
+    async def recent():
+        return RecentStatus(world.api.deps.clock.now(), {}, by_id([problem]))
+
+    world.api.deps = dataclasses.replace(world.api.deps, recent_status_fn=recent)
+    async with volume_command(world, tmp_path) as volume:
+        (row,) = json.loads((await volume("list -o json")).stdout)["volumes"]
+        assert row["replication"]["warnings"] == ["why. Next: fix"]
 
 
 async def test_recover_explains_the_options_until_the_loss_is_accepted(tmp_path):

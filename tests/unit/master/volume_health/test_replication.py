@@ -6,10 +6,12 @@ import datetime as dt
 
 import pytest
 
+from orchestr8.api.cluster.node import NodeCondition
+from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.api.storage.replication import REPLICATION_FEATURE, CopyReport, with_reports
-from orchestr8.api.well_known import REBOOTS_FROM
+from orchestr8.api.well_known import REBOOTS_FROM, UNREACHABLE_TAINT
 from orchestr8.master.explain.applications import explain_application
 from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.metrics.volume_replication import write_replication
@@ -19,7 +21,7 @@ from orchestr8.master.status.problems.cluster import pod_problem
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.master.volume_health.backups import claimed_volumes
 from orchestr8.master.volume_health.replication import nodes_lacking_drbd
-from orchestr8.problems import FAILURE, WARNING, by_id
+from orchestr8.problems import FAILURE, WARNING, Problem, by_id
 from orchestr8.util.exposition import Exposition
 from tests.support.master.status import holding
 from tests.support.metrics.endpoint import samples
@@ -27,6 +29,7 @@ from tests.support.problems.listing import NOW, condition, made
 from tests.support.problems.volumes import BACKED_UP, TARGET, claimed, node, user
 from tests.support.volumes.replicated_states import in_state
 
+SUBJECT = "persistentvolumeclaim shop/data"
 RECOVER = "orchestr8 volume recover data -n shop --accept-loss"
 RESTORE = "orchestr8 volume restore data -n shop --from latest --to w2"
 READY = {"phase": "Running", "conditions": [condition("Ready", "True")]}
@@ -86,6 +89,66 @@ def test_volume_that_fails_over_gets_no_advice_to_restore():
     assert "restore" not in problem.text()
 
 
+def silent_for(seconds):
+    ready = NodeCondition(type="Ready", status="Unknown", last_transition_time=NOW - dt.timedelta(seconds=seconds))
+    return change(W1, status=change(W1.status, conditions=(ready,)))
+
+
+@pytest.mark.parametrize(
+    ("owner", "claims", "tolerations", "fault", "remedy"),
+    [
+        ("StatefulSet", ["data"], [], "until it moves to node w2 within 30 s", "wait: the pods start again on node w2"),
+        ("", ["data"], [], "until it moves to node w2 within 270 s", "wait"),
+        ("StatefulSet", ["data", "nas"], [], "will not move to node w2", "orchestr8 node fence w1"),
+        ("ReplicaSet", ["data"], [{"key": UNREACHABLE_TAINT, "operator": "Exists"}], "will not move", "node fence w1"),
+    ],
+)
+def test_why_says_when_an_unusable_volume_will_move(owner, claims, tolerations, fault, remedy):
+    owners = [{"kind": owner, "name": "db", "uid": "d", "controller": True}] if owner else []
+    pod = user(*claims, metadata={"ownerReferences": owners}, nodeName="w1", status=READY, tolerations=tolerations)
+    volume = replicated("Degraded", current="w1 w2", unprotected_since=None)
+    answer = explain_claim(holding(silent_for(30), W2, pod, *volume), "shop", "data", NOW)
+    assert answer["text"].startswith("Claim data: its volume is unusable")
+    assert fault in answer["problem"]["cause"] and remedy in answer["problem"]["remedy"]
+    (problem,) = problems(silent_for(30), W2, pod, *volume)
+    assert problem.age(NOW) == ", for 30 s"
+
+
+def test_volume_is_unusable_until_its_new_primary_has_mounted_it():
+    claim, volume = replicated("Degraded", "w2 w1", current="w1 w2")
+    (problem,) = problems(DEAD1, W2, claim, with_reports(volume, {"w2": CopyReport(epoch=5, disk="UpToDate")}))
+    assert problem.cause.startswith("its volume is unusable until node w2 has mounted it")
+
+
+@pytest.mark.parametrize(
+    ("state", "since"), [("Creating", None), ("Degraded", None), ("Waiting", NOW - dt.timedelta(9))]
+)
+def test_problem_does_not_borrow_the_age_of_something_else(state, since):
+    (problem,) = problems(W1, W2, *replicated(state, unprotected_since=since))
+    assert problem.since is None
+
+
+def test_only_current_copy_with_a_disk_error_is_offered_before_any_loss():
+    claim, volume = replicated("Waiting")
+    reports = {"w1": CopyReport(epoch=5, has_data=True, has_failed=True), "w2": CopyReport(epoch=5, disk="Outdated")}
+    (problem,) = problems(W1, W2, claim, with_reports(volume, reports))
+    assert problem.cause.endswith("the newest data may still be intact on node w1")
+    keep, give_up = problem.remedy.split("; to give up the newest writes instead: ")
+    assert keep.endswith("orchestr8 volume recover data -n shop --from w1") and give_up == RECOVER
+
+
+def test_why_of_a_service_includes_the_failover_warning_of_its_pods_volume():
+    service = made("Service", "db", spec={"selector": {"app": "db"}})
+    pod = user("data", metadata={"labels": {"app": "db"}}, nodeName="w1", status=READY)
+    known = [
+        Problem(reason="VolumeFailoverBlocked", cause=each, hurts=each, remedy="") for each in (SUBJECT, SUBJECT + "2")
+    ]
+    (problem,) = explain_application(holding(W1, W2, service, pod, *replicated("Protected")), service, known, NOW)[
+        "problems"
+    ]
+    assert problem["cause"] == SUBJECT
+
+
 def test_planned_reboot_needs_no_action():
     rebooting = with_metadata(DEAD2, annotations={**DEAD2.metadata.annotations, REBOOTS_FROM: "boot"})
     (problem,) = problems(W1, rebooting, *replicated("Degraded"))
@@ -123,11 +186,12 @@ def test_why_of_a_service_includes_the_warning_of_its_pods_volume():
 @pytest.mark.parametrize(("state", "copies"), [("Protected", 2), ("Degraded", 1)])
 def test_metrics_give_the_state_and_the_current_copies(state, copies):
     series = Exposition("orchestr8")
-    write_replication(series, claimed_volumes(holding(*replicated(state)))["shop", "data"])
+    write_replication(series, claimed_volumes(holding(*replicated(state)))["shop", "data"], {SUBJECT})
     labels = {"namespace": "shop", "persistentvolumeclaim": "data"}
     assert {each.name: (each.labels, each.value) for each in samples(series.text())} == {
         "orchestr8_volume_replication_state": ({**labels, "state": state}, 1),
         "orchestr8_volume_current_copies": (labels, copies),
+        "orchestr8_volume_failover_at_risk": (labels, state == "Protected"),
     }
 
 

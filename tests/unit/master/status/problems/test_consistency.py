@@ -16,6 +16,7 @@ from orchestr8.master.apiserver.metrics_endpoint import write_problems
 from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.notifications.decide import next_notice
 from orchestr8.master.notifications.record import NotificationRecord
+from orchestr8.master.state.batches import put
 from orchestr8.master.status.cluster_status import ClockChecks
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.proxies import Verdict, refused_configuration
@@ -25,6 +26,7 @@ from orchestr8.pki.authorities import Authorities
 from orchestr8.problems import Problem, by_id
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.files.disk import DiskSpace
+from orchestr8.store.command import Txn
 from orchestr8.util.clock import Clock
 from orchestr8.util.exposition import Exposition
 from orchestr8.worker.network.host.problems import HostNetworkFacts, RequiredPort, find_problems
@@ -34,6 +36,8 @@ from tests.support.master.store_health import HELD
 from tests.support.metrics.endpoint import samples
 from tests.support.problems.listing import NO_CLASS, NOW, QUOTA, STUCK, condition, made
 from tests.support.problems.shared import waiting_pod
+from tests.support.problems.volumes import claimed
+from tests.support.volumes.replicated_states import frozen_in_state
 
 WHOM = {
     "CreateContainerConfigError": "pod shop/placed",
@@ -129,6 +133,17 @@ async def test_node_clock_skew_is_detected_from_usage_timestamps(autojump_clock)
         return [each.hosts for each in await ClockChecks("m1", clock, no_other_master).problems(usage)]
 
     assert [await wrong(seconds) for seconds in (-600, -90, 0, 30)] == [[("w2",)], [], [], [("w2",)]]
+
+
+async def test_status_of_a_single_master_warns_about_a_protected_volume(autojump_clock):
+    claim, volume = claimed(on="gone")
+    objects = (made("Namespace", "shop", {"namespace": ""}), claim, frozen_in_state(volume, "Protected", "gone m1"))
+    async with world_of(seed=1, masters=1, workers=0) as world:
+        await trio.sleep(10)
+        await world.stores()[0].propose(Txn("volume", (), tuple(map(put, objects))))
+        problems = (await world.api()[0].status_fn())["problems"]
+        (found,) = (each for each in problems if each["reason"] == "VolumeNeedsMasters")
+        assert found["severity"] == "warning" and found["cause"].startswith("losing host m1 would stop its pods")
 
 
 async def test_all_masters_list_the_same_problems_and_readers_share_one_result(autojump_clock):

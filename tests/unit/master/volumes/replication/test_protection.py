@@ -17,6 +17,8 @@ from tests.support.volumes.protectable import ProtectableClaim, node
 async def test_protect_restarts_the_pod_and_waits_for_the_second_copy_without_copying_locally(autojump_clock):
     world = ProtectableClaim()
     result = await world.post("protect")
+    (warning,) = result.pop("warnings")
+    assert "failover needs three voting masters, and the cluster has 1" in warning
     assert result == {"node": "w1", "secondary": "w2", "pods": ["db-0"], "converts": False, "state": ""}
     assert (read_status(world.volume).state, world.record.current) == ("Protected", ("w1", "w2"))
     assert (world.pod, world.calls, storage.class_of(world.claim)) == (None, [], "disk")
