@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any, NoReturn
 
@@ -181,7 +181,7 @@ class FakeVolumes:
         yield FrozenFiles(path=await self.ensure_directory(name, make=False))
 
     @asynccontextmanager
-    async def read(self, name: str, on_notes) -> AsyncIterator[AsyncIterator[bytes]]:
+    async def read(self, name: str, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[AsyncIterator[bytes]]:
         await trio.lowlevel.checkpoint()
         if name not in self.data:
             raise VolumeFailed(f"persistentvolume {name!r} has no directory on this node")

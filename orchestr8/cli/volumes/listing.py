@@ -94,9 +94,12 @@ def _replication_cells(replication: dict[str, Any] | None) -> tuple[str, str]:
 def _replication_warnings(entries: list[dict[str, Any]]) -> Iterator[str]:
     for entry in entries:
         replication = entry.get("replication")
-        if replication and replication["state"] != "Protected" and replication["message"]:
-            name = f"{entry['namespace']}/{entry['claim']}" if entry["claim"] else entry["volume"]
+        if not replication:
+            continue
+        name = f"{entry['namespace']}/{entry['claim']}" if entry["claim"] else entry["volume"]
+        if replication["state"] != "Protected" and replication["message"]:
             yield f"{name} is {replication['state']}: {replication['message']}"
+        yield from (f"{name}: {each}" for each in replication.get("warnings", ()))  # released masters send none
 
 
 def _backup_cell(health: dict[str, Any] | None) -> str:

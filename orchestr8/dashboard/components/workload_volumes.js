@@ -61,7 +61,8 @@ export async function volumesView(page, namespace) {
       const claim = claims?.find(({ metadata }) => metadata.name === row.claimName);
       const volume = volumes.find((each) => each.claim === row.claimName);
       const watched = persistentVolumes.find(({ metadata }) => metadata.name === claim?.spec.volumeName);
-      const replication = watched ? replicationOf(watched) : volume?.replication;
+      const newest = watched ? replicationOf(watched) : volume?.replication;
+      const replication = newest && { ...newest, warnings: volume?.replication?.warnings };
       return { ...row, claim, replication, volume: volume && { ...volume, replication } };
     });
     // Listing the volumes contacts every node, so it is done only for workloads with claims.

@@ -95,7 +95,7 @@ def cut_all_power(cluster: VmCluster) -> None:
 
 
 def impatient_writer(port: int) -> Object:
-    """After a blackout, a pod waits five minutes for its host to boot unless it has a shorter toleration."""
+    """After a blackout, a pod waits a minute for its host to boot unless it has a shorter toleration."""
     toleration = {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute"}
     return writers.file_writer(port) | {"tolerations": [toleration | {"tolerationSeconds": 20}]}
 

@@ -96,6 +96,7 @@ async def test_list_has_the_warnings_of_the_status(tmp_path):
     async with volume_command(world, tmp_path) as volume:
         (row,) = json.loads((await volume("list -o json")).stdout)["volumes"]
         assert row["replication"]["warnings"] == ["why. Next: fix"]
+        assert "default/data: why. Next: fix" in (await volume("list")).stderr
 
 
 async def test_recover_explains_the_options_until_the_loss_is_accepted(tmp_path):
