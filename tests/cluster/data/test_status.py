@@ -104,14 +104,16 @@ def test_database_that_changes_during_a_live_copy_is_reported(cluster: Cluster, 
             assert "counter (rewritten) changed during the live copy" in cli("why", "pvc/data")
 
             create_torn_database(tmp_path / "app.db")
-            script = f"base64 -d >{files}/new && mv {files}/new {files}/app.db && mknod {files}/null c 1 3"
+            script = (
+                f"base64 -d >{files}/new && mv {files}/new {files}/app.db && mkfifo {files}/a && ln {files}/a {files}/b"
+            )
             node.run(["sh", "-c", script], input=base64.b64encode((tmp_path / "app.db").read_bytes()).decode())
             back_up_until("app.db (SQLite)")
             failed = until("the trial fails", problems, holds=lambda it: "VolumeVerificationFailed" in it, seconds=180)
             assert "has a corrupt database: app.db (" in failed["VolumeVerificationFailed"]["cause"]
             assert "live copy, corrupt" in cli("volume", "backups", "data")
 
-            inside(cluster, here, "db-0", "rm -f /data/app.db /data/null")
+            inside(cluster, here, "db-0", "rm -f /data/app.db /data/a /data/b")
             cluster.cli(*shlex.split(remedy)[1:], timeout_seconds=180)
             runs(here, "db-0")
             assert cli("volume", "backup", "data").endswith("(snapshot)")

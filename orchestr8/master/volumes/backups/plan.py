@@ -160,8 +160,11 @@ def due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
 def _next_verification_at(status: VolumeBackupStatus) -> dt.datetime | None:
     if status.last is None:
         return None
+    if status.verified is None:
+        return status.last.at
     # A new backup is the remedy for a failed trial restore, so it is tried without the backoff.
-    if status.verified is None or (status.verified.error and status.last.at > status.verified.at):
+    is_newer = status.last.at > status.verified.at or status.verified.last_backup not in ("", status.last.id)
+    if status.verified.error and is_newer:
         return status.last.at
     if awaits_trial(status.last, status.verified):
         delay = min(dt.timedelta(hours=status.last.size_bytes // _TRIAL_BYTES_PER_HOUR), _TRIAL_DELAY_MAX)
