@@ -27,6 +27,7 @@ from orchestr8.util.trees import BLOCK_BYTES
 
 _REMEMBERED_MAX = 20_000  # the most recently changed files; the others are judged by their timestamps alone
 _FINGERPRINTS_MAX, _ACTIVE_NANOSECONDS = 256, 600 * 10**9
+_TINY_BYTES = 64  # counters and PID files should not use up the fingerprints
 _SAMPLES, _SAMPLE_BYTES = 64, 64 << 10
 _HEAD_BYTES = 4096
 _HOLES_MAX, _FILLED_BYTES = 10_000, 1 << 20  # restic restores the start of a hole as part of the preceding chunk
@@ -118,7 +119,8 @@ class VolumeSurvey:
 
     def _remember(self, entry: WalkEntry, status: os.stat_result) -> _Before:
         fingerprint = b""
-        if time.time_ns() - status.st_mtime_ns < _ACTIVE_NANOSECONDS and self._fingerprints < _FINGERPRINTS_MAX:
+        is_active = time.time_ns() - status.st_mtime_ns < _ACTIVE_NANOSECONDS
+        if is_active and status.st_size > _TINY_BYTES and self._fingerprints < _FINGERPRINTS_MAX:
             self._fingerprints += 1
             with contextlib.suppress(OSError), entry.open_file() as file:
                 fingerprint = _fingerprint(file, status.st_size)

@@ -34,7 +34,7 @@ def test_rewrites_are_reported_and_appends_and_new_files_are_not(
     for name, value in limits.items():
         monkeypatch.setattr(survey, name, value)
     for name in ("log", "status", "shrunk", "text", "touched", "deleted"):
-        (tmp_path / name).write_bytes(b"a line\n")
+        (tmp_path / name).write_bytes(b"a line\n" * 10)
     for name in ("segment", "table", "growing-table", "replaced", "renamed"):
         (tmp_path / name).write_bytes(bytes(8192))
     with (tmp_path / "mapped").open("wb") as large:
@@ -55,9 +55,9 @@ def test_rewrites_are_reported_and_appends_and_new_files_are_not(
         write(tmp_path / "segment", b"\0record")
         write(tmp_path / "table", b"row", 100)
         write(tmp_path / "growing-table", b"row" * 100, 8000)
-        (tmp_path / "status").write_bytes(b"b line\n")
+        (tmp_path / "status").write_bytes(b"b line\n" * 10)
         (tmp_path / "shrunk").write_bytes(b"a")
-        (tmp_path / "text").write_bytes(b"a longer line\n")
+        (tmp_path / "text").write_bytes(b"a longer line\n" * 10)
         (tmp_path / "touched").touch()
         (tmp_path / "upload").write_bytes(bytes(100))
         for content in (b"\0first", b"\0second"):  # on ext4, the second file gets the original's inode number
