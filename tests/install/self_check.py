@@ -7,16 +7,20 @@ import importlib
 import json
 import pkgutil
 import socket
+import sqlite3
 import ssl
 import subprocess
 import sys
+import tempfile
 import threading
 from pathlib import Path
 
 import dns.message
 import dns.rrset
+import trio
 
 import orchestr8
+from orchestr8.backup.sqlite.databases import DatabaseCollection
 from orchestr8.release import file, keys, tree
 
 
@@ -26,6 +30,14 @@ def answer_names(server: socket.socket) -> None:
         response = dns.message.make_response(dns.message.from_wire(asked))
         response.answer.append(dns.rrset.from_text(response.question[0].name, 1, "IN", "A", "127.0.0.9"))
         server.sendto(response.to_wire(), client)
+
+
+def count_sound_databases() -> int:
+    with tempfile.TemporaryDirectory(dir="/var/cache") as data, tempfile.TemporaryDirectory(dir="/var/cache") as work:
+        sqlite3.connect(Path(data, "app.db")).executescript("create table t(k)")
+        databases = DatabaseCollection(Path(work), 0)
+        databases.add_tree(Path(data), lambda: None)
+        return trio.run(databases.check).sound_count
 
 
 if __name__ == "__main__":
@@ -44,6 +56,7 @@ if __name__ == "__main__":
         "addresses": addresses,
         "authorities": len(ssl.create_default_context().get_ca_certs()) > 50,
         "libraries of the host": sorted(path for path in mapped if not path.startswith(str(root))),
+        "sound databases": count_sound_databases(),
         "child": subprocess.check_output([sys.executable, "-m", "orchestr8", "--version"], text=True).split()[-1],
         "file": file.load(tree.running_file(), keys.trusted_keys()).manifest.version,
     }

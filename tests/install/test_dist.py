@@ -125,6 +125,7 @@ def test_binary_runs_without_python_network_or_host_libraries(system, tmp_path):
         "addresses": ["127.0.0.8", "127.0.0.9"],
         "authorities": True,
         "libraries of the host": [],
+        "sound databases": 1,
         "child": dist.version(),
         "file": dist.version(),
     }

@@ -163,7 +163,7 @@ _VOLUME_RULES = [
     _rule(
         "Orchestr8VolumeBackupsFail",
         f"count by (state) (max by ({_CLAIM}, state)"
-        ' (orchestr8_volume_backup_state{state=~"Missing|Old|Failed|VerificationFailed"}))',
+        ' (orchestr8_volume_backup_state{state=~"Missing|Old|Failed|VerificationFailed|FilesChanged"}))',
         "15m",
         _WARNING,
         "Volumes whose backup is in state {{ $labels.state }}: {{ $value }}.",
