@@ -16,7 +16,6 @@ import trio
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic.address import (
-    CA_CERTIFICATE,
     CLUSTER_REPOSITORY,
     REQUIRED_KEYS,
     home_directory_hint,
@@ -61,18 +60,13 @@ async def open_own_repository(
         try:
             await restic.ensure_repository()
         except ResticFailed as error:
-            raise ResticFailed(f"{error.message}{_setup_hint(repository.address, error.message)}") from error
+            hint = home_directory_hint(repository.address) if "permission denied" in error.message else ""
+            raise ResticFailed(f"{error.message}{hint}") from error
         backups = await restic.list_backups()
         if all(each.volume_uid in keeper.clusters for each in backups):
             yield restic, backups
             return
     raise Conflict("the target holds the backups of another cluster: choose another directory or prefix")
-
-
-def _setup_hint(address: str, failure: str) -> str:
-    if "signed by unknown authority" in failure:
-        return f". Add the certificate of the server's CA to the Secret as {CA_CERTIFICATE}"
-    return home_directory_hint(address) if "permission denied" in failure else ""
 
 
 async def upload_state(keeper: BackupManager, restic: Restic) -> None:

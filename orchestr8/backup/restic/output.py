@@ -9,6 +9,7 @@ from collections.abc import Iterable
 import msgspec
 
 from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.backup.restic.address import CA_CERTIFICATE
 from orchestr8.errors import BadRequest, says_disk_is_full
 
 _LINES_KEPT = 4
@@ -77,6 +78,7 @@ class Diagnostics:
         self.has_unreadable_files = False
         self.has_unreadable_snapshots = False
         self.is_retrying = False
+        self._has_invalid_certificate = False
 
     def add(self, line: bytes) -> None:
         message = parse_message(line)
@@ -99,6 +101,7 @@ class Diagnostics:
             text = text if message.item in text else f"{message.item}: {text}"
         elif "returned error, retrying after" in text:
             self.is_retrying = True
+            self._has_invalid_certificate |= "tls: failed to verify certificate" in text
         elif "operation successful after" in text:
             self.is_retrying = False
             return
@@ -111,6 +114,11 @@ class Diagnostics:
             self._lines.append(text)
 
     @property
+    def is_hopeless(self) -> bool:
+        """Return whether the run can no longer succeed, although restic would continue or retry."""
+        return self.has_unreadable_files or self._has_invalid_certificate
+
+    @property
     def details(self) -> str:
         return "; ".join(self._lines) or "restic printed no reason"
 
@@ -118,6 +126,11 @@ class Diagnostics:
         """Return the error of a finished run, or None if it succeeded."""
         if self.has_unreadable_files or (exit_code == _EXIT_INCOMPLETE and not self._has_vanished_files):
             return ResticFailed(f"restic {command} is incomplete and does not count: {self.details}")
+        if self._has_invalid_certificate:
+            return ResticFailed(
+                f"the backup target's certificate is not valid: {self.details}. Check the endpoint's name, and add the "
+                f"certificate of a private CA to the Secret as {CA_CERTIFICATE}"
+            )
         if exit_code in (0, _EXIT_INCOMPLETE):
             return None
         # restic prints this count only after it has restored everything else.

@@ -65,8 +65,8 @@ async def run_restic(
 
     def on_error_line(line: bytes) -> None:
         diagnostics.add(line)
-        if diagnostics.has_unreadable_files:
-            retrying.cancel()  # the backup cannot count, so stop before restic saves a snapshot
+        if diagnostics.is_hopeless:
+            retrying.cancel()  # before restic saves a snapshot that cannot count
         elif diagnostics.is_retrying:
             retrying.deadline = min(retrying.deadline, trio.current_time() + RETRY_SECONDS)
         else:
@@ -93,7 +93,7 @@ async def run_restic(
                 feeding.cancel_scope.cancel()
     output.flush()
     errors.flush()
-    if exit_code is None and not diagnostics.has_unreadable_files:
+    if exit_code is None and not diagnostics.is_hopeless:
         raise ResticFailed(f"restic {command} timed out: {diagnostics.details}. Check that the backup target is up")
     if failure := diagnostics.failure(command, exit_code or 0):
         raise failure
