@@ -73,3 +73,7 @@ DOCKER_CONFIG_JSON_SECRET = "kubernetes.io/dockerconfigjson"
 SERVICE_ACCOUNT_TOKEN_SECRET = "kubernetes.io/service-account-token"
 BOOTSTRAP_TOKEN_SECRET = "bootstrap.kubernetes.io/token"
 DRIVER_PROBLEM_CONDITION = "DriverProblem"  # present only while a plugin, CDI file or NFS server has a problem
+# Annotations of a claim. With the first, a claim without a class gets a class with snapshots where possible.
+PREFER_SNAPSHOTS = "orchestr8.io/prefer-snapshots"
+AUTO_GROW = "orchestr8.io/auto-grow"  # "true" makes the volume grow as it fills
+AUTO_GROW_LIMIT = "orchestr8.io/auto-grow-limit"  # the size at which it stops growing

@@ -11,12 +11,13 @@ from pathlib import PurePosixPath
 
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
+from orchestr8.api.well_known import PREFER_SNAPSHOTS
 from orchestr8.compose import keys, values
 from orchestr8.compose.files import IS_RELATIVE, VARIABLES
 from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name
 from orchestr8.compose.project import FROM_ENV_FILES, LocalFile, Project
 
-_CLAIM_SIZE = "100Mi"  # only a reservation: directory volumes have no limit, and a claim can grow but not shrink
+_CLAIM_SIZE = "100Mi"  # only a reservation: the volume grows as it fills, and a claim cannot shrink
 _READABLE = 0o444
 CLAIM_NAME = "x-claim-name"  # on an anonymous volume, if the name of its claim is already chosen
 _ON_EVERY_HOST = ("/etc/localtime", "/etc/timezone")
@@ -148,6 +149,7 @@ class Storage:
     def _claim(self, key: str, name: str, own_labels: dict[str, str]) -> None:
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": _CLAIM_SIZE}}}
         self.claims[key] = new_object("PersistentVolumeClaim", name, own_labels, spec=spec)
+        self.claims[key]["metadata"]["annotations"] = {PREFER_SNAPSHOTS: "true"}
 
     def _volume_from_driver_options(self, name: str, options: Mapping[str, str]) -> Object:
         mount_options = values.pairs([each for each in options.get("o", "").split(",") if each])

@@ -12,7 +12,7 @@ import msgspec
 from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.well_known import ARCHITECTURE_LABEL, FILL_FROM_IMAGE
+from orchestr8.api.well_known import ARCHITECTURE_LABEL, FILL_FROM_IMAGE, PREFER_SNAPSHOTS
 from orchestr8.errors import AlreadyExists, Invalid
 
 Document = dict[str, Any]
@@ -31,7 +31,7 @@ _UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start 
 
 
 class ApplicationVolume(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
-    """A persistent volume that is mounted at ``path``. Empty fields mean 1Gi and the default storage class."""
+    """A persistent volume that is mounted at ``path``. Empty fields mean 1Gi and a class that the cluster chooses."""
 
     path: str
     size: str = ""
@@ -177,9 +177,12 @@ def _claim(app: Application, volume: ApplicationVolume) -> Document:
         "accessModes": ["ReadWriteOncePod"],
         "resources": {"requests": {"storage": volume.size or _DEFAULT_VOLUME_SIZE}},
     }
+    claim = _object("v1", "PersistentVolumeClaim", app, spec, claim_name(app.name))
     if volume.storage_class:
         spec["storageClassName"] = volume.storage_class
-    return _object("v1", "PersistentVolumeClaim", app, spec, claim_name(app.name))
+    else:
+        claim["metadata"]["annotations"] = {PREFER_SNAPSHOTS: "true"}
+    return claim
 
 
 def _deployment(app: Application) -> Document:

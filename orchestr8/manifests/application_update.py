@@ -115,6 +115,8 @@ def _updated(app: Application, new: Document, live: Document) -> Document:
     elif app.volume:
         if app.volume.size:
             spec["resources"]["requests"]["storage"] = app.volume.size
+        if app.volume.storage_class and spec.get("storageClassName") is None:  # no pod has used the claim yet
+            spec["storageClassName"] = app.volume.storage_class
         if app.volume.storage_class not in ("", spec.get("storageClassName")):
             raise Conflict(
                 f"the volume has another storage class. To change it: orchestr8 volume move {claim_name(app.name)} "

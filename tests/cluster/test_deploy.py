@@ -8,9 +8,11 @@ import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from orchestr8.api.machinery.quantity import memory_bytes
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8
 from tests.cluster.conftest import MakeLab
@@ -21,6 +23,7 @@ from tests.cluster.lab import Lab, images
 from tests.cluster.lab.inside import entered
 from tests.install import readme
 from tests.support.backup.servers import Garage
+from tests.support.problems.advice import fixes
 
 TUTORIAL = "docs/guide/tutorial.md"
 BUSYBOX = "docker.io/library/busybox:musl"
@@ -158,3 +161,44 @@ def test_compose_project_is_served_and_updated_without_a_failed_request(lab: Lab
     assert ask(shell.host.ip, host, trust=trust) == (200, "v2 blue")
     shell("orchestr8 compose down")
     assert not shell("orchestr8 get ingress,service,networkpolicy -n wiki -o name")
+
+
+@fixes("VolumeCannotGrow")
+def test_deployed_volume_has_snapshots_and_grows_as_it_fills(lab: Lab) -> None:
+    shell, deploy = Shell(lab, "notes"), "orchestr8 deploy . --volume /data:100Mi"
+
+    def claim() -> dict[str, Any]:
+        return dict(json.loads(shell("orchestr8 get pvc/notes-data -o json")))
+
+    def capacity_mib() -> int:
+        return memory_bytes(claim()["status"]["capacity"]["storage"]) >> 20
+
+    def remedies() -> list[str]:
+        return re.findall(r"orchestr8 annotate .*", shell.run("orchestr8 status 2>&1").stdout)
+
+    shell.write_application("v1")
+    shell(deploy)
+    assert (claim()["spec"]["storageClassName"], capacity_mib()) == ("disk", 512)
+
+    shell("orchestr8 annotate pvc/notes-data orchestr8.io/auto-grow-limit=512Mi")
+    filled = shell.run("orchestr8 exec deploy/notes -- dd if=/dev/zero of=/data/first bs=1M count=2000")
+    assert "No space left" in filled.stderr
+    (remedy,) = until("status reports the limit", remedies, holds=bool)
+    shell(remedy)
+    until("the volume has grown", capacity_mib, holds=lambda size: size > 1024)
+    shell("orchestr8 exec deploy/notes -- sh -ec 'dd if=/dev/zero of=/data/second bs=1M count=200; echo hi >/data/a'")
+    until("the problem is gone", remedies, holds=lambda found: not found)
+    until("an event says so", lambda: shell("orchestr8 get events"), holds=lambda text: "VolumeGrowing" in text)
+    assert "persistentvolumeclaim/notes-data unchanged" in shell(deploy)
+
+    shell(f"mkdir backups; orchestr8 backup target set file://{shell.directory}/backups")
+    shell("orchestr8 volume backup notes-data")
+    (backup,) = json.loads(shell("orchestr8 volume backups notes-data -o json"))["backups"]
+    assert not backup["isLiveCopy"]
+    shell(f"orchestr8 delete deploy/notes pvc/notes-data; {deploy}")
+    assert capacity_mib() == 512
+    shell("orchestr8 volume restore notes-data --from latest --yes; orchestr8 rollout status deploy/notes")
+    read = "orchestr8 exec deploy/notes -- cat /data/a"
+    until("the pod has the data", lambda: shell.run(read).stdout, holds=lambda text: text == "hi\n")
+    until("the claim shows its new size", capacity_mib, holds=lambda size: size > 900)
+    shell("orchestr8 backup target remove; orchestr8 delete deploy/notes pvc/notes-data")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from typing import Any, NoReturn
 
@@ -15,6 +15,7 @@ from orchestr8.api.storage.transfer_messages import ArchiveNotes, WriteResult
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
+    FreeSpace,
     FrozenFiles,
     FsGroupOwnership,
     NfsShare,
@@ -93,6 +94,9 @@ class FakeVolumes:
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()
         return (TRASH_FEATURE,)
+
+    async def free_space(self, names: Collection[str]) -> tuple[FreeSpace, dict[str, FreeSpace]]:
+        raise VolumeFailed("this host has no disk volumes")
 
     async def directories(self) -> frozenset[str]:
         await trio.lowlevel.checkpoint()

@@ -18,6 +18,7 @@ from orchestr8.api.storage import claim as claims
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimSpec, storage_of
 from orchestr8.api.storage.csi_volume import check_persistent_source
+from orchestr8.api.storage.growth import check_growth_annotations
 from orchestr8.api.storage.layout import BTRFS, EXT4
 from orchestr8.api.storage.nas import NFS_PROVISIONER
 from orchestr8.api.storage.replication import COPIES_PARAMETER
@@ -96,6 +97,7 @@ _NOT_SOURCES = frozenset(
 
 def check_claim(errors: FieldErrors, claim: PersistentVolumeClaim) -> None:
     check_claim_spec(errors, claim.spec, "spec")
+    check_growth_annotations(errors, claim)
 
 
 def check_claim_spec(errors: FieldErrors, spec: PersistentVolumeClaimSpec, path: str) -> None:

@@ -44,7 +44,7 @@ Examples:
 )
 @click.option("--env-from", multiple=True, metavar="SECRET", help="Set a variable for each key of this Secret.")
 @click.option("--volume", metavar="MOUNT[:SIZE]", help="Mount a persistent volume, such as /data:10Gi.")
-@click.option("--storage-class", metavar="CLASS", help="Storage class of the volume; use `disk` for a database.")
+@click.option("--storage-class", metavar="CLASS", help="Storage class of the volume; default: one with snapshots.")
 @click.option(
     "--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; default: 1, or the current number."
 )

@@ -30,6 +30,7 @@ from orchestr8.api.pods.pod import Container, Pod, PodStatus, Volume
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.storage import replication
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.growth import SPARE_DISK
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import ZONE_LABEL
 from orchestr8.error_boundary import ErrorBoundary
@@ -40,6 +41,7 @@ from orchestr8.master.state.batches import batches
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
 
+_OWN_ANNOTATIONS = (DEVICES_ANNOTATION, SPARE_DISK)  # a node sees only these, and only on its own Node
 PUBLIC_KINDS = ("ClusterSettings", "ClusterTrustBundle", "LoadedImage", "Service", "EndpointSlice", "Node")
 # Send a pod's dependencies first, so that the worker can start the pod on arrival.
 _SEND_ORDER = (
@@ -199,8 +201,8 @@ def affected_nodes(change: Change) -> tuple[bool, frozenset[str]]:
     """Return whether the change is visible to every node, and the nodes that it affects individually."""
     if change.key.kind == "Node" and change.before is not None and change.after is not None:
         before, after = change.before.obj.metadata, change.after.obj.metadata
-        devices_before, devices_after = (each.annotations.get(DEVICES_ANNOTATION) for each in (before, after))
-        is_same = before.labels == after.labels and devices_before == devices_after
+        own_before, own_after = ([each.annotations.get(key) for key in _OWN_ANNOTATIONS] for each in (before, after))
+        is_same = before.labels == after.labels and own_before == own_after
         relabelled = frozenset(() if is_same else {change.key.name})
         return public_node(change.before.json) != public_node(change.after.json), relabelled
     if change.key.kind in PUBLIC_KINDS:
@@ -268,13 +270,13 @@ def registry_secrets(config: ClusterSettings) -> frozenset[Key]:
 def public_node(json: bytes, own: bool = False) -> bytes:
     """Reduce a Node to the fields that nodes may see: name, zone, addresses, pod CIDRs, public keys and readiness.
 
-    With ``own``, also include the device names and all labels, which the node uses to check pods that set nodeName
+    With ``own``, also include its own annotations and all labels, which the node uses to check pods that set nodeName
     directly. The result is cached.
     """
     node: Node = codec.decode("Node", json)
     labels = {name: value for name, value in node.metadata.labels.items() if own or name == ZONE_LABEL}
     kept_annotations = {
-        name: value for name, value in node.metadata.annotations.items() if own and name == DEVICES_ANNOTATION
+        name: value for name, value in node.metadata.annotations.items() if own and name in _OWN_ANNOTATIONS
     }
     ready = tuple(NodeCondition(type=c.type, status=c.status) for c in node.status.conditions if c.type == "Ready")
     return codec.encode(

@@ -18,13 +18,13 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.machinery import deletion
+from orchestr8.api.machinery import deletion, quantity
 from orchestr8.api.machinery.deletion import is_finished
 from orchestr8.api.meta import DeleteOptions, with_metadata, without_finalizer
 from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
-from orchestr8.api.storage import replication
+from orchestr8.api.storage import growth, replication
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, NODE_FINALIZER, PersistentVolume
 from orchestr8.errors import Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
@@ -240,6 +240,24 @@ def copy_report_step(view: View, node: str, params: replication.CopyReportParams
         is_relevant = node in record.nodes
     changed = replication.with_reports(volume, {**replication.read_reports(volume), node: report})
     return TransactionStep((unchanged(volume),), (put(changed),)) if is_relevant and changed != volume else None
+
+
+def spare_disk_step(view: View, name: str, spare_bytes: int) -> TransactionStep | None:
+    """Return the write for a node's spare disk space, or None if it is unchanged."""
+    node = view.get(Node, "", name)
+    if node is None or growth.spare_disk_bytes(node) == spare_bytes:
+        return None
+    annotations = {**node.metadata.annotations, growth.SPARE_DISK: quantity.format_bytes(spare_bytes)}
+    return TransactionStep((unchanged(node),), (put(with_metadata(node, annotations=annotations)),))
+
+
+def space_request_step(view: View, node: str, report: growth.VolumeSpaceReport) -> TransactionStep | None:
+    """Return the write for a node's request on behalf of its own volume, or None if the request is obsolete."""
+    volume = view.get(PersistentVolume, "", report.name)
+    if volume is None or volume.metadata.uid != report.uid or not _is_on_node(view, volume, node):
+        return None
+    changed = growth.with_request(volume, report.request)
+    return TransactionStep((unchanged(volume),), (put(changed),)) if changed != volume else None
 
 
 def _must_delete_data(view: View, volume: PersistentVolume, node: str) -> bool:

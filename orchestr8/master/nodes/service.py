@@ -21,7 +21,7 @@ from orchestr8.api.cluster.node import Node, NodeStatus
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
-from orchestr8.api.storage import csi_messages, replication
+from orchestr8.api.storage import csi_messages, growth, replication
 from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.nodes import csi_grants, csi_reports, registration, reports
@@ -111,6 +111,7 @@ class NodeService:
                 "node.usage": self._record_usage,
                 "node.events": self._events,
                 "node.volumes": self._volumes,
+                growth.SPACE_METHOD: self._record_space,
                 replication.REPORT_METHOD: self._record_copy_report,
                 csi_messages.ACQUIRE: self._acquire_csi_volume,
                 csi_messages.EXPANDED: self._record_csi_expansion,
@@ -232,6 +233,15 @@ class NodeService:
         self._check_registered(name)
         await self._write_all(
             [("", functools.partial(reports.volume_report_step, node=name, report=each)) for each in request.words]
+        )
+        return {}
+
+    async def _record_space(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+        name, request = node_name(peer), msgspec.convert(params, growth.SpaceReportParams)
+        self._check_registered(name)
+        await self._write(lambda view: reports.spare_disk_step(view, name, request.spare_bytes))
+        await self._write_all(
+            [("", functools.partial(reports.space_request_step, node=name, report=each)) for each in request.volumes]
         )
         return {}
 

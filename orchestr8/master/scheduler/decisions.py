@@ -245,6 +245,8 @@ def bind_volumes(view: View, pod: Pod, node_name: str, reserved: ReservedVolumes
             compares.append(unchanged(claim))
             writes.append(put(_with_selected_node(claim, node_name)))
             free = (each for each in view.list(PersistentVolume) if each.metadata.name not in reserved.volumes)
+            if rules.awaits_class(claim, rules.default_class(view.list(StorageClass))):
+                claim = rules.with_class(claim, storage.LOCAL_CLASS)
             free_volume = rules.smallest_match(free, claim, node)
             storage_class = view.get(StorageClass, "", class_of(claim) or "")
             if free_volume is not None:

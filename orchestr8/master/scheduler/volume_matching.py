@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.fields import change
 from orchestr8.api.machinery import quantity, selectors
 from orchestr8.api.meta import ObjectReference
 from orchestr8.api.pods.matching import term_matches
@@ -20,7 +21,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
 from orchestr8.api.storage.replication import REPLICATION_FEATURE, is_replicated_class, read_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
-from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.api.well_known import HOSTNAME_LABEL, PREFER_SNAPSHOTS
 from orchestr8.master.scheduler.info import node_info
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
@@ -31,6 +32,22 @@ def default_class(classes: Iterable[StorageClass]) -> StorageClass | None:
     """Return the newest class that is marked as the default. Ties go to the first name alphabetically."""
     marked = [each for each in classes if each.metadata.annotations.get(storage.DEFAULT_CLASS) == "true"]
     return max(marked, key=_newest) if marked else None
+
+
+def awaits_class(claim: PersistentVolumeClaim, default: StorageClass | None) -> bool:
+    """Return whether the claim gets its class only once its node is known, because it prefers snapshots.
+
+    Until then it counts as a claim of the default class. A default class that an administrator chose applies at once.
+    """
+    spec = claim.spec
+    if claim.metadata.annotations.get(PREFER_SNAPSHOTS) != "true" or class_of(claim) is not None or default is None:
+        return False
+    is_built_in = (default.metadata.name, default.provisioner) == (storage.LOCAL_CLASS, storage.PROVISIONER)
+    return is_built_in and waits_for_pod(default) and not (spec.volume_name or spec.selector or has_data_source(claim))
+
+
+def with_class(claim: PersistentVolumeClaim, name: str) -> PersistentVolumeClaim:
+    return change(claim, spec=change(claim.spec, storage_class_name=name))
 
 
 def requested_bytes(claim: PersistentVolumeClaim) -> int:

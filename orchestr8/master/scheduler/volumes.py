@@ -129,6 +129,8 @@ class VolumeIndex:
             return f'ReadWriteOncePod persistentvolumeclaim "{use.claim}" is in use by another pod'
         if claim.spec.volume_name:
             return self._bound_requirement(pod, claim, claim.spec.volume_name)
+        if rules.awaits_class(claim, rules.default_class(self._classes.values())):
+            claim = rules.with_class(claim, storage.LOCAL_CLASS)
         storage_class = self._classes.get(class_of(claim) or "")
         if rules.is_local(storage_class) and rules.has_data_source(claim):  # the source decides the node
             return f'persistentvolumeclaim "{use.claim}" is waiting for the data of its dataSource'

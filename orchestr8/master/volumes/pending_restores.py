@@ -30,6 +30,7 @@ from orchestr8.master.volumes.backups.catalog import read_repository
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.sizing import sized_for_backup
 from orchestr8.master.volumes.streams import has_volume_data
 from orchestr8.store.command import Key
 from orchestr8.store.plan import PlannedEvent
@@ -117,6 +118,7 @@ async def _restore(deps: ApiDeps, volume: PersistentVolume, holders: list[str]) 
             "of an earlier volume, restore it with `orchestr8 volume restore --from`"
         )
     backup = backups[-1]
+    to = sized_for_backup(deps.store.view(), volume, to, backup)
     current = lock_steps.current_volume(deps.store.view(), volume)
     is_own = placement.is_on(view, volume, to.node)
     if (

@@ -7,7 +7,9 @@ from typing import TypeVar
 import msgspec
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
+from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, RESTIC_FEATURE, VolumeLayout, layout_of
@@ -193,7 +195,10 @@ def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination
     else:
         changed = without_replication(changed, node)
     class_name = to.storage_class.metadata.name if to.storage_class is not None else ""
-    return lock_steps.put_step(with_its_claim(view, changed, node, class_name))
+    objects = with_its_claim(view, changed, node, class_name)
+    if to.layout.fs_type and not layout_of(unlocked).fs_type:
+        objects = [growth.with_growth(each) if isinstance(each, PersistentVolumeClaim) else each for each in objects]
+    return lock_steps.put_step(objects)
 
 
 def with_its_claim(view: View, volume: PersistentVolume, node: str, class_name: str = "") -> list[Object]:
@@ -213,7 +218,11 @@ def placed(view: View, volume: PersistentVolume, to: Destination) -> PersistentV
     # A node that was removed from the cluster may join again under the same name, with its old copy.
     stale = storage.stale_nodes(volume) | {source.metadata.name if source is not None else storage.node_of(volume)}
     spec = msgspec.structs.replace(volume.spec, local=LocalVolumeSource(fs_type=to.layout.fs_type or None))
-    annotations = {key: value for key, value in volume.metadata.annotations.items() if key != storage.RESTORE_PENDING}
+    # The new file system may also be smaller, if the old one has grown since the destination was chosen.
+    if to.layout.fs_type and to.layout.size_bytes != rules.capacity_bytes(volume):
+        spec = msgspec.structs.replace(spec, capacity={"storage": quantity.format_bytes(to.layout.size_bytes)})
+    obsolete = (storage.RESTORE_PENDING, growth.SPACE_REQUEST)
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in obsolete}
     annotations[storage.DIRECTORY_CREATED] = "yes"
     annotations[storage.PROVISIONED_BY] = storage.DISK_PROVISIONER if to.layout.fs_type else storage.PROVISIONER
     changed = with_metadata(msgspec.structs.replace(volume, spec=spec), annotations=annotations)

@@ -12,11 +12,12 @@ import trio
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi import CSIDriver
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
-from orchestr8.api.storage.layout import TRASH_FEATURE, layout_of
+from orchestr8.api.storage.layout import BTRFS, TRASH_FEATURE, layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
@@ -24,6 +25,7 @@ from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, RefillRequest
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.controllers.storage.volume_growth import choose_class
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.state.batches import TransactionStep
@@ -35,6 +37,7 @@ from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.master.volumes.placement import Destination
 from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.sizing import sized_for_backup, sized_for_data
 from orchestr8.master.volumes.streams import receive_response
 from orchestr8.master.volumes.trash.survey import survey_trash
 from orchestr8.store.view import View
@@ -100,20 +103,36 @@ class ClaimRestore:
         if not params.source:
             return self._plan(volume, placement.destination(view, volume, params.node))
         repository = target_repository(view, volume_repository(self._namespace, self._claim))
-        to = placement.destination(view, volume, params.node, needs_restic=True)
+        to = self._destination(volume, params.node, needs_restic=True)
         progress.step("reading the list of backups")
         if params.dry_run:  # the destination receives nothing, so it must not receive the password
             backups = await list_backups(view, self._deps.sessions, self._namespace, self._claim, volume)
         else:
             backups = await read_repository(self._deps.sessions, to.node.metadata.name, repository)
         backup = choose_backup(backups, params.source, volume)
+        to = sized_for_backup(self._deps.store.view(), volume, to, backup)
         plan = self._plan(volume, to)
         if not params.dry_run:
             await self._manager.restore_backup(await self.provisioned(to), to, (repository, backup), progress)
         return self._with_backup(plan, backup, volume)
 
-    def destination(self, node: str) -> Destination:
-        return placement.destination(self._deps.store.view(), self._volume(), node)
+    def destination(self, node: str, data_bytes: int = 0) -> Destination:
+        volume = self._volume()
+        return sized_for_data(self._deps.store.view(), volume, self._destination(volume, node), data_bytes)
+
+    def _destination(self, volume: PersistentVolume, node: str, *, needs_restic: bool = False) -> Destination:
+        """Return the destination. A claim that awaits its class gets the class that a pod on that node would cause."""
+        view = self._deps.store.view()
+        to = placement.destination(view, volume, node, needs_restic=needs_restic)
+        claim, default = self._claim_without_class(view), view.get(StorageClass, "", storage.LOCAL_CLASS)
+        if claim is None or default is None:
+            return to
+        chosen = choose_class(view, claim, default, to.node, view.list(PersistentVolume)).claim
+        return placement.destination(view, volume, to.node.metadata.name, storage.class_of(chosen) or "")
+
+    def _claim_without_class(self, view: View) -> PersistentVolumeClaim | None:
+        claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
+        return claim if claim and rules.awaits_class(claim, rules.default_class(view.list(StorageClass))) else None
 
     async def provisioned(self, to: Destination) -> PersistentVolume:
         """Return the claim's volume. If no pod has used the claim yet, have one provisioned on the destination."""
@@ -212,12 +231,17 @@ class ClaimRestore:
         if export is None and params.node not in ("", item.node):
             raise BadRequest(f"the entry is on node {item.node}: restore it without --to, and then move the volume")
         kept = item.entry.origin.layout
-        if kept.size_bytes and kept.fs_type != layout_of(volume).fs_type:
+        class_name = ""
+        if self._claim_without_class(view) is not None and kept.fs_type in ("", BTRFS):
+            class_name = storage.DISK_CLASS if kept.fs_type else storage.LOCAL_CLASS
+        elif kept.size_bytes and kept.fs_type != layout_of(volume).fs_type:
             raise BadRequest(
                 f"the entry is from a volume of class `{storage.DISK_CLASS if kept.fs_type else storage.LOCAL_CLASS}`: "
                 "restore it to a claim of that class, or first convert this one with `orchestr8 volume move --class`"
             )
-        to = placement.destination(view, volume, item.node)
+        to = placement.destination(view, volume, item.node, class_name)
+        if kept.fs_type and kept.size_bytes > to.layout.size_bytes and self._grows(view, class_name):
+            to = msgspec.structs.replace(to, layout=kept)
         plan = self._plan(volume, to)
         if not params.dry_run:
             await self._manager.restore_trash(await self.provisioned(to), to, item.entry.id, progress)
@@ -228,12 +252,17 @@ class ClaimRestore:
             plan, source=item.entry.id, at=item.entry.trashed_at, is_of_earlier_namespace=is_earlier
         )
 
+    def _grows(self, view: View, new_class: str) -> bool:
+        claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
+        return claim is not None and growth.grows(growth.with_growth(claim) if new_class else claim)
+
     def _volume(self) -> PersistentVolume:
         """Return the claim's volume or, if it has none yet, the volume that it would get."""
         view = self._deps.store.view()
         claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
         if claim is not None and not claim.spec.volume_name and claim.spec.data_source_ref is None:
-            storage_class = view.get(StorageClass, "", storage.class_of(claim) or "")
+            class_name = storage.LOCAL_CLASS if self._claim_without_class(view) else storage.class_of(claim)
+            storage_class = view.get(StorageClass, "", class_name or "")
             if storage_class is not None and rules.is_local(storage_class):
                 return placement.future_volume(claim, storage_class)
         return listing.find_volume(view, self._namespace, self._claim)[1]

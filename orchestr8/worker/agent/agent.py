@@ -219,6 +219,7 @@ class _Agent:
             lambda: self._pods.reconcile(before=before, confirmed=confirmed),
             core.plugins.on_assignments,
             node.volume_cleanup.changed,
+            node.space.changed,
             lambda: node.replication.changed(confirmed=confirmed),
             node.prefetcher.changed,
             core.static_pods.changed.set,
@@ -303,6 +304,7 @@ class _Agent:
         start("log rotation", rotate_logs_periodically, runtime, context.assignments)
         start("saving the assignments", core.store.save_changes)
         start("volume cleanup", node.volume_cleanup.run)
+        start("volume growth", node.space.run)
         start("snapshot cleanup", node.snapshots.run)
         start("image prefetching", node.prefetcher.run)
         start("the volume trash", node.trash.run)

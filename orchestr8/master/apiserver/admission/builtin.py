@@ -59,7 +59,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.local_conversion import fit_to_schema
 from orchestr8.master.controllers.network import service_addresses
 from orchestr8.master.policy import pod_admission
-from orchestr8.master.scheduler.volume_matching import default_class
+from orchestr8.master.scheduler.volume_matching import awaits_class, default_class, with_class
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 
@@ -239,10 +239,7 @@ def _with_service_account(pod: Pod, view: View) -> Pod:
 def _with_storage_class(claim: PersistentVolumeClaim, view: View) -> PersistentVolumeClaim:
     """Set the default storage class if the claim names none. An empty name explicitly means no class."""
     default = default_class(view.list(StorageClass)) if class_of(claim) is None else None
-    if default is None:
-        return claim
-    spec = msgspec.structs.replace(claim.spec, storage_class_name=default.metadata.name)
-    return msgspec.structs.replace(claim, spec=spec)
+    return claim if default is None or awaits_class(claim, default) else with_class(claim, default.metadata.name)
 
 
 def _with_ingress_class(ingress: Ingress, view: View) -> Ingress:

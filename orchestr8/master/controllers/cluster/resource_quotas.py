@@ -55,7 +55,9 @@ def _usage_inputs(obj: Object) -> tuple[Any, ...]:
     match obj:
         case Pod():
             return obj.spec, obj.has_finished, obj.metadata.deletion_timestamp
-        case PersistentVolumeClaim() | Service():
+        case PersistentVolumeClaim():
+            return obj.spec, obj.status.allocated_resources
+        case Service():
             return (obj.spec,)
         case ResourceQuota():
             return obj.spec, obj.status

@@ -9,6 +9,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
+from orchestr8.api.storage.growth import allocated_size
 from orchestr8.api.storage.nas import NFS_FINALIZER, NFS_PROVISIONER, OWN_CACHE, NfsExport
 from orchestr8.api.storage.volume import (
     LocalVolumeSource,
@@ -33,7 +34,7 @@ def provision_local_volume(claim: PersistentVolumeClaim, storage_class: StorageC
         ),
         spec=PersistentVolumeSpec(
             access_modes=claim.spec.access_modes,
-            capacity={"storage": storage_of(claim)},
+            capacity={"storage": allocated_size(claim)},
             local=LocalVolumeSource(fs_type=fs_type or None),
             mount_options=storage_class.mount_options,
             persistent_volume_reclaim_policy=storage_class.reclaim_policy or "Delete",

@@ -7,13 +7,16 @@ from datetime import datetime
 
 import msgspec
 
+from orchestr8.api.cluster.limit_range import LimitRange
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.resource_quota import ResourceQuota
 from orchestr8.api.core.events import Event
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, uses_claim
+from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
 from orchestr8.api.storage.layout import TRASH_FEATURE, is_managed
@@ -31,11 +34,13 @@ from orchestr8.master.controllers.storage.new_volumes import provision_local_vol
 from orchestr8.master.controllers.storage.snapshots import objects as snapshots
 from orchestr8.master.controllers.storage.snapshots.sources import CLONE_FROM, find_data_source
 from orchestr8.master.controllers.storage.volume_expansion import expand, with_resizing
+from orchestr8.master.controllers.storage.volume_growth import choose_class, grant_growth
+from orchestr8.master.policy.namespace_limits.quota_enforcement import LIMIT_KINDS, QuotaCharges
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler import volume_space
 from orchestr8.master.state.events import EventReport, EventSubject, event_name
 from orchestr8.store.command import Key
-from orchestr8.store.plan import Create, Plan, PlannedEvent, Update, Write
+from orchestr8.store.plan import Create, Plan, PlannedEvent, Update, UpdateQuota, Write
 from orchestr8.store.view import Change, View
 from orchestr8.util.clock import to_seconds
 
@@ -47,7 +52,9 @@ NAME = "persistentvolume-controller"
 WATCHED_KINDS = (
     *("PersistentVolumeClaim", "PersistentVolume", "StorageClass", "Pod", "Node"),
     *(snapshots.SNAPSHOT_KIND, snapshots.CONTENT_KIND),
+    *LIMIT_KINDS,
 )
+_WAITING_FOR_POD = ("Normal", "WaitForFirstConsumer", "waiting for first consumer to be created before binding")
 _ALL = Key("PersistentVolumeClaim", "", "")
 
 
@@ -89,8 +96,11 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
 def affected(changed: Change, view: View) -> Iterator[Key]:
     sides = [side.obj for side in (changed.before, changed.after) if side is not None]
     newest = sides[-1]
-    if isinstance(newest, PersistentVolumeClaim | PersistentVolume | StorageClass | CustomObject):
+    if isinstance(newest, PersistentVolumeClaim | PersistentVolume | StorageClass | CustomObject | LimitRange):
         yield _ALL
+    elif isinstance(newest, ResourceQuota):
+        if len(sides) == 1 or _storage_amounts(sides[0]) != _storage_amounts(newest):
+            yield _ALL
     elif isinstance(newest, Pod):
         before = changed.before.obj if changed.before is not None else None
         if newest.spec.node_name and not _node_of(before) and claims_of(newest):
@@ -114,6 +124,8 @@ class _Binder:
         self._nodes = view.list(Node)
         self._writes: list[Write] = []
         self._events: list[PlannedEvent] = []
+        self._default_class = rules.default_class(self._classes.values())
+        self._charged_namespaces: set[str] = set()
 
     def plan(self) -> Plan:
         for claim in sorted(self._view.list(PersistentVolumeClaim), key=_age):
@@ -123,14 +135,42 @@ class _Binder:
 
     def _sync_claim(self, stored: PersistentVolumeClaim) -> None:
         claim = stored
-        if class_of(claim) is None and not claim.spec.volume_name:
-            storage_class = rules.default_class(self._classes.values())
-            if storage_class is not None:
-                spec = msgspec.structs.replace(claim.spec, storage_class_name=storage_class.metadata.name)
-                claim = msgspec.structs.replace(claim, spec=spec)
+        if class_of(claim) is None and not claim.spec.volume_name and (default := self._default_class) is not None:
+            is_open = rules.awaits_class(claim, default)
+            claim = self._choose_class(claim, default) if is_open else rules.with_class(claim, default.metadata.name)
+            if class_of(claim) is None:
+                return
         claim = self._bind_to_named_volume(claim) if claim.spec.volume_name else self._find_or_provision(claim)
         if claim != stored:
             self._writes.append(Update(claim))
+
+    def _choose_class(self, claim: PersistentVolumeClaim, default: StorageClass) -> PersistentVolumeClaim:
+        if (node := self._node_for(claim)) is None:
+            self._record_event(claim, *_WAITING_FOR_POD)
+            return claim
+        chosen, problem = choose_class(self._view, claim, default, node, self._volumes.values())
+        if not self._charge_quotas(claim, chosen):
+            return claim
+        if problem:
+            message = f"the volume is a plain directory, so its backups are live copies: {problem}"
+            self._record_event(claim, "Warning", "SnapshotsUnavailable", message)
+        return chosen
+
+    def _charge_quotas(self, old: PersistentVolumeClaim, new: PersistentVolumeClaim) -> bool:
+        """Charge a new class or size, and return whether the change may be written.
+
+        Decisions read the stored quotas, so a namespace gets one charge per plan. Its write triggers the next plan.
+        """
+        charges, namespace = QuotaCharges(self._view), new.metadata.namespace
+        if namespace in self._charged_namespaces:
+            return False
+        if problem := charges.charge(old, new):
+            self._record_event(old, "Warning", "ProvisioningFailed", problem)
+            return False
+        for quota in charges.charged_quotas:
+            self._charged_namespaces.add(namespace)
+            self._writes.append(UpdateQuota(quota))
+        return True
 
     # -- Claims that name a volume --
 
@@ -175,8 +215,7 @@ class _Binder:
         if rules.waits_for_pod(storage_class):
             node = self._node_for(claim)
             if node is None:
-                message = "waiting for first consumer to be created before binding"
-                self._record_event(claim, "Normal", "WaitForFirstConsumer", message)
+                self._record_event(claim, *_WAITING_FOR_POD)
                 return claim
         free_volume = rules.smallest_match(self._volumes.values(), claim, node)
         if free_volume is not None:
@@ -311,7 +350,17 @@ class _Binder:
 
     def _expand(self, claim: PersistentVolumeClaim, volume: PersistentVolume) -> PersistentVolumeClaim:
         if not is_managed(volume):
+            if growth.grows(claim):
+                message = "only volumes of the built-in provisioners grow by themselves: raise the claim's request"
+                self._record_event(claim, "Warning", "VolumeGrowthUnsupported", message)
             return claim
+        granted = grant_growth(self._view, claim, volume, self._volumes.values())
+        if growth.allocated_bytes(granted) <= rules.capacity_bytes(volume):
+            claim = granted
+        elif granted != claim and self._charge_quotas(claim, granted):
+            claim = granted
+            message = f"the volume is filling up, so it grows to {growth.allocated_size(claim)}"
+            self._record_event(claim, "Normal", "VolumeGrowing", message)
         storage_class = self._classes.get(class_of(claim) or "")
         updated, event = expand(claim, volume, storage_class, self._nodes, self._volumes.values())
         if event is not None:
@@ -377,7 +426,23 @@ def _node_of(side: Object | None) -> str:
     return side.spec.node_name or "" if isinstance(side, Pod) else ""
 
 
+def _storage_amounts(side: Object) -> list[tuple[str, str]]:
+    """Return a quota's limits and usage for storage, which change far less often than those for pods."""
+    amounts = (*side.spec.hard.items(), *side.status.used.items()) if isinstance(side, ResourceQuota) else ()
+    return [each for each in amounts if "storage" in each[0]]
+
+
 def _distinct_disk_states(sides: list[Object]) -> int:
-    """Return the number of distinct (disk size, hostname, features) states before and after a node change."""
+    """Return the number of distinct (disk space, hostname, features) states before and after a node change."""
     nodes = (side for side in sides if isinstance(side, Node))
-    return len({(rules.disk_bytes(each), rules.hostname_of(each), each.status.declared_features) for each in nodes})
+    return len(
+        {
+            (
+                rules.disk_bytes(each),
+                growth.spare_disk_bytes(each),
+                rules.hostname_of(each),
+                each.status.declared_features,
+            )
+            for each in nodes
+        }
+    )

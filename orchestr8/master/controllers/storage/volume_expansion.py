@@ -1,4 +1,4 @@
-"""Expand a volume of a built-in provisioner when its claim requests more space. Pure."""
+"""Expand a volume of a built-in provisioner when its claim requests or is granted more space. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.fields import change
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import with_metadata
-from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimCondition, storage_of
+from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimCondition
+from orchestr8.api.storage.growth import allocated_bytes, allocated_size
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, node_of
@@ -33,15 +34,15 @@ def expand(
     nodes: Iterable[Node],
     all_volumes: Collection[PersistentVolume],
 ) -> Expansion:
-    """Expand the volume to the claim's request, if the class and the nodes' disks allow it.
+    """Expand the volume to the claim's allocated size, if the class and the nodes' disks allow it.
 
     A directory has no fixed size, so its capacity changes at once. A file system is only marked, which reserves the
     space, and its capacity changes after the node has grown it (master/volumes/snapshots/).
     """
     annotations = {key: value for key, value in volume.metadata.annotations.items() if key != rules.GROW_TO}
-    unmarked, size = with_metadata(volume, annotations=annotations), storage_of(claim)
+    unmarked, size = with_metadata(volume, annotations=annotations), allocated_size(claim)
     is_allowed = storage_class is not None and storage_class.allow_volume_expansion
-    if not is_allowed or rules.requested_bytes(claim) <= rules.capacity_bytes(volume):
+    if not is_allowed or allocated_bytes(claim) <= rules.capacity_bytes(volume):
         return Expansion(unmarked)
     if problem := _space_problem(claim, volume, nodes, all_volumes):
         return Expansion(unmarked, ("Warning", "VolumeResizeFailed", problem))
@@ -64,6 +65,10 @@ def with_resizing(claim: PersistentVolumeClaim, volume: PersistentVolume, now: d
     return change(claim, status=change(claim.status, conditions=conditions))
 
 
+def resizing_since(claim: PersistentVolumeClaim) -> datetime | None:
+    return next((each.last_transition_time for each in claim.status.conditions if each.type == "Resizing"), None)
+
+
 def _space_problem(
     claim: PersistentVolumeClaim,
     volume: PersistentVolume,
@@ -73,7 +78,7 @@ def _space_problem(
     """Return a message if a node that stores the volume lacks the free space to expand it, or ""."""
     if volume_export(volume) is not None:
         return ""
-    requested = VolumeLayout(fs_type=layout_of(volume).fs_type, size_bytes=rules.requested_bytes(claim))
+    requested = VolumeLayout(fs_type=layout_of(volume).fs_type, size_bytes=allocated_bytes(claim))
     extra_bytes = requested.reserved_bytes - rules.target_layout(volume).reserved_bytes
     holders = [node for node in nodes if volume_space.is_stored_on(volume, node)]
     full = [node.metadata.name for node in holders if volume_space.free_bytes(all_volumes, node) < extra_bytes]

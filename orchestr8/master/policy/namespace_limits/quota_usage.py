@@ -23,7 +23,8 @@ from orchestr8.api.pods import resources as pod_resources
 from orchestr8.api.pods.placement import Affinity, PodAffinityTerm
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.resources import qos_class
-from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.growth import allocated_size
 from orchestr8.api.storage.volume import class_of
 from orchestr8.store.view import View
 
@@ -133,7 +134,7 @@ def _amounts(obj: Object, names: Iterable[str], now: datetime | None) -> Iterato
     if isinstance(obj, Service):
         yield from _service_amounts(obj)
     elif isinstance(obj, PersistentVolumeClaim):
-        size = quantity.nanos(storage_of(obj))
+        size = quantity.nanos(allocated_size(obj))
         yield "requests.storage", size
         if storage_class := class_of(obj):
             yield f"{storage_class}{_CLASS_SUFFIX}requests.storage", size

@@ -19,7 +19,7 @@ from orchestr8.master.status.problems import (
     upgrade,
     workloads,
 )
-from orchestr8.master.volume_health import availability, backups, replication
+from orchestr8.master.volume_health import availability, backups, growth, replication
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -28,6 +28,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     upgrade.upgrade_problems,
     nodes.node_problems,
     availability.data_problems,
+    growth.growth_problems,
     workloads.failed_images,
     workloads.unserved_addresses,
     store_usage.large_namespaces,

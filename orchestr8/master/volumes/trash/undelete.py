@@ -15,6 +15,7 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -88,7 +89,10 @@ def recreated_volume(view: View, claim: PersistentVolumeClaim, item: TrashItem, 
         path=f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{origin.volume}/data",
         fs_type=origin.layout.fs_type or None,
     )
-    volume = msgspec.structs.replace(volume, spec=msgspec.structs.replace(volume.spec, local=local))
+    spec = msgspec.structs.replace(volume.spec, local=local)
+    if origin.layout.fs_type and origin.layout.size_bytes > layout_of(volume).size_bytes:  # it grew beyond its request
+        spec = msgspec.structs.replace(spec, capacity={"storage": quantity.format_bytes(origin.layout.size_bytes)})
+    volume = msgspec.structs.replace(volume, spec=spec)
     volume = with_metadata(volume, name=origin.volume, annotations=annotations)
     if origin.layout.fs_type and is_replicated_class(storage_class):
         return with_new_replication(volume, node.metadata.name, view.revision)

@@ -8,7 +8,7 @@ named after its PersistentVolume. Backups and moves transfer a tar of the direct
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
@@ -128,6 +128,11 @@ class VolumeTrash(Protocol):
         ...
 
 
+class FreeSpace(msgspec.Struct, frozen=True):
+    total_bytes: int
+    available_bytes: int
+
+
 class DiskHost(Protocol):
     """Growth, snapshots and clones. Every method may be repeated safely, and raises VolumeFailed."""
 
@@ -222,6 +227,10 @@ class VolumeHost(Protocol):
 
     async def directory_bytes(self, name: str) -> int:
         """Return a volume's disk usage, or 0 if it does not exist. This walks every file."""
+        ...
+
+    async def free_space(self, names: Collection[str]) -> tuple[FreeSpace, dict[str, FreeSpace]]:
+        """Return the space of the disk, and of those named volumes that are mounted. This is cheap."""
         ...
 
     async def check_local(self, path: str) -> None:

@@ -17,7 +17,7 @@ from orchestr8.util.confinement import (
     ConfinedDirectory,
 )
 from orchestr8.util.programs import ProgramFailed, run_program
-from orchestr8.util.trees import remove_tree
+from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
@@ -47,6 +47,16 @@ def read_text(image_root: str, path: str) -> str:
             return ""
         with Path(f"/proc/self/fd/{found}").open("rb") as file:
             return file.read(_TEXT_BYTES).decode(errors="replace")
+
+
+def size_bytes(image_root: str, path: str) -> int:
+    """Return the disk usage of an image's directory. Raises OSError."""
+    with ConfinedDirectory(image_root) as image:
+        directory = image.open(path, as_root=True)
+    try:
+        return disk_bytes(f"/proc/self/fd/{directory}/.")
+    finally:
+        os.close(directory)
 
 
 def fill(volume: str, image_root: str, path: str) -> None:

@@ -8,7 +8,7 @@ import os
 import secrets
 import threading
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any, TypeVar
@@ -26,6 +26,7 @@ from orchestr8.worker.agent.host.volumes import archive, image_files, kernel
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
     ArchiveReceiver,
+    FreeSpace,
     FrozenFiles,
     FsGroupOwnership,
     NfsShare,
@@ -34,7 +35,7 @@ from orchestr8.worker.agent.host.volumes.base import (
     volume_failures,
 )
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
-from orchestr8.worker.agent.host.volumes.disks.disk import FILES, disk_features, files_in
+from orchestr8.worker.agent.host.volumes.disks.disk import FILES, disk_features, files_in, is_disk
 from orchestr8.worker.agent.host.volumes.disks.operations import LinuxDisks
 from orchestr8.worker.agent.host.volumes.drbd import status as drbd_status
 from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
@@ -43,6 +44,7 @@ from orchestr8.worker.agent.host.volumes.isolation import run_isolated
 from orchestr8.worker.agent.host.volumes.nfs import NfsMonitor, check_root_access, mount_share
 from orchestr8.worker.agent.host.volumes.ownership import apply_fs_group
 from orchestr8.worker.agent.host.volumes.pod_mounts import PodMounts
+from orchestr8.worker.agent.host.volumes.space import measure_space
 from orchestr8.worker.agent.host.volumes.trash import LinuxTrash
 
 T = TypeVar("T")
@@ -79,6 +81,8 @@ class LinuxVolumes:
         # Checked only once: systemd lets the worker open DRBD's devices only if the module was loaded at its start.
         self._has_drbd = drbd_status.is_available()
         self._limiter = trio.CapacityLimiter(_THREADS)
+        self._has_volume_group = bool(volume_group)
+        self._unfilled_bytes: dict[str, int] = {}  # by volume: the size of an image's files that could not be copied
 
     def prepare(self) -> None:
         self._directories.prepare()
@@ -162,6 +166,7 @@ class LinuxVolumes:
         return await self._in_thread(self._directories.ensure, name, make, layout)
 
     async def remove(self, origin: TrashOrigin) -> None:
+        self._unfilled_bytes.pop(origin.volume, None)
         await self._in_thread(self._directories.remove, origin)
 
     async def undelete(self, name: str, entry_id: str, replaced: TrashOrigin) -> None:
@@ -187,6 +192,23 @@ class LinuxVolumes:
             return 0
         return await self._in_thread(disk_bytes, directory)
 
+    async def free_space(self, names: Collection[str]) -> tuple[FreeSpace, dict[str, FreeSpace]]:
+        with volume_failures():  # not behind the limiter or a volume's lock, which long operations hold
+            return await trio.to_thread.run_sync(self._free_space, names)
+
+    def _free_space(self, names: Collection[str]) -> tuple[FreeSpace, dict[str, FreeSpace]]:
+        spaces = {}
+        for name in names:
+            with contextlib.suppress(OSError, VolumeFailed):
+                if is_disk(generation := self._directories.generation(name)):
+                    space = measure_space(files_in(generation))
+                    # A failed copy from an image is removed, so the volume would never look full.
+                    available_bytes = space.available_bytes - self._unfilled_bytes.get(name, 0)
+                    spaces[name] = FreeSpace(space.total_bytes, available_bytes)
+        disk = measure_space(self._directories.root)
+        # Logical volumes take nothing from this disk, and LVM itself refuses to exceed their group.
+        return (FreeSpace(disk.total_bytes, disk.total_bytes) if self._has_volume_group else disk), spaces
+
     async def check_local(self, path: str) -> None:
         if not await self._in_thread(os.path.isdir, path):
             raise VolumeFailed(f'path "{path}" of the local volume does not exist on this node or is not a directory')
@@ -209,7 +231,14 @@ class LinuxVolumes:
         return is_own and await self._in_thread(image_files.is_empty, path)
 
     async def fill(self, path: str, image_root: str, path_in_image: str) -> None:
-        await self._in_thread(image_files.fill, path, image_root, path_in_image)
+        name = Path(path.removesuffix(f"/{FILES}")).parent.name
+        self._unfilled_bytes.pop(name, None)
+        try:
+            await self._in_thread(image_files.fill, path, image_root, path_in_image)
+        except VolumeFailed:
+            if path.endswith(FILES):
+                self._unfilled_bytes[name] = await self._in_thread(image_files.size_bytes, image_root, path_in_image)
+            raise
 
     async def read_image_file(self, image_root: str, path: str) -> str:
         return await self._in_thread(image_files.read_text, image_root, path)
