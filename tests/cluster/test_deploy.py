@@ -184,6 +184,7 @@ def test_deployed_volume_has_snapshots_and_grows_as_it_fills(lab: Lab) -> None:
     filled = shell.run("orchestr8 exec deploy/notes -- dd if=/dev/zero of=/data/first bs=1M count=2000")
     assert "No space left" in filled.stderr
     (remedy,) = until("status reports the limit", remedies, holds=bool)
+    assert remedy in shell.run("orchestr8 why pvc/notes-data").stdout
     shell(remedy)
     until("the volume has grown", capacity_mib, holds=lambda size: size > 1024)
     shell("orchestr8 exec deploy/notes -- sh -ec 'dd if=/dev/zero of=/data/second bs=1M count=200; echo hi >/data/a'")

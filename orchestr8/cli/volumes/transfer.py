@@ -15,7 +15,7 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.volumes.backups import note_left_out
+from orchestr8.cli.volumes.backups import note_left_out, warn_of_damage
 from orchestr8.cli.volumes.common import (
     CLAIM_ARGUMENT,
     IDLE_TIMEOUT_SECONDS,
@@ -64,10 +64,12 @@ def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None,
         described += " (from an earlier namespace of this name, which may have had other users)"
     elif plan["isOfEarlierVolume"]:
         described += " (from an earlier claim of this name)"
+    warn_of_damage(plan, plan["source"])
     if not yes:
         confirm(f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?")
     done = run_with_progress(cluster, path, {"source": plan["source"], "node": plan["node"]}, "restored")
     echo(f"restored {claim} on {done['node']} from {described}")
+    note_left_out(done)
     _announce_rebuild(done)
 
 
@@ -102,7 +104,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
             raise
     if not yes:
         confirm(f"This replaces the data of {claim} with the contents of {file}. {consequences} Continue?")
-    path += f"?{urlencode({'node': node, 'stopPods': 'true'})}"
+    path += f"?{urlencode({'node': node, 'stopPods': 'true', 'size': file.stat().st_size})}"
     statuses: list[bytes] = []
     results: list[bytes] = []  # a released master sends none
     size, sent = file.stat().st_size, 0
@@ -137,7 +139,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
     epilog="""\b
 Examples:
   orchestr8 volume move data-db-0 --to w2 --stop-pods       # Move the data, and its pods, to another node
-  orchestr8 volume move data-db-0 --class disk --stop-pods  # Give the volume a size limit and snapshots
+  orchestr8 volume move data-db-0 --class disk --stop-pods  # Give the volume snapshots
 """
 )
 @CLAIM_ARGUMENT

@@ -40,10 +40,16 @@ export function backupButtons(volume, refresh) {
     },
   });
   const listBackups = async (signal) =>
-    (await runOperation(volume, "backups", { signal })).toReversed().map(({ id, at, sizeBytes, isEarlierVolume }) => ({
-      id,
-      at,
-      note: `${bytes(sizeBytes)}${isEarlierVolume ? ", from an earlier volume" : ""}`,
+    (await runOperation(volume, "backups", { signal })).toReversed().map((backup) => ({
+      id: backup.id,
+      at: backup.at,
+      note: [
+        bytes(backup.sizeBytes),
+        backup.isEarlierVolume && "from an earlier volume",
+        backup.corrupt?.count ? "has a corrupt database" : backup.changed?.count && "may be inconsistent",
+      ]
+        .filter(Boolean)
+        .join(", "),
     }));
   return [backUp, restoreButton(volume, listBackups, refresh)];
 }

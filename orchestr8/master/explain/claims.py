@@ -15,6 +15,7 @@ from orchestr8.master.state.volume_backups import NO_TARGET, backup_health
 from orchestr8.master.status.problems.workloads import pending_claims
 from orchestr8.master.volume_health.availability import unavailable_data
 from orchestr8.master.volume_health.backups import backup_problem, claimed_volumes, describe_backup
+from orchestr8.master.volume_health.growth import growth_problem
 from orchestr8.master.volume_health.replication import replication_warning
 from orchestr8.problems import Problem, ProblemSubject, problem_json
 from orchestr8.store.view import View
@@ -37,7 +38,7 @@ def explain_claim(
     else:
         health, unavailable = backup_health(view, claimed.volume, now), unavailable_data(view, claimed, now)
         problem = unavailable.problem if unavailable is not None else replication_warning(view, claimed, now)
-        problem = problem or backup_problem(claimed, health, now)
+        problem = problem or growth_problem(view, claimed, now) or backup_problem(claimed, health, now)
         text = f"Claim {name} keeps its data {_location(claimed.volume)} and has {describe_backup(health, now)}."
         if health.state == NO_TARGET:
             text += "\nnext:  orchestr8 backup target set --help"

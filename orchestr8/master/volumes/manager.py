@@ -15,6 +15,7 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.transfer_messages import (
@@ -36,6 +37,7 @@ from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.placement import Destination
 from orchestr8.master.volumes.progress import Progress
 from orchestr8.master.volumes.serving_nodes import NO_NFS_NODE, known_exports
+from orchestr8.master.volumes.sizing import sized_for_move
 from orchestr8.master.volumes.streams import call_node, read_usage, receive_response
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
@@ -116,6 +118,7 @@ class VolumeDataManager:
 
     async def move(self, bound: BoundClaim, to: Destination, progress: Progress, *, stop_pods: bool) -> WriteResult:
         """Move the data to another node or class."""
+        to = await sized_for_move(self._store.view(), self._sessions, bound, to)
 
         async def fill(free_volume: FreeVolume) -> WriteResult:
             await free_volume()  # before reading, or the copy would miss the last writes
@@ -136,13 +139,16 @@ class VolumeDataManager:
         progress: Progress,
         *,
         data_is_missing: bool = False,
-    ) -> None:
-        """Replace the data with a backup. If the node has no data for the volume, its pods are just waiting for it."""
+    ) -> FileNotes:
+        """Replace the data with a backup, and return what was left out.
+
+        If the node has no data for the volume, its pods are just waiting for it.
+        """
         node, (repository, backup) = to.node.metadata.name, source
         fields = msgspec.structs.asdict(_replace_request(volume, to)) | {"data_is_missing": data_is_missing}
         request = msgspec.to_builtins(RestoreRequest(**fields, repository=repository, backup=backup))
 
-        async def fill(free_volume: FreeVolume) -> None:
+        async def fill(free_volume: FreeVolume) -> FileNotes:
             async with self._sessions.open_stream(node, "backup.restore", request) as stream:
                 await receive_response(stream, node, progress.report)
                 if not data_is_missing:
@@ -151,9 +157,9 @@ class VolumeDataManager:
                     await stream.send({"commit": True})
                 except trio.BrokenResourceError as error:
                     raise Unavailable(f"node {node} abandoned the restore; the volume was not changed") from error
-                await receive_response(stream, node)
+                return msgspec.convert((await receive_response(stream, node)).get("leftOut", {}), FileNotes)
 
-        await self._replace(volume, to, "restore", fill, progress, stop_pods=None if data_is_missing else True)
+        return await self._replace(volume, to, "restore", fill, progress, stop_pods=None if data_is_missing else True)
 
     async def restore_trash(self, volume: PersistentVolume, to: Destination, entry: str, progress: Progress) -> None:
         """Replace the data with an entry in the trash of the destination node."""

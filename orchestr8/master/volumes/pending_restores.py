@@ -127,8 +127,10 @@ async def _restore(deps: ApiDeps, volume: PersistentVolume, holders: list[str]) 
     ):
         raise Conflict("the volume or its node changed while the restore was being prepared")
     manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
-    await manager.restore_backup(volume, to, (repository, backup), Progress(), data_is_missing=is_own)
-    return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}"
+    left_out = await manager.restore_backup(volume, to, (repository, backup), Progress(), data_is_missing=is_own)
+    lists = {"corrupt": backup.corrupt, "changed during the backup": backup.changed, "left out": left_out}
+    notes = "".join(f"; {title}: {files.describe()}" for title, files in lists.items() if files)
+    return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}{notes}"
 
 
 async def _record(deps: ApiDeps, volume: PersistentVolume, kind: str, reason: str, message: str) -> None:

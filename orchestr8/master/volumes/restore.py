@@ -17,6 +17,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi import CSIDriver
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS, TRASH_FEATURE, layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
@@ -30,6 +31,7 @@ from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.deleted_data import is_in_owning_namespace
+from orchestr8.master.volume_health.backups import backup_remedy
 from orchestr8.master.volumes import listing, lock_steps, placement
 from orchestr8.master.volumes.backups.catalog import list_backups, read_repository
 from orchestr8.master.volumes.csi_access import with_mount_pod
@@ -68,6 +70,10 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     is_of_earlier_namespace: bool = False  # lets the client warn; of a backup, only its time can tell
     keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
     is_replicated: bool = False
+    changed: FileNotes = FileNotes()
+    corrupt: FileNotes = FileNotes()
+    left_out: FileNotes = FileNotes()
+    remedy: str = ""  # keeps files from changing during later backups
 
 
 def choose_backup(backups: Sequence[BackupRecord], source: str, volume: PersistentVolume) -> BackupRecord:
@@ -113,7 +119,9 @@ class ClaimRestore:
         to = sized_for_backup(self._deps.store.view(), volume, to, backup)
         plan = self._plan(volume, to)
         if not params.dry_run:
-            await self._manager.restore_backup(await self.provisioned(to), to, (repository, backup), progress)
+            source = repository, backup
+            left_out = await self._manager.restore_backup(await self.provisioned(to), to, source, progress)
+            plan = msgspec.structs.replace(plan, left_out=left_out)
         return self._with_backup(plan, backup, volume)
 
     def destination(self, node: str, data_bytes: int = 0) -> Destination:
@@ -177,7 +185,7 @@ class ClaimRestore:
             await list_backups(view, deps.sessions, self._namespace, self._claim, present), params.source, present
         )
 
-        async def refill(pod: Pod) -> str:
+        async def refill(pod: Pod) -> tuple[str, FileNotes]:
             node, volume = pod.spec.node_name or "", self._volume()
             request = RefillRequest(
                 repository=repository, backup=backup, name=volume.metadata.name, mounted_by=pod.metadata.uid
@@ -185,18 +193,20 @@ class ClaimRestore:
             async with deps.sessions.open_stream(node, "backup.refill", msgspec.to_builtins(request)) as stream:
                 await receive_response(stream, node)  # the lock comes later, because it would also block the mount pod
 
-                async def write(mark: str) -> str:
+                async def write(mark: str) -> tuple[str, FileNotes]:
                     lock_steps.check_unused(deps.store.view(), (volume,))
                     with suppress(trio.BrokenResourceError):  # the node's response contains the error
                         await stream.send({"locked": True})
-                    await receive_response(stream, node, progress.report)
-                    return node
+                    response = await receive_response(stream, node, progress.report)
+                    return node, msgspec.convert(response.get("leftOut", {}), FileNotes)
 
                 return await VolumeLocks(deps.store, deps.clock, deps.names).held((volume,), "restore", write)
 
         progress.step("mounting the volume")
+        node, left_out = ("", FileNotes()) if params.dry_run else await with_mount_pod(deps, claim, refill)
         plan = RestorePlan(
-            node="" if params.dry_run else await with_mount_pod(deps, claim, refill),
+            node=node,
+            left_out=left_out,
             previous_node="",
             pods=[],
             keeps_data=True,
@@ -206,12 +216,16 @@ class ClaimRestore:
 
     def _with_backup(self, plan: RestorePlan, backup: BackupRecord, volume: PersistentVolume) -> RestorePlan:
         namespace = self._deps.store.view().get(Namespace, "", self._namespace)
+        claim = self._deps.store.view().get(PersistentVolumeClaim, self._namespace, self._claim)
         is_earlier = backup.volume_uid not in data_uids(volume)
         predates_namespace = namespace is not None and backup.at.timestamp() < namespace.metadata.created_seconds
         return msgspec.structs.replace(
             plan,
             source=backup.id,
             at=backup.at,
+            changed=backup.changed,
+            corrupt=backup.corrupt,
+            remedy=backup_remedy(backup, claim, volume),
             is_of_earlier_volume=is_earlier,
             is_of_earlier_namespace=is_earlier and predates_namespace,
         )

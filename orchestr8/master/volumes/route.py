@@ -5,7 +5,7 @@
                                             (query: notes=true appends api/storage/archive_suffixes.py's notes)
     GET  volumes/NS/CLAIM/restore           a WebSocket: the client sends an archive on channel 0 and closes it;
                                             the server responds with a WriteResult on channel 1 and a Status on 3
-                                            (query: node=NAME, stopPods=true)
+                                            (query: node=NAME, stopPods=true, size=BYTES)
     POST volumes/NS/CLAIM/restore           restore from the target or the trash (restore.py), with progress.py's lines
     POST volumes/NS/CLAIM/move              {node, storageClass, stopPods}; the response is like that of a restore
     POST volumes/NS/CLAIM/protect           {dryRun, wait}: add a second copy (replication/operations.py)
@@ -146,7 +146,7 @@ class VolumeHandler:
         return StreamResponse(run, content_type=_OCTETS)
 
     def _restore_archive(self, request: Request, restore: ClaimRestore) -> SocketResponse:
-        to = restore.destination(request.query.text("node"))
+        to = restore.destination(request.query.text("node"), request.query.number("size") or 0)
         stop_pods = request.query.flag("stopPods")
         if not request.upgrade or SUBPROTOCOL not in request.subprotocols:
             raise BadRequest(f"a restore requires a WebSocket with {SUBPROTOCOL}")

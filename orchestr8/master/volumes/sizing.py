@@ -47,9 +47,9 @@ def sized_for_data(view: View, volume: PersistentVolume, to: Destination, data_b
 
 
 def sized_for_backup(view: View, volume: PersistentVolume, to: Destination, backup: BackupRecord) -> Destination:
-    """Like ``sized_for_data``. A backup's size includes the holes of sparse files, so it may need less."""
+    """Like ``sized_for_data``. Earlier releases do not record the holes of sparse files, so it may need less."""
     try:
-        return sized_for_data(view, volume, to, backup.size_bytes)
+        return sized_for_data(view, volume, to, backup.size_bytes - backup.hole_bytes)
     except BadRequest:
         if backup.volume_uid in data_uids(volume) and not backup.is_live_copy:  # this file system has held the data
             return to

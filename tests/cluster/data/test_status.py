@@ -113,6 +113,11 @@ def test_database_that_changes_during_a_live_copy_is_reported(cluster: Cluster, 
             assert "has a corrupt database: app.db (" in failed["VolumeVerificationFailed"]["cause"]
             assert "live copy, corrupt" in cli("volume", "backups", "data")
 
+            restored = cli("volume", "restore", "data", "--from=latest", "--yes")
+            assert "has a corrupt database: app.db (" in restored.partition("restored data on")[0]
+            assert "note: left out " in restored and "b (hard link to a special file" in restored
+            runs(here, "db-0")
+
             inside(cluster, here, "db-0", "rm -f /data/app.db /data/a /data/b")
             cluster.cli(*shlex.split(remedy)[1:], timeout_seconds=180)
             runs(here, "db-0")

@@ -17,7 +17,9 @@ from orchestr8.api.cluster.node import Node, NodeStatus
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta, OwnerReference, with_metadata
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.layout import BTRFS, VolumeLayout
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.controllers.storage import volume_binding
 from orchestr8.master.volumes import listing, lock_steps, placement
@@ -142,6 +144,14 @@ async def test_move_copies_the_data_and_repins_the_volume(autojump_clock: trio.a
     assert bound.node.metadata.name == "w2" and ground.nodes.data["w2"] == {ground.name: b"some data"}
     assert bound.volume.metadata.annotations[storage.STALE_ON] == "w1"
     assert storage.BUSY not in bound.volume.metadata.annotations
+
+
+async def test_directory_that_exceeds_its_claim_becomes_a_larger_growing_volume(autojump_clock: trio.abc.Clock) -> None:
+    ground = Ground()
+    ground.nodes.data["w1"][ground.name] = range(5 << 30)  # type: ignore[assignment]  # only its length is read
+    to = placement.Destination(ground.to("w2").node, VolumeLayout(fs_type=BTRFS, size_bytes=4 << 30))
+    await ground.work.move(ground.bound, to, Progress(), stop_pods=False)
+    assert ground.bound.volume.spec.capacity == {"storage": "6400Mi"} and growth.grows(ground.bound.claim)
 
 
 @pytest.mark.parametrize("broken", [("w1", "volume.read"), ("w2", "volume.write")])
