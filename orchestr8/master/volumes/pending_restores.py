@@ -30,6 +30,7 @@ from orchestr8.master.volumes.backups.catalog import read_repository
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.sizing import sized_for_backup
 from orchestr8.master.volumes.streams import has_volume_data
 from orchestr8.store.command import Key
 from orchestr8.store.plan import PlannedEvent
@@ -117,6 +118,7 @@ async def _restore(deps: ApiDeps, volume: PersistentVolume, holders: list[str]) 
             "of an earlier volume, restore it with `orchestr8 volume restore --from`"
         )
     backup = backups[-1]
+    to = sized_for_backup(deps.store.view(), volume, to, backup)
     current = lock_steps.current_volume(deps.store.view(), volume)
     is_own = placement.is_on(view, volume, to.node)
     if (
@@ -125,8 +127,10 @@ async def _restore(deps: ApiDeps, volume: PersistentVolume, holders: list[str]) 
     ):
         raise Conflict("the volume or its node changed while the restore was being prepared")
     manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
-    await manager.restore_backup(volume, to, (repository, backup), Progress(), data_is_missing=is_own)
-    return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}"
+    left_out = await manager.restore_backup(volume, to, (repository, backup), Progress(), data_is_missing=is_own)
+    lists = {"corrupt": backup.corrupt, "changed during the backup": backup.changed, "left out": left_out}
+    notes = "".join(f"; {title}: {files.describe()}" for title, files in lists.items() if files)
+    return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}{notes}"
 
 
 async def _record(deps: ApiDeps, volume: PersistentVolume, kind: str, reason: str, message: str) -> None:
