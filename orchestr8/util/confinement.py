@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 from orchestr8.util import syscalls
+from orchestr8.util.file_systems import mount_id
 
 VIEW_ROOT = "/proc/self/cwd"  # the directory, as a program that runs in a ConfinedView names it
 _VIEW_VARIABLE = "CONFINED_TO"
@@ -202,7 +203,8 @@ class _Walk:
     def _descend(self, name: str) -> bool:
         with self._skipping_errors():
             child, status = _open_with_status(self._current, name)
-            if self._one_file_system and status.st_dev != self._levels[0].status.st_dev:
+            is_other_device = self._one_file_system and status.st_dev != self._levels[-1].status.st_dev
+            if is_other_device and mount_id(child) != mount_id(self._root):  # a btrfs subvolume is on the same mount
                 os.close(child)
                 return False
             self._move_to(child)

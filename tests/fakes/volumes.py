@@ -41,7 +41,17 @@ class _NoDisks:
         await trio.lowlevel.checkpoint()
         return []
 
-    trim_automatic = list_snapshots
+    async def trim_automatic(self, volume: str) -> list[Any]:
+        return await self.list_snapshots(volume)
+
+    async def wait_until_low_on_space(self, volume: str, seconds: float) -> bool:
+        await trio.sleep(seconds)
+        return False
+
+    async def compact(self, volume: str) -> None:
+        await trio.lowlevel.checkpoint()
+
+    has_outdated_layout = compact
 
     def frozen(self, volume: str, snapshot_id: str = "") -> NoReturn:
         raise VolumeFailed("this node has no volumes of the class disk")

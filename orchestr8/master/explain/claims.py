@@ -16,6 +16,7 @@ from orchestr8.master.status.problems.workloads import pending_claims
 from orchestr8.master.volume_health.availability import unavailable_data
 from orchestr8.master.volume_health.backups import backup_problem, claimed_volumes, describe_backup
 from orchestr8.master.volume_health.growth import growth_problem
+from orchestr8.master.volume_health.layout import layout_warning
 from orchestr8.master.volume_health.replication import replication_warning
 from orchestr8.problems import Problem, ProblemSubject, problem_json
 from orchestr8.store.view import View
@@ -39,6 +40,8 @@ def explain_claim(
         health, unavailable = backup_health(view, claimed.volume, now), unavailable_data(view, claimed, now)
         problem = unavailable.problem if unavailable is not None else replication_warning(view, claimed, now)
         problem = problem or growth_problem(view, claimed, now) or backup_problem(claimed, health, now)
+        if (outdated := layout_warning(view, claimed)) is not None:
+            warnings = (*warnings, outdated)
         text = f"Claim {name} keeps its data {_location(claimed.volume)} and has {describe_backup(health, now)}."
         if health.state == NO_TARGET:
             text += "\nnext:  orchestr8 backup target set --help"

@@ -26,11 +26,13 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
 from orchestr8.api.storage import growth, replication
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.layout import CURRENT_LAYOUT, OUTDATED_LAYOUT
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, NODE_FINALIZER, PersistentVolume
 from orchestr8.errors import Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
 from orchestr8.master.scheduler.volume_matching import node_holding
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.state.events import EventReport, EventSubject
+from orchestr8.master.volume_health.layout import with_layout_report
 from orchestr8.store.command import Delete, Key
 from orchestr8.store.view import View
 
@@ -189,7 +191,7 @@ class VolumeDirectoryReport(msgspec.Struct, frozen=True):
     """Report on one volume directory.
 
     ``what`` is "made" (the directory exists), "removed" (it was deleted) or "left" (the copy left behind by a move was
-    deleted).
+    deleted). It can also be OUTDATED_LAYOUT or CURRENT_LAYOUT.
     """
 
     name: str
@@ -219,6 +221,10 @@ def volume_report_step(view: View, node: str, report: VolumeDirectoryReport) -> 
         changed = without_finalizer(volume, NODE_FINALIZER)
     elif report.what == "made" and DIRECTORY_CREATED not in meta.annotations and _is_on_node(view, volume, node):
         changed = with_metadata(volume, annotations={**meta.annotations, DIRECTORY_CREATED: "yes"})
+    elif report.what in (OUTDATED_LAYOUT, CURRENT_LAYOUT):
+        changed = with_layout_report(view, volume, node, is_outdated=report.what == OUTDATED_LAYOUT)
+        if changed == volume:
+            return None
     else:
         return None
     write = Delete(key_of(volume)) if is_finished(changed) else put(changed)

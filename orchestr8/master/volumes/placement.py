@@ -12,7 +12,14 @@ from orchestr8.api.meta import Object, ObjectMeta, with_metadata
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.layout import BTRFS, RESTIC_FEATURE, VolumeLayout, layout_of
+from orchestr8.api.storage.layout import (
+    BTRFS,
+    NOCOW_FEATURE,
+    RESTIC_FEATURE,
+    VolumeLayout,
+    layout_of,
+    with_outdated_layout_nodes,
+)
 from orchestr8.api.storage.nas import NFS_FEATURE, volume_export
 from orchestr8.api.storage.replication import (
     REPLICATION_FEATURE,
@@ -28,6 +35,7 @@ from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler import volume_space
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volume_health.availability import restore_node
+from orchestr8.master.volume_health.layout import needs_conversion
 from orchestr8.master.volumes import lock_steps
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.serving_nodes import node_serving
@@ -85,7 +93,7 @@ def check_not_csi(volume: PersistentVolume) -> None:
 
 
 def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: str) -> Destination:
-    """Return the destination of a move, which must differ from the present one. Raises NotFound and BadRequest."""
+    """Return the destination of a move, which must change its node, class or layout. Raises NotFound, BadRequest."""
     claim, source = bound.claim.metadata, bound.node.metadata.name
     if volume_export(bound.volume) is not None:
         raise BadRequest(
@@ -100,6 +108,12 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
     to = destination(view, bound.volume, node_name, class_name)
     record = read_replication(bound.volume)
     if to.node.metadata.name == source and to.storage_class is None:
+        if needs_conversion(view, bound.volume):
+            if NOCOW_FEATURE not in to.node.status.declared_features:
+                raise BadRequest(f'node {source} cannot convert "{claim.name}" because it is too old: upgrade it')
+            return to
+        if not node_name and not class_name:
+            raise BadRequest(f'"{claim.name}" needs no conversion: no node has reported an outdated layout')
         in_class = f" in class {class_name}" if class_name else ""
         hint = ": to remove its second copy, use `orchestr8 volume unprotect`" if record and class_name else ""
         raise BadRequest(f'the data of "{claim.name}" is already on node {source}{in_class}{hint}')
@@ -189,7 +203,7 @@ def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination
     unlocked, node = lock_steps.unlocked_volume(view, volume, mark), to.node.metadata.name
     if to.layout.export is not None:
         return lock_steps.put_step([unlocked])
-    changed = placed(view, unlocked, to)
+    changed = placed(view, with_outdated_layout_nodes(unlocked, frozenset()), to)
     if will_be_replicated(unlocked, to.storage_class):
         changed = with_new_replication(changed, node, view.revision)
     else:

@@ -19,7 +19,7 @@ from orchestr8.master.status.problems import (
     upgrade,
     workloads,
 )
-from orchestr8.master.volume_health import availability, backups, growth, replication
+from orchestr8.master.volume_health import availability, backups, growth, layout, replication
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -39,6 +39,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     workloads.failed_jobs,
     replication.replication_problems,
     backups.backup_problems,
+    layout.layout_problems,
     sources.failing_sources,
     proxies.nodes_without_haproxy,
     gateways.unserved_gateways,

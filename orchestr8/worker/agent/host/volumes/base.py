@@ -22,6 +22,7 @@ from orchestr8.api.storage.snapshot_messages import (
     SnapshotInfo,
     SnapshotReference,
     SnapshotRequest,
+    TrimmedSnapshot,
 )
 from orchestr8.api.storage.transfer_messages import ArchiveNotes, WriteResult
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
@@ -152,8 +153,20 @@ class DiskHost(Protocol):
         """Replace the volume's data with a snapshot's, and keep all snapshots. No pod may be using the volume."""
         ...
 
-    async def trim_automatic(self, volume: str) -> list[SnapshotInfo]:
+    async def trim_automatic(self, volume: str) -> list[TrimmedSnapshot]:
         """Delete and return the automatic snapshots that are too many or that fill the volume."""
+        ...
+
+    async def wait_until_low_on_space(self, volume: str, seconds: float) -> bool:
+        """Return True as soon as ``trim_automatic`` and ``compact`` must run, or False after ``seconds``."""
+        ...
+
+    async def compact(self, volume: str) -> None:
+        """Free the space of overwritten data if the volume is low on space. This may rewrite all of its files."""
+        ...
+
+    async def has_outdated_layout(self, volume: str) -> bool | None:
+        """Return whether this node's copy needs `volume move --convert`, or None if that is unknown."""
         ...
 
     def frozen(self, volume: str, snapshot_id: str = "") -> AbstractAsyncContextManager[FrozenFiles]:
