@@ -11,6 +11,7 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
+from orchestr8.cli.volumes.backups import note_left_out
 from orchestr8.cli.volumes.common import CLAIM_ARGUMENT, claim_path, run_with_progress
 from orchestr8.errors import NotFound
 
@@ -49,7 +50,7 @@ def protect(cluster: Cluster, claim: str, no_wait: bool, yes: bool) -> None:
                 "while its data is copied."
             )
         _confirm(sentences, yes)
-        _request(cluster, claim, "protect", {"wait": False})
+        note_left_out(_request(cluster, claim, "protect", {"wait": False}))
     if no_wait:
         echo(f"{claim} is replicated, but not protected until its second copy is complete: see `orchestr8 volume list`")
         return

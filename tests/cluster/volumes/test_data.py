@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+import sys
 
 import pytest
 
@@ -39,8 +40,12 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
     runs(here, "holds")
     inside(cluster, here, "holds", "echo one > /data/f; mkdir /data/d; chown 7:8 /data/d; chmod 2750 /data/d; sync")
     file = cluster.lab.directory / "data.tar"
-    printed = volume(cluster, here, "backup", "data", "-o", str(file))
-    assert f"wrote {file}" in printed
+    files = volume_of(here, "data")["spec"]["local"]["path"]
+    bind = "import socket; socket.socket(socket.AF_UNIX).bind('app.sock')"
+    host(cluster, node_of(volume_of(here, "data"))).run(["env", "-C", files, sys.executable, "-c", bind])
+    with_warnings = ["env", f"KUBECONFIG={cluster.kubeconfig}", "sh", "-c", '"$@" 2>&1', "sh", ORCHESTR8]
+    printed = cluster.lab.outside([*with_warnings, "volume", "backup", "data", "-o", str(file), "-n", here.name])
+    assert f"wrote {file}" in printed and "left out app.sock (socket)" in printed
     assert "./f" in subprocess.run(["tar", "-tf", str(file)], capture_output=True, text=True, check=True).stdout
     listed = json.loads(volume(cluster, here, "list", "-o", "json"))
     (entry,) = [each for each in listed["volumes"] if each["claim"] == "data"]

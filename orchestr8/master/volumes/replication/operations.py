@@ -79,7 +79,8 @@ class ClaimReplication:
         if params.dry_run:
             return await self._with_warnings(plan)
         if plan.converts:
-            await self._manager.move(bound, protection.conversion(view, bound), progress, stop_pods=True)
+            moved = await self._manager.move(bound, protection.conversion(view, bound), progress, stop_pods=True)
+            plan = msgspec.structs.replace(plan, left_out=moved.left_out)
         elif not plan.state:
             await self._commit(
                 volume, "protect", lambda view, mark: protection.protect_step(view, bound, mark), progress

@@ -6,6 +6,7 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.replication import (
     INTACT,
@@ -46,6 +47,7 @@ class ProtectPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     converts: bool = False
     state: str = ""
     warnings: tuple[str, ...] = ()
+    left_out: FileNotes = FileNotes()  # by the conversion
 
 
 class UnprotectPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

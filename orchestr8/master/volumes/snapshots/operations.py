@@ -17,6 +17,7 @@ from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata, without_finalizer
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.snapshot_messages import (
     CloneRequest,
@@ -107,7 +108,10 @@ def plan_success(view: View, operation: Operation, response: Mapping[str, Any]) 
         annotations = dict(volume.metadata.annotations)
         if operation.method == "volume.clone":
             del annotations[CLONE_FROM]
-            event = ("Normal", "ProvisioningSucceeded", f"Successfully provisioned volume {volume.metadata.name}")
+            message = f"Successfully provisioned volume {volume.metadata.name}"
+            if left_out := msgspec.convert(response, FileNotes):
+                message += f", but left out {left_out.describe()}"
+            event = ("Warning" if left_out else "Normal", "ProvisioningSucceeded", message)
         else:
             size = annotations.pop(rules.GROW_TO)
             volume = change(volume, spec=change(volume.spec, capacity={**volume.spec.capacity, "storage": size}))

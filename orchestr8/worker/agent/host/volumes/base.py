@@ -14,6 +14,7 @@ from typing import Protocol
 
 import msgspec
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.snapshot_messages import (
@@ -139,7 +140,9 @@ class DiskHost(Protocol):
 
     async def grow(self, request: GrowRequest) -> None: ...
 
-    async def clone(self, request: CloneRequest) -> None: ...
+    async def clone(self, request: CloneRequest) -> FileNotes:
+        """Create the volume unless it exists, and return the files that the copy left out."""
+        ...
 
     async def create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo: ...
 

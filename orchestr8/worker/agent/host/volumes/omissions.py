@@ -21,16 +21,18 @@ _OMISSIONS = tuple(
     for pattern, reason in (
         (rb"tar: (.*): socket ignored", "socket"),
         (rb"tar: (.*): Cannot mknod: Operation not permitted", _DEVICE),
-        (rb"cp: cannot create special file ['\"]+(.*)['\"]: Operation not permitted", _DEVICE),
+        (rb"cp: cannot create special file (.*): Operation not permitted", _DEVICE),
         (rb"tar: \w+: Cannot set '.*' extended attribute for file '(.*)': [\w ]+", "extended attribute"),
         (rb"tar: \w+: Cannot set POSIX ACLs for file '(.*)': [\w ]+", "ACL"),
-        (rb"cp: setting attributes? .*for ['\"]+(.*)['\"]: [\w ]+", "extended attribute"),
+        (rb"cp: setting attributes? .*?for (.*): [\w ]+", "extended attribute"),
     )
 )
 # If the link's target is missing for another reason than being a device, that reason fails the copy.
 _BROKEN_LINK = re.compile(
-    rb"(?:tar: (.*): Cannot hard link|cp: cannot create hard link ['\"]+(.*)['\"]) to .*: No such file or directory"
+    rb"(?:tar: (.*): Cannot hard link|cp: cannot create hard link (.*)) to .*: No such file or directory"
 )
+_ESCAPE = re.compile(rb"\\([0-3][0-7]{2}|[abfnrtv:\\])")
+_SHELL_PART = re.compile(rb"""\$'([^']*)'|'([^']*)'|"([^"]*)"|\\(')""")
 _TAR_FINISHED = b"tar: Exiting with failure status due to previous errors"
 
 
@@ -75,7 +77,14 @@ class CopyMessages:
             self._others.add_stderr(line + b"\n")
 
     def _path(self, quoted: bytes) -> str:
-        """Undo the C escapes of tar and the shell quotes of cp, well enough for a person to find the file."""
-        plain = quoted.replace(b"\\:", b":") if self._is_tar else re.sub(rb"'\$'|''", b"", quoted)
-        unescaped = re.sub(rb"\\([0-3][0-7]{2}|[abfnrtv\\])", lambda found: codecs.escape_decode(found[0])[0], plain)
-        return unescaped.decode(errors="replace").removeprefix(self._prefix).removeprefix("./")
+        """Undo the C escapes of tar or the shell quotes of cp."""
+        plain = _unescape(quoted) if self._is_tar else _SHELL_PART.sub(_unquote, quoted)
+        return plain.decode(errors="replace").removeprefix(self._prefix).removeprefix("./")
+
+
+def _unescape(text: bytes) -> bytes:
+    return _ESCAPE.sub(lambda found: b":" if found[1] == b":" else codecs.escape_decode(found[0])[0], text)
+
+
+def _unquote(part: re.Match[bytes]) -> bytes:
+    return _unescape(part[1]) if part[1] is not None else part[part.lastindex or 0]

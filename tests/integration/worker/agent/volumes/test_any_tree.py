@@ -14,7 +14,7 @@ import pytest
 
 from orchestr8.api.storage.file_notes import FileNotes, printable
 from orchestr8.api.storage.layout import BTRFS, EXT4, VolumeLayout
-from orchestr8.api.storage.snapshot_messages import SnapshotReference, SnapshotRequest
+from orchestr8.api.storage.snapshot_messages import CloneRequest, SnapshotReference, SnapshotRequest
 from orchestr8.api.storage.trash_entry import REPLACED, TrashOrigin
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.backup.restic.runner import open_restic
@@ -63,6 +63,7 @@ async def copy_in_every_way(directory: Path, layout: VolumeLayout) -> dict[str, 
                 await receiver.send(chunk)
             left_out[f"moved-{name}"] = (await receiver.finish(ORIGIN)).left_out + notes[0].left_out
         assert not notes[0].changed
+    left_out["clone"] = await volumes.disks.clone(CloneRequest(name="clone", layout=layout, source="pv"))
     return left_out
 
 

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS
 from orchestr8.api.storage.snapshot_messages import (
     CloneRequest,
@@ -22,12 +23,14 @@ from orchestr8.api.storage.snapshot_messages import (
     TrimmedSnapshot,
 )
 from orchestr8.util.async_programs import open_confined_view, run_program
+from orchestr8.util.programs import ProgramFailed
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in, is_disk, is_replica, unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space_monitor import CHECK_SECONDS_MAX, SpaceMonitor
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy
+from orchestr8.worker.agent.host.volumes.omissions import CopyMessages, c_locale
 
 T = TypeVar("T")
 _THREADS = 4
@@ -77,20 +80,21 @@ class LinuxDisks:
     async def has_outdated_layout(self, volume: str) -> bool | None:
         return await self._in_upkeep_thread(self._has_outdated_layout, volume)
 
-    async def clone(self, request: CloneRequest) -> None:
+    async def clone(self, request: CloneRequest) -> FileNotes:
         directories = self._directories
         async with self._clone_locks.setdefault(request.name, trio.Lock()):
             if await self._in_thread(directories.exists, request.name):
-                return
+                return FileNotes()
             async with self.frozen(request.source, request.snapshot) as source:
                 staging = await self._in_thread(directories.new_files, request.name, request.layout)
                 try:
-                    await _copy_files(Path(source.path), files_in(staging))
+                    left_out = await _copy_files(Path(source.path), files_in(staging))
                     await self._in_thread(directories.publish_new, request.name, staging)
                 except BaseException:
                     with trio.CancelScope(shield=True):
                         await self._in_thread(directories.discard, staging)
                     raise
+        return left_out
 
     @asynccontextmanager
     async def frozen(self, volume: str, snapshot_id: str = "") -> AsyncIterator[FrozenFiles]:
@@ -234,13 +238,21 @@ class LinuxDisks:
             return await trio.to_thread.run_sync(function, volume, limiter=self._upkeep_limiter, abandon_on_cancel=True)
 
 
-async def _copy_files(source: Path, target: Path) -> None:
+async def _copy_files(source: Path, target: Path) -> FileNotes:
     with volume_failures():
         async with open_confined_view(source) as files, open_confined_view(target, writable=True) as copy:
-            command = ["cp", "--archive", "--no-target-directory", ".", f"{copy.path}/."]
+            # --archive alone would silently drop the attributes that the target refuses.
+            command = ["cp", "--archive", "--preserve=xattr", "--no-target-directory", ".", f"{copy.path}/."]
+            messages = CopyMessages(command, prefix=f"{copy.path}/./")
             done = await run_program(
-                command, seconds=limits.VOLUME_COPY_SECONDS, pass_fds=[copy.descriptor], **files.program_options()
+                command,
+                seconds=limits.VOLUME_COPY_SECONDS,
+                on_stderr=messages.add,
+                pass_fds=[copy.descriptor],
+                **files.program_options(c_locale()),
             )
-    if done.returncode:
-        reason = done.error_text.partition("\n")[0][:500]
-        raise VolumeFailed(f"cannot copy the source's files into the volume: {reason}")
+    try:
+        messages.check(done.returncode)
+    except ProgramFailed as error:
+        raise VolumeFailed(f"cannot copy the source's files into the volume: {error}") from error
+    return messages.left_out
