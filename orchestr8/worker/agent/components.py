@@ -37,7 +37,7 @@ from orchestr8.worker.agent.node.static_pods import StaticPods
 from orchestr8.worker.agent.node.status import NodeStatusManager
 from orchestr8.worker.agent.node.usage import UsageReporter
 from orchestr8.worker.agent.node.usage_history import UsageHistory
-from orchestr8.worker.agent.node.volume_space import SpaceMonitor
+from orchestr8.worker.agent.node.volume_space import SpaceReporter
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
@@ -178,7 +178,7 @@ class NodeComponents:
         )
         self.credentials = PodCredentials(host, clock, core.connection)
         self.volume_cleanup = VolumeDirectoryCleanup(context)
-        self.space = SpaceMonitor(context, core.connection)
+        self.space = SpaceReporter(context, core.connection)
         self.snapshots = SnapshotService(context)
         self.replication = ReplicationManager(context, core.connection, core.notify_pod)
         self.prefetcher = ImagePrefetcher(context, images, lambda: DISK in self.eviction.conditions)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 from tests import ROOT
@@ -10,11 +11,13 @@ from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 from tests.cluster.space import Space
 from tests.cluster.volumes.objects import claim, ended, event_when, gone, host, inside, node_of, runs, user, volume_of
+from tests.support.problems.advice import fixes
 
 GROUP = "snapshot.storage.k8s.io"
 EXAMPLE = (ROOT / "docs/guide/volumes.md").read_text().partition("```yaml\n")[2].partition("```")[0]
 
 
+@fixes("VolumeLayoutOutdated")
 def test_a_snapshot_outlives_its_claim_and_restores_its_data(cluster: Cluster, space: Space, tmp_path: Path) -> None:
     def kubectl(*arguments: str) -> str:
         return cluster.kubectl("-n", space.name, *arguments)
@@ -53,9 +56,10 @@ def test_a_snapshot_outlives_its_claim_and_restores_its_data(cluster: Cluster, s
     bound = volume_of(space, "data")
     volume, node, path = bound["metadata"]["name"], host(cluster, node_of(bound)), bound["spec"]["local"]["path"]
     node.run(["chattr", "-C", f"{path}/.."])  # as an earlier release created it
-    until("`why` names the conversion", why, holds=lambda text: "volume move data" in text and "--convert" in text)
+    advice = until("`why` names the conversion", why, holds=lambda text: "--convert" in text)
     ended(space, "writer", "cloned")
-    assert "converted data on" in cluster.cli("volume", "move", "data", "--convert", "-n", space.name)
+    (command,) = re.findall(r"orchestr8 (volume move .*--stop-pods)", advice)
+    assert "converted data on" in cluster.cli(*command.split())
     until("the warning is gone", why, holds=lambda text: "keeps its data" in text and "--convert" not in text)
     assert node.run(["cat", f"{path}/file"]).stdout == "second\n"
     kubectl("delete", "pvc/data")

@@ -30,6 +30,7 @@ NOT_QUEUED = {
         *("nodes.run", "history.run", "context.audit.run"),
     },
     "it polls the cached status, for a limited number of channels": {"notifier.lead"},
+    "it repeats one forecast of the whole cluster, with a share of the CPU time": {"failover.run"},
     "it follows logins, for a limited number of owners, and requests must not delay it": {"follow_owner_groups"},
 }
 

@@ -54,7 +54,7 @@ def spare_to_report(disk: FreeSpace, settings: NodeSettings, reported_bytes: int
     return spare_bytes * 9 // 10 // _MIB * _MIB
 
 
-class SpaceMonitor:
+class SpaceReporter:
     """Compares its measurements with the assignments, and repeats a report until they reflect it."""
 
     def __init__(self, context: AgentContext, connection: Callable[[], RpcConnection | None]) -> None:

@@ -18,6 +18,7 @@ async def test_protect_restarts_the_pod_and_waits_for_the_second_copy_without_co
     world = ProtectableClaim()
     result = await world.post("protect")
     (warning,) = result.pop("warnings")
+    assert not result.pop("leftOut")
     assert "failover needs three voting masters, and the cluster has 1" in warning
     assert result == {"node": "w1", "secondary": "w2", "pods": ["db-0"], "converts": False, "state": ""}
     assert (read_status(world.volume).state, world.record.current) == ("Protected", ("w1", "w2"))
@@ -27,7 +28,7 @@ async def test_protect_restarts_the_pod_and_waits_for_the_second_copy_without_co
 async def test_protect_converts_a_local_claim_on_its_own_node(autojump_clock):
     world = ProtectableClaim("local")
     assert (await world.post("protect"))["converts"]
-    assert world.calls == [("w1", "volume.read"), ("w1", "volume.write")]
+    assert world.calls == [("w1", "volume.usage"), ("w1", "volume.read"), ("w1", "volume.write")]
     assert (storage.class_of(world.claim), layout_of(world.volume).fs_type) == ("replicated", "btrfs")
     assert read_status(world.volume).state == "Protected"
 
