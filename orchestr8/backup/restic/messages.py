@@ -65,6 +65,7 @@ class TrialReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The SQLite databases that a trial restore found, and the files that it could not restore."""
 
     sound_count: int = 0
+    has_sound_copies: bool = False  # a sound database is named after each corrupt one
     corrupt: FileNotes = FileNotes()
     unchecked: FileNotes = FileNotes()
     left_out: FileNotes = FileNotes()

@@ -151,6 +151,11 @@ class Diagnostics:
                 f"restic {command} was killed by signal {-exit_code}: check whether the host ran out of memory"
             )
         advice = ". Free some space and try again" if says_disk_is_full(self.details) else ""
+        if "repository contains errors" in self.details:
+            advice = (
+                ". The claim's repository is damaged. To start a new one, rename its directory volumes/NAMESPACE/CLAIM "
+                "in the target, and run `orchestr8 volume backup CLAIM`"
+            )
         if "unable to start the sftp session" in self.details:  # restic often exits before it passes on ssh's reason
             advice = ". Check that the server is up, accepts the Secret's ssh-privatekey and matches its known_hosts"
         return ResticFailed(f"restic {command} failed: {self.details}{advice}")

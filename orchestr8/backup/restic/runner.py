@@ -194,9 +194,9 @@ class Restic:
         arguments = ["forget", "--prune", *(each.id for each in expired)] if expired else ["prune"]
         await self._past_stale_locks(functools.partial(self._run, arguments))
 
-    async def check(self, *, read_data: bool = False) -> None:
+    async def check(self, *, read_data: bool = False, with_cache: bool = False) -> None:
         """Check that the repository's index and packs hold everything that its snapshots refer to."""
-        await self._run(["check", "--no-lock", *(["--read-data"] if read_data else [])])
+        await self._run(["check", "--no-lock", *["--read-data"] * read_data, *["--with-cache"] * with_cache])
 
     async def _back_up_once(
         self,

@@ -66,19 +66,25 @@ class DatabaseCollection:
             pass
 
     async def check(self) -> TrialReport:
-        sound_count, corrupt, unchecked = 0, FileNotes(), FileNotes()
+        sound_names, corrupt_stems, corrupt, unchecked = [], [], FileNotes(), FileNotes()
         deadline = trio.current_time() + _SECONDS_IN_ALL
         for path, place in sorted(self._places.items()):
             verdict, reason = checker.UNCHECKED, self._obstacles.get(path, "")
             if not reason:
                 verdict, reason = await _check_database(place, min(SECONDS_EACH, deadline - trio.current_time()))
             if verdict == checker.SOUND:
-                sound_count += 1
+                sound_names.append(Path(path).name)
             elif verdict == checker.CORRUPT:
+                corrupt_stems.append(Path(path).stem)
                 corrupt = corrupt.adding(path, reason)
             else:
                 unchecked = unchecked.adding(path, reason)
-        return TrialReport(sound_count=sound_count, corrupt=corrupt, unchecked=unchecked + self._surplus)
+        return TrialReport(
+            sound_count=len(sound_names),
+            has_sound_copies=bool(corrupt) and all(any(stem in name for name in sound_names) for stem in corrupt_stems),
+            corrupt=corrupt,
+            unchecked=unchecked + self._surplus,
+        )
 
     def _add(self, path: str, head: bytes, size_bytes: int, store: Callable[[Path], None]) -> None:
         suffix = database_suffix(path, head)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import json
+import time
 from pathlib import Path
 from typing import Any
 
@@ -108,7 +109,7 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
     if path.exists():
         raise Failure(f"{path} already exists", "choose another file with -o", 4)
     temporary = path.with_name(f".{path.name}.new")
-    check, length_bytes, last_bytes = ArchiveCheck(), 0, b""
+    check, length_bytes, last_bytes, next_update = ArchiveCheck(), 0, b"", 0.0
     try:
         with temporary.open("wb") as file, output.ProgressLine() as progress:
             temporary.chmod(0o600)
@@ -121,7 +122,9 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
                 data, last_bytes = received[:-NOTES_BYTES], received[-NOTES_BYTES:]
                 length_bytes += file.write(data)
                 check.feed(data)
-                progress.update(f"{format_size(length_bytes)} received")
+                if time.monotonic() >= next_update:  # without a terminal, each update is a line
+                    progress.update(f"{format_size(length_bytes)} received")
+                    next_update = time.monotonic() + 1
             if (notes := decode_notes(last_bytes)) is None:
                 length_bytes += file.write(last_bytes)
                 check.feed(last_bytes)

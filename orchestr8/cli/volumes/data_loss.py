@@ -166,8 +166,13 @@ def _label(volume: PersistentVolume) -> str:
 def _backup_of(volume: PersistentVolume) -> str:
     if not supports_backups(volume):
         return "orchestr8 does not back it up"
-    last = read_backup_status(volume).last
-    return describe_backup(last.at if last is not None else None)
+    status = read_backup_status(volume)
+    if status.last is None:
+        return describe_backup(None)
+    if status.verified is not None and status.verified.error:
+        return f"{describe_backup(status.last.at)}, but the trial restore FAILED"
+    doubt = ", but may be inconsistent" if status.last.changed and not status.last.had_command else ""
+    return f"{describe_backup(status.last.at)}{doubt}"
 
 
 def _say(text: str) -> None:

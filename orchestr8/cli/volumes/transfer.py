@@ -172,6 +172,8 @@ def move(
     in_class = f" in class {storage_class}" if storage_class else ""
     done = f"moved {claim} to" if node or storage_class else f"converted {claim} on"
     echo(f"{done} {node or result['node']}{in_class}, {format_size(result['bytes'])}")
+    if storage_class:
+        echo("note: if you create this claim from a manifest, set its storageClassName there too", err=True)
     note_left_out(result)
     _announce_rebuild(result)
 

@@ -87,12 +87,13 @@ def _describe_trial(last: CompletedBackup, trial: Attempt | None, now: dt.dateti
     if trial is None or (awaits_trial(last, trial) and not trial.error):
         return "no trial restore yet"
     when = f"{age(trial.at, now)} ago"
+    subject = "trial restore" if trial.last_backup in ("", last.id) else "trial restore of an earlier backup"
     if trial.error:
-        return f"trial restore failed {when}"
+        return f"{subject} failed {when}"
     if trial.corrupt:
-        return f"trial restore {when} found {trial.corrupt.describe(1)} corrupt, so use the backup command's copy"
+        return f"{subject} {when} found {trial.corrupt.describe(1)} corrupt, so use the backup command's copy"
     unchecked = f", but could not check {trial.unchecked.describe(1)}" if trial.unchecked else ""
-    return f"trial restore passed {when}{unchecked}"
+    return f"{subject} passed {when}{unchecked}"
 
 
 def backup_remedy(backup: BackupRecord, claim: PersistentVolumeClaim | None, volume: PersistentVolume | None) -> str:

@@ -24,7 +24,7 @@ from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, RefillRequest
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.errors import BadRequest, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.controllers.storage.volume_growth import choose_class
 from orchestr8.master.scheduler import volume_matching as rules
@@ -34,6 +34,7 @@ from orchestr8.master.state.deleted_data import is_in_owning_namespace
 from orchestr8.master.volume_health.backups import backup_remedy
 from orchestr8.master.volumes import listing, lock_steps, placement
 from orchestr8.master.volumes.backups.catalog import list_backups, read_repository
+from orchestr8.master.volumes.backups.runner import BackupRunner
 from orchestr8.master.volumes.csi_access import with_mount_pod
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
@@ -120,9 +121,20 @@ class ClaimRestore:
         plan = self._plan(volume, to)
         if not params.dry_run:
             source = repository, backup
-            left_out = await self._manager.restore_backup(await self.provisioned(to), to, source, progress)
+            try:
+                left_out = await self._manager.restore_backup(await self.provisioned(to), to, source, progress)
+            except BadRequest:
+                await self._doubt_backups()
+                raise
             plan = msgspec.structs.replace(plan, left_out=left_out)
         return self._with_backup(plan, backup, volume)
+
+    async def _doubt_backups(self) -> None:
+        """A failed restore may be the first sign of a damaged target, which must not stay green for a month."""
+        deps = self._deps
+        with suppress(Orchestr8Error):  # the restore's own error matters more
+            bound = listing.find(deps.store.view(), self._namespace, self._claim)
+            await BackupRunner(deps, deps.store.propose, bound).request_trial()
 
     def destination(self, node: str, data_bytes: int = 0) -> Destination:
         volume = self._volume()
@@ -249,9 +261,10 @@ class ClaimRestore:
         if self._claim_without_class(view) is not None and kept.fs_type in ("", BTRFS):
             class_name = storage.DISK_CLASS if kept.fs_type else storage.LOCAL_CLASS
         elif kept.size_bytes and kept.fs_type != layout_of(volume).fs_type:
+            needed = storage.DISK_CLASS if kept.fs_type else storage.LOCAL_CLASS
             raise BadRequest(
-                f"the entry is from a volume of class `{storage.DISK_CLASS if kept.fs_type else storage.LOCAL_CLASS}`: "
-                "restore it to a claim of that class, or first convert this one with `orchestr8 volume move --class`"
+                f"the entry is from a volume of class `{needed}`: restore it to a claim of that class, or first "
+                f"run `orchestr8 volume move {self._claim} -n {self._namespace} --class {needed} --stop-pods`"
             )
         to = placement.destination(view, volume, item.node, class_name)
         if kept.fs_type and kept.size_bytes > to.layout.size_bytes and self._grows(view, class_name):

@@ -154,6 +154,14 @@ class BackupRunner:
         await self._record(lambda status: with_verification(status, trial))
         await self._emit(*event)
 
+    async def request_trial(self) -> None:
+        """Make a trial restore due at once, unless the last one has failed and is being retried anyway."""
+        await self._record(
+            lambda status: (
+                status if status.verified and status.verified.error else msgspec.structs.replace(status, verified=None)
+            )
+        )
+
     @asynccontextmanager
     async def _recording_failure(self) -> AsyncIterator[None]:
         try:

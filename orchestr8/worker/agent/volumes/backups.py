@@ -74,13 +74,16 @@ class VolumeBackupService:
             async with self._turn(self._background, request.repository) as restic:
                 await trio.to_thread.run_sync(trim_cache, self._work_directory)
                 async with self._files_to_back_up(request) as files:
-                    return await restic.back_up(
+                    backup = await restic.back_up(
                         Path(files.path),
                         volume_uid=request.volume_uid,
                         is_live_copy=not files.is_snapshot,
                         is_manual=request.is_manual,
                         on_progress=on_progress,
                     )
+                # A backup reuses stored data without reading it, so it succeeds even if the target has lost that data.
+                await restic.check(with_cache=True)
+                return backup
 
         await stream.send({"result": msgspec.to_builtins(await _with_progress(stream, work))})
 
@@ -123,6 +126,8 @@ class VolumeBackupService:
         # This is an error and not a result, so that a master of an earlier release also reports it.
         if report.corrupt and not _is_replaced_by_dump(request, report):
             advice = "" if request.backup.has_changed_database else ". Repair or delete it in the volume"
+            if request.has_backup_command and request.backup.has_changed_database:
+                advice = ". Let the backup command write a copy that is named after it, such as app.db.bak for app.db"
             raise ResticFailed(
                 f"backup {request.backup.id} has a corrupt database: {report.corrupt.describe()}{advice}"
             )
@@ -187,7 +192,7 @@ def _is_replaced_by_dump(request: VerifyRequest, report: TrialReport) -> bool:
     is_partial_list = changed.count > len(changed.examples) and request.backup.has_changed_database
     names = {each.path.removesuffix("-wal").removesuffix("-journal") for each in changed.examples}
     were_changing = is_partial_list or all(each.path in names for each in report.corrupt.examples)
-    return request.has_backup_command and were_changing and report.sound_count > 0
+    return request.has_backup_command and were_changing and report.has_sound_copies
 
 
 async def _with_progress(stream: MessageStream, work: Callable[[OnProgress], Awaitable[T]]) -> T:

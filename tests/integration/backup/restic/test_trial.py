@@ -13,6 +13,7 @@ import msgspec
 import pytest
 
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout
+from orchestr8.backup.restic.address import parse_address
 from orchestr8.backup.restic.messages import BackupRecord, Repository
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.survey import VolumeSurvey
@@ -52,10 +53,14 @@ async def damage_a_database(directory: Path) -> None:
 
     (files / "app.db").unlink()
     create_torn_database(files / "app.db")
-    create_database(files / "dump.db")
+    create_database(files / "other.db")
     torn = await node.back_up()
     with pytest.raises(ResticFailed, match=rf"backup {torn.id} has a corrupt database: app.db \("):
         await node.verify(torn, has_backup_command=True)  # the live copy is not to blame
+    with pytest.raises(ResticFailed, match="write a copy that is named after it"):
+        await node.verify(msgspec.structs.replace(torn, changed=sound.changed), has_backup_command=True)
+    (files / "other.db").rename(files / "app.db.bak")
+    torn = await node.back_up()
     report = await node.verify(msgspec.structs.replace(torn, changed=sound.changed), has_backup_command=True)
     assert (report.sound_count, report.corrupt.count) == (1, 1)
 
@@ -113,3 +118,15 @@ async def test_sparse_file_is_restored_into_a_smaller_disk_claim(tmp_path: Path)
         for line in reversed(Path("/proc/mounts").read_text().splitlines()):
             if line.split()[1].startswith(f"{node.root / VOLUME}/"):
                 subprocess.run(["umount", line.split()[1]], check=True)
+
+
+async def test_backup_fails_if_the_target_has_lost_the_data_that_it_reuses(tmp_path: Path) -> None:
+    node = node_in(tmp_path, tmp_path)
+    ((await node.files()) / "file").write_bytes(os.urandom(1 << 20))
+    await node.back_up()
+    repository = Path(parse_address(node.repository.address).restic_location(node.repository.path))
+    os.truncate(max(repository.glob("data/*/*"), key=os.path.getsize), 1_000)
+    with pytest.raises(ResticFailed, match="To start a new one, rename its directory"):
+        await node.back_up()
+    repository.rename(tmp_path / "damaged")
+    await node.verify(await node.back_up())

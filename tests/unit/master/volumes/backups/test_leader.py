@@ -34,6 +34,8 @@ from orchestr8.master.state.volume_backups import BackupHealth, backup_health
 from orchestr8.master.volume_health.backups import describe_backup
 from orchestr8.master.volumes.backups import leader
 from orchestr8.master.volumes.backups.route import answer_backups
+from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.restore import ClaimRestore, RestoreParams
 from tests.support.apiserver.local_api import Api
 from tests.support.problems.advice import fixes
 from tests.support.problems.operator import Operator
@@ -255,7 +257,17 @@ async def test_backup_of_a_changing_database_is_checked_soon_and_reported(
     world.findings = {}
     await world.ask("POST", "data")
     assert await world.lead(HOUR) == []
-    assert world.health().state == "Ok"
+    assert world.health().state == "Ok" and "trial restore of an earlier backup" in described()
+
+
+async def test_failed_restore_leads_to_a_trial(world: World, autojump_clock: MockClock) -> None:
+    world.add("data", {SCHEDULE: "@every 720h"})
+    await world.lead(3 * MINUTE)
+    world.failing = {"backup.restore", "backup.verify"}
+    with pytest.raises(BadRequest, match="the target is down"):
+        await ClaimRestore(world.deps, "default", "data").run(RestoreParams(source="latest"), Progress())
+    assert await world.lead(3 * MINUTE) == ["verify"]
+    assert world.health().state == "VerificationFailed"
 
 
 async def test_lost_connection_does_not_count_against_the_backup(world: World, autojump_clock: MockClock) -> None:

@@ -25,6 +25,7 @@ import msgspec
 from orchestr8.api.storage.layout import BTRFS
 from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotRequest, TrimmedSnapshot
 from orchestr8.api.validation import syntax
+from orchestr8.errors import says_disk_is_full
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -170,7 +171,14 @@ def trim_automatic(disk: VolumeDisk) -> list[TrimmedSnapshot]:
 
 def _snapshot_current_data(disk: VolumeDisk, target: Path) -> None:
     _check_has_no_subvolume(disk)
-    run_program("btrfs", "subvolume", "snapshot", "-r", disk.files.parent, target)
+    try:
+        run_program("btrfs", "subvolume", "snapshot", "-r", disk.files.parent, target)
+    except VolumeFailed as error:
+        if not says_disk_is_full(error.message):
+            raise
+        raise VolumeFailed(
+            "the volume is too full for a snapshot: delete files, or raise the claim's request"
+        ) from error
     try:
         _check_has_no_subvolume(disk)  # a pod may have created one meanwhile
     except (OSError, VolumeFailed):
