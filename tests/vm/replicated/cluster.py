@@ -11,7 +11,7 @@ import json
 import platform
 import re
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -37,8 +37,11 @@ _MERGE = "application/merge-patch+json"
 
 
 @contextlib.contextmanager
-def running_cluster(binary: Path) -> Iterator[VmCluster]:
-    """Start the masters, the registry and two workers, which install ``binary``."""
+def running_cluster(binary: Path, master_command: Sequence[str] = ()) -> Iterator[VmCluster]:
+    """Start the masters, the registry and two workers, which install ``binary``.
+
+    The masters run this source tree, unless ``master_command`` names another `orchestr8`.
+    """
     image = images.build("trixie", platform.machine())
     with Lab(MASTERS, registry=True) as lab, contextlib.ExitStack() as cleanup:
         network = qemu.Network(lab.segment, lab.directory, _JUMBO_MTU)
@@ -47,6 +50,7 @@ def running_cluster(binary: Path) -> Iterator[VmCluster]:
         network.run("sysctl", "net.ipv4.ip_forward=1", *no_redirects)
         first, second, spare = (cleanup.enter_context(qemu.created(network, image, number)) for number in (1, 2, 3))
         cluster = cleanup.enter_context(VmCluster(lab, binary, [first, second], spare))
+        cluster.programs = dict.fromkeys(MASTERS, list(master_command)) if master_command else {}
         for vm in cluster.vms:
             vm.start()
         for name in (*MASTERS, REGISTRY_HOST):

@@ -1,0 +1,51 @@
+"""The first release with replicated volumes, and the upgrade of a cluster from it to this source tree."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from pathlib import Path
+
+from distribution import binary
+from distribution.build_support import SOURCE, run
+from orchestr8.release.manifest import own_architecture
+from tests.cluster.faults import previous
+from tests.install import dist
+from tests.vm.qemu import Vm, until
+from tests.vm.replicated.cluster import VmCluster
+
+COMMIT = "961f5a10"
+VERSION = f"0.1.20261229215934+g{COMMIT}"
+_BUILD_FILES = ("pyproject.toml", "hatch_build.py", "README.md", "LICENSE")
+
+
+def build(directory: Path) -> tuple[Path, list[str]]:
+    """Return the release's binary for the VMs, and the command that runs the release on this machine."""
+    previous.extract_source(directory, previous.ARCHIVE.with_name(f"{COMMIT}.tar.xz"))
+    for name in _BUILD_FILES:
+        shutil.copy(SOURCE / name, directory)
+    (directory / "orchestr8/version.py").write_text(f'VERSION = "{VERSION}"\nCOMMIT = "{COMMIT}"\n')
+    run(sys.executable, "-m", "hatchling", "build", "--target=wheel", directory=directory)
+    (wheel,) = (directory / "dist").glob("*.whl")
+    parts, path = binary.build_parts(dist.CACHE, wheel, own_architecture()), directory / "dist/orchestr8"
+    identity = binary.identity_files(VERSION, COMMIT, dist.key())
+    binary.write(path, parts, identity, dist.key(), version=VERSION, commit=COMMIT)
+    return path, ["env", f"PYTHONPATH={directory}", sys.executable, "-P", "-m", "orchestr8"]
+
+
+def worker_version(cluster: VmCluster, vm: Vm) -> str:
+    return str(cluster.api.get(f"/api/v1/nodes/{vm.name}")["status"]["nodeInfo"]["kubeletVersion"]).removeprefix("v")
+
+
+def upgrade_master(cluster: VmCluster, name: str) -> None:
+    cluster.stop(name, "master")
+    del cluster.programs[name]
+    cluster.start_master(name)
+    cluster.wait_masters()
+
+
+def upgrade_worker(cluster: VmCluster, vm: Vm) -> None:
+    vm.copy(dist.built(), "/root/orchestr8")
+    vm.run("./orchestr8 install --role=worker && sync && systemctl restart orchestr8-worker")
+    until(f"{vm.name} runs this version", lambda: worker_version(cluster, vm) == dist.version())
+    cluster.wait_ready(vm)
