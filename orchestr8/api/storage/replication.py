@@ -64,6 +64,7 @@ class Replication(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     - ``size_bytes`` is the space that each copy reserves.
     - ``checked_revision`` is a recent revision of the store, from which a restore of the cluster can be detected.
     - ``verification`` is not 0 while the masters ask the nodes for the newest record after such a restore.
+    - ``is_rebuilt_in_place``: the secondary has replaced an unusable copy on its own node, and is not current yet.
     """
 
     epoch: int
@@ -75,6 +76,7 @@ class Replication(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     link: int = 0
     size_bytes: int = 0
     verification: int = 0
+    is_rebuilt_in_place: bool = False
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -100,6 +102,13 @@ class Replication(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return not self.verification and not self.predates_restore(revision)
 
 
+class Comparison(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The result of comparing every block of the two copies."""
+
+    finished_at: dt.datetime
+    differing_bytes: int = 0
+
+
 class CopyReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """What a node saw of its copy after it had durably recorded ``epoch``.
 
@@ -107,6 +116,9 @@ class CopyReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     - ``asks_to_write_alone``: the node waits for a new epoch in which the primary is the only current copy.
     - ``slot`` determines the copy's port. ``percent`` is the progress of a resynchronization.
     - ``recorded`` is the node's own record, which it sends in answer to a ``verification``.
+    - ``since`` identifies the copy, and ``counter`` grows while it is written. Both are 0 if a release lacks them.
+    - ``is_rewound``: the copy has gone back in time, to about ``rewound_to`` if that is known.
+    - ``is_different``: the connected copies have blocks that differ. ``comparison`` is the node's latest.
     """
 
     epoch: int
@@ -124,6 +136,16 @@ class CopyReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     problem: Annotated[str, msgspec.Meta(max_length=PROBLEM_CHARS_MAX)] = ""
     verification: int = 0
     recorded: Replication | None = None
+    since: int = 0
+    counter: int = 0
+    is_rewound: bool = False
+    rewound_to: dt.datetime | None = None
+    is_different: bool = False
+    comparison: Comparison | None = None
+
+    def predates(self, other: CopyReport) -> bool:
+        """Return whether this report was delayed, or comes from a host that has gone back in time."""
+        return self.since == other.since and 0 < self.counter < other.counter
 
 
 class CopyReportParams(msgspec.Struct, frozen=True):
@@ -141,6 +163,7 @@ class ReplicationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     - ``unprotected_since`` is when the volume last had two current copies, or when its replication began.
     - ``secondary_absent_since`` is when the second copy stopped making progress.
     - ``images`` are pulled in advance by both nodes, with the ``pull_secrets`` of the claim's namespace.
+    - ``comparison`` is the latest comparison of the copies.
     """
 
     state: State
@@ -150,6 +173,7 @@ class ReplicationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     secondary_absent_since: dt.datetime | None = None
     images: tuple[str, ...] = ()
     pull_secrets: tuple[str, ...] = ()
+    comparison: Comparison | None = None
 
 
 def is_replicated_class(storage_class: StorageClass | None) -> bool:
@@ -183,7 +207,9 @@ def read_reports(volume: PersistentVolume) -> dict[str, CopyReport]:
 
 
 def with_reports(volume: PersistentVolume, reports: Mapping[str, CopyReport]) -> PersistentVolume:
-    return _annotated(volume, {REPORTS: dict(sorted(reports.items())) or None})
+    """Return the volume with these reports. A report never replaces one of the same copy with a higher counter."""
+    newer = {node: each for node, each in read_reports(volume).items() if reports.get(node, each).predates(each)}
+    return _annotated(volume, {REPORTS: dict(sorted({**reports, **newer}.items())) or None})
 
 
 def with_status(volume: PersistentVolume, status: ReplicationStatus) -> PersistentVolume:

@@ -1,11 +1,13 @@
 """The safety promise of a replicated volume, checked against the acknowledged writes and the contents of the disks.
 
-The promise excludes exactly two cases, in which a run ends with ``Excluded``:
+The promise excludes exactly three cases, in which a run ends with ``Excluded``:
 
 1. A disk fails, and its node loses power before it has recorded the failure, and the masters do not learn of the
    failure from the other node either. If that disk works again, nothing shows that it is stale.
 2. The disk of the only current copy fails. Its data is then lost by definition, and DRBD may serve the stale data of
    a peer that it was about to resynchronize until the worker takes the device down.
+3. A host is restored from a backup, the masters know of no count since that backup, and its copy is the next to be
+   promoted.
 """
 
 from __future__ import annotations
@@ -28,6 +30,7 @@ class Checker:
     def __init__(self) -> None:
         self.acknowledged = 0
         self.forgotten: set[str] = set()
+        self._is_rewind_witnessed: dict[str, bool] = {}
         self._last_block = FILE_SYSTEM
         self._promotions: list[Device] = []  # the latest first
         self._writer: Device | None = None
@@ -38,6 +41,12 @@ class Checker:
 
     def note_promotion(self, device: Device) -> None:
         self._promotions.insert(0, device)
+
+    def note_rewind(self, node: str, *, is_witnessed: bool) -> None:
+        self._is_rewind_witnessed[node] = is_witnessed
+
+    def note_cluster_restore(self) -> None:
+        self._is_rewind_witnessed.clear()
 
     def note_decision(self, old: Replication, new: Replication) -> None:
         """A copy that the masters have dropped has no excuse for becoming current again without a resync."""
@@ -60,6 +69,8 @@ class Checker:
             return
         if device.node in self.forgotten and device.disk.has_failed:
             raise Excluded("an unrecorded disk failure")
+        if device.disk.was_rewound and not self._is_rewind_witnessed.get(device.node):
+            raise Excluded("a rewind that the masters cannot know of")
         if not device.has_disk and record.current == (device.node,):
             raise Excluded("a failure of the only current disk")
         raise Violation(f"lost write: {device.node} uses the volume without {_describe(missing)}")
@@ -72,7 +83,7 @@ class Checker:
         """Check that one more fault could not lose a write: a current copy has them all, or is marked as stale."""
         for node in record.current:
             disk = disks[node]
-            if disk is None or disk.has_failed or disk.state != "Consistent":
+            if disk is None or disk.has_failed or disk.was_rewound or disk.state != "Consistent":
                 continue
             if missing := self.acknowledged & ~disk.writes:
                 raise Violation(f"stale copy: {node} is current and looks intact without {_describe(missing)}")

@@ -55,6 +55,7 @@ class Connection:
         target.disk.uuids = source.disk.uuids.with_bitmap(None)
         if not source_misses_end:
             source.disk.uuids = target.disk.uuids
+        target.disk.was_rewound = False
         target.change("UpToDate", "UpToDate")
         return True
 

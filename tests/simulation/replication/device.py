@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from orchestr8.api.storage.replication import INTACT, DiskState
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link
-from tests.simulation.replication.disk import Disk, Greeting, Uuids
+from tests.simulation.replication.disk import ALL_BLOCKS, Disk, Greeting, Uuids
 
 if TYPE_CHECKING:
     from tests.simulation.replication.connection import Connection
@@ -158,6 +158,13 @@ class Device:
         was_frozen, self.is_frozen, self.owes_new_generation = self.is_frozen, False, False
         if was_frozen and (self.connection is None or not self.has_disk):
             self.release_write()
+
+    def invalidate_peer(self) -> None:
+        """Run ``invalidate-remote`` on a StandAlone primary."""
+        if self.link is not None or not self.is_primary or self.state != "UpToDate":
+            raise Refused("not a StandAlone primary")
+        self.disk.out_of_sync = ALL_BLOCKS
+        self.change(self.state, "Inconsistent")
 
     def detach(self) -> None:
         """Drop the disk after an error or by force. Its metadata stays as it was."""

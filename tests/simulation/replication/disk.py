@@ -37,7 +37,8 @@ class Disk:
     """The state that survives a power cut.
 
     ``active`` is the activity log, which covers the writes in flight. Two fields are known only to the checker, and
-    last until the disk is in sync with its peer again: ``has_failed`` and ``was_outdated_by_hand``.
+    last until the disk is in sync with its peer again: ``has_failed`` and ``was_outdated_by_hand``. A third,
+    ``was_rewound``, lasts from a restore of the host until the end of a resync.
     """
 
     writes: int = 0
@@ -50,6 +51,13 @@ class Disk:
     is_crashed_primary: bool = False
     has_failed: bool = False
     was_outdated_by_hand: bool = False
+    was_rewound: bool = False
+
+
+def forget_generation(disk: Disk) -> None:
+    """Run ``drbdmeta set-gi`` with the UUID of new metadata, and clear every flag but "consistent"."""
+    disk.uuids, disk.state = Uuids(), "Inconsistent" if disk.state == "Inconsistent" else "Outdated"
+    disk.is_peer_outdated = disk.was_primary = disk.is_crashed_primary = False
 
 
 class Greeting(NamedTuple):

@@ -6,6 +6,7 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from tests.simulation.replication.backups import HostBackup
 from tests.simulation.replication.connection import disconnect_politely
 
 if TYPE_CHECKING:
@@ -32,8 +33,17 @@ _LASTING = (
     "blackout",
 )
 _CLUSTER_WIDE = ("lost quorum", "slow controller", "link cut")
-KINDS = (*_LASTING, "polite disconnect", "restore", "resize", "broken handshake")
-_WEIGHTS = {"link cut": 4, "power cut": 3, "isolation": 2, "wipe": 0.4, "blackout": 0.4, "restore": 0.6, "resize": 0.4}
+KINDS = (*_LASTING, "polite disconnect", "restore", "rewind", "resize", "broken handshake")
+_WEIGHTS = {
+    "link cut": 4,
+    "power cut": 3,
+    "isolation": 2,
+    "wipe": 0.4,
+    "blackout": 0.4,
+    "restore": 0.6,
+    "rewind": 0.8,
+    "resize": 0.4,
+}
 _DURATIONS = (1, 2, 4, 8, 16, 30, 60)
 
 
@@ -43,6 +53,7 @@ class Faults:
         self.kinds: Sequence[str] = ()  # the faults that begin at random
         self._rate = world.random.choice((0.03, 0.06, 0.12))
         self._until: dict[tuple[str, str], float] = {}
+        self._backups: dict[str, list[HostBackup]] = {}
 
     def has(self, kind: str, node: str = "") -> bool:
         return (kind, node) in self._until
@@ -66,6 +77,9 @@ class Faults:
         for key in [key for key, until in self._until.items() if until <= self.world.now]:
             self.end(*key)
         random = self.world.random
+        if "rewind" in self.kinds and self.world.masters.state.record.stage == "Active" and random.random() < 0.1:
+            for name, host in self.world.hosts.items():
+                self._backups.setdefault(name, []).append(HostBackup(host))
         if self.kinds and random.random() < self._rate * (1.5 if self._until else 1):
             (kind,) = random.choices(self.kinds, [_WEIGHTS.get(each, 1) for each in self.kinds])
             nodes = self.world.masters.state.record.nodes if random.random() < 0.9 else tuple(self.world.hosts)
@@ -88,6 +102,8 @@ class Faults:
             self.begin("power cut", node, rounds)
             host.erase()
             world.destroyed.add(node)
+        elif kind == "rewind":
+            self._rewind(node, rounds)
         elif kind in _LASTING:
             self._until[kind, node] = max(world.now + rounds, self._until.get((kind, node), 0))
         if kind == "power cut":
@@ -104,6 +120,17 @@ class Faults:
             world.masters.restore()
         elif kind == "resize":
             world.masters.size_bytes += 1
+
+    def _rewind(self, node: str, rounds: float) -> None:
+        """A primary's backup must be witnessed, or nearly every such run would end in the excluded case."""
+        is_primary = node == self.world.masters.state.record.primary
+        backups = [each for each in self._backups.get(node, ()) if each.is_witnessed or not is_primary]
+        if backups:
+            self.begin("power cut", node, rounds)
+            backup = self.world.random.choice(backups)
+            backup.restore_disks()
+            self._backups[node] = self._backups[node][: self._backups[node].index(backup) + 1]
+            self.world.note("rewinds", node)
 
     def end(self, kind: str, node: str) -> None:
         del self._until[kind, node]

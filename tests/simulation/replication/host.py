@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 from orchestr8.api.storage.replication import Replication
 from orchestr8.worker.agent.host.volumes.replicas import Link, LocalCopy, ObservedCopy
-from orchestr8.worker.agent.volumes.replication.steps import CopyStep
+from orchestr8.worker.agent.volumes.replication.steps import RECORDING_STEPS, CopyStep
 from tests.simulation.replication.connection import skip_first_sync
 from tests.simulation.replication.device import Device, Refused
-from tests.simulation.replication.disk import FILE_SYSTEM, Disk, Uuids
+from tests.simulation.replication.disk import FILE_SYSTEM, Disk, Uuids, forget_generation
 
 if TYPE_CHECKING:
     from tests.simulation.replication.world import World
 
 SIZE_BYTES = 1 << 30
-_NEEDS_STORAGE = (CopyStep.CREATE, CopyStep.ADOPT, CopyStep.ATTACH, CopyStep.RESERVE)
+_NEEDS_STORAGE = (CopyStep.CREATE, CopyStep.ADOPT, CopyStep.ATTACH, CopyStep.FORGET_GENERATION, CopyStep.RESERVE)
 
 
 class Host:
@@ -82,22 +82,26 @@ class Host:
     def run(self, step: CopyStep, record: Replication, copy: LocalCopy | None, link: Link | None) -> Iterator[None]:
         """Run a step, and yield wherever the worker can be killed or overtaken between two commands."""
         faults = self.world.faults
-        if (step in _NEEDS_STORAGE and faults.has("bad disk", self.name)) or (
-            step is CopyStep.SAVE and faults.has("read-only state", self.name)
-        ):
+        if step in _NEEDS_STORAGE and faults.has("bad disk", self.name):
             raise Refused("I/O error")
         if step in (CopyStep.CREATE, CopyStep.ADOPT):
             self._make_copy(step, record)
         elif self.disk is None:
             raise Refused("the copy is in the trash")
-        elif step is CopyStep.SAVE:
-            self.copy = copy
+        elif step in (CopyStep.SAVE, CopyStep.COUNT):
+            pass
         elif step is CopyStep.RESERVE:
             self.size_bytes = record.size_bytes
         elif step is CopyStep.ATTACH:
             self.device = Device(self.name, self.disk)
         elif self.device is None:
             raise Refused("no such device")
+        elif step is CopyStep.FORGET_GENERATION:
+            self.device = None
+            yield
+            forget_generation(self.disk)
+            self.device = Device(self.name, self.disk)
+            yield
         elif step is CopyStep.TAKE_DOWN:
             yield from self._take_down(self.device)
         elif step is CopyStep.MOUNT:
@@ -106,6 +110,10 @@ class Host:
             yield from self._demote(self.device)
         else:
             yield from self._configure(self.device, step, record, link)
+        if step in RECORDING_STEPS:
+            if faults.has("read-only state", self.name):
+                raise Refused("I/O error")
+            self.copy = copy
 
     def _make_copy(self, step: CopyStep, record: Replication) -> None:
         writes = self.disk.writes if self.disk is not None else 0
@@ -122,6 +130,9 @@ class Host:
             device.disconnect()
         elif step is CopyStep.SKIP_FIRST_SYNC:
             skip_first_sync(device)
+        elif step is CopyStep.INVALIDATE_PEER:
+            device.invalidate_peer()
+            yield
         elif step is CopyStep.RESUME:
             device.resume()
         else:

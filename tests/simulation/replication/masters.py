@@ -13,7 +13,7 @@ from tests.simulation.replication.host import SIZE_BYTES
 if TYPE_CHECKING:
     from tests.simulation.replication.world import World
 
-_NOT_READY_ROUNDS, _REPLACE_ROUNDS = 5, 8
+_NOT_READY_ROUNDS, REPLACE_ROUNDS, _IDLE_TAKEOVER_ROUNDS = 5, 8, 12
 
 
 class Stored(NamedTuple):
@@ -38,6 +38,7 @@ class Masters:
         self.heard_at = dict.fromkeys(world.hosts, 0)
         self.size_bytes = SIZE_BYTES
         self.rebuild_rounds: int | None = world.random.choice((10, 25, 80))  # None: never replace a secondary
+        self.replace_rounds = REPLACE_ROUNDS
         self._secondary_seen_at = 0
         self.in_flight: list[tuple[int, str, CopyReport]] = []
 
@@ -53,7 +54,8 @@ class Masters:
         due = [each for each in self.in_flight if each[0] <= self.world.now]
         self.in_flight = [each for each in self.in_flight if each[0] > self.world.now]
         for _, node, report in due:
-            if node in self.state.record.nodes and report != self.state.reports.get(node):
+            stored = self.state.reports.get(node)
+            if node in self.state.record.nodes and report != stored and not (stored and report.predates(stored)):
                 self.world.note("reports", node, report)
                 self._commit(reports={**self.state.reports, node: report})
 
@@ -61,7 +63,7 @@ class Masters:
         """Replace the pod of a silent or drained node, and bind a new pod to any current copy."""
         node, faults = self.state.pod_node, self.world.faults
         if node:
-            is_silent = self.world.now - self.heard_at[node] > _REPLACE_ROUNDS
+            is_silent = self.world.now - self.heard_at[node] > self.replace_rounds
             if is_silent or faults.has("drain", node) or node not in self.state.record.current:
                 self.world.note("pod is replaced", node)
                 self._commit(pod_node="")
@@ -78,6 +80,7 @@ class Masters:
             revision=state.revision,
             ready=ready,
             in_use_on=frozenset({state.pod_node} - {""}),
+            is_primary_awaited=self.world.now - self.heard_at[state.record.primary] < _IDLE_TAKEOVER_ROUNDS,
             new_secondary=self._offer_secondary(ready),
             size_bytes=self.size_bytes,
         )
@@ -92,6 +95,7 @@ class Masters:
         old = self.history[-1 - age]
         revision = self.state.revision + limits.RESTORE_REVISIONS
         self.history.append(old._replace(index=len(self.history), revision=revision))
+        self.world.checker.note_cluster_restore()
         self.world.note("restored", old.record)
 
     def _ready(self) -> frozenset[str]:

@@ -2,7 +2,7 @@
 
 ``checks.py`` checks safety throughout. This module checks that the volume comes back. It may wait for an operator only:
 
-1. if the disk of its only current copy has failed, even briefly, or has been wiped;
+1. if the disk of its only current copy has failed, even briefly, or has been wiped or restored from a backup;
 2. if that happened to one copy while DRBD had marked the other as stale, before the masters knew of the mark;
 3. if an operator's ``drbdsetup disconnect`` outdates a copy that the masters are making the only current one;
 4. if a restore of the cluster leads to a record that names a node without a copy.
@@ -61,9 +61,12 @@ def _reason_to_wait(world: World) -> str:
     if record.verification and any(host.copy is None for host in hosts):
         return "a restored record names a node without a copy"
     current = [host.disk for host in hosts if host.name in record.current]
-    if all(disk is None or disk.has_failed for disk in current):
+    if all(disk is None or disk.has_failed or disk.was_rewound for disk in current):
         return "the only current copy was destroyed"
-    if any(disk is not None and not disk.has_failed and disk.state == "Consistent" for disk in current):
+    if any(
+        disk is not None and not disk.has_failed and not disk.was_rewound and disk.state == "Consistent"
+        for disk in current
+    ):
         return ""
     if len(current) == 1 and current[0].was_outdated_by_hand:
         return "an operator outdated the copy that became the only current one"

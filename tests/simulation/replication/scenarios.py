@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from tests.simulation.replication.backups import HostBackup
 from tests.simulation.replication.faults import KINDS
 from tests.simulation.replication.host import Host
+from tests.simulation.replication.masters import REPLACE_ROUNDS
 from tests.simulation.replication.world import World
 
 Scenario = Callable[[World], None]
@@ -94,6 +96,96 @@ def disk_fails_before_the_first_sync(world: World) -> None:
     record = world.masters.state.record
     world.faults.begin("bad disk", record.primary if record.stage == "Creating" else record.secondary, 5)
     _wait(world)
+
+
+def secondary_is_restored_from_a_backup(world: World) -> None:
+    _, secondary = _protect(world)
+    _restore_after_writes(world, secondary)
+    _lose_the_primary_once_protected(world)
+
+
+def secondary_is_restored_from_its_last_moments(world: World) -> None:
+    """No count shows that the copy has gone back in time."""
+    _, secondary = _protect(world)
+    world.faults.begin("slow worker", secondary.name)
+    _wait(world, 10)
+    _restore_after_writes(world, secondary)
+    world.faults.end("slow worker", secondary.name)
+    _lose_the_primary_once_protected(world)
+
+
+def primary_is_restored_from_a_backup(world: World) -> None:
+    primary, _ = _protect(world)
+    _restore_after_writes(world, primary)
+    _wait(world)
+
+
+def only_current_copy_is_restored_from_a_backup(world: World) -> None:
+    primary, secondary = _protect(world)
+    backup = HostBackup(primary)
+    _write_for_a_while(world)
+    world.faults.begin("power cut", secondary.name)
+    _write_for_a_while(world)
+    world.faults.begin("power cut", primary.name)
+    backup.restore_disks()
+
+
+def secondary_is_restored_from_before_several_reconnects(world: World) -> None:
+    primary, secondary = _protect(world)
+    backup = HostBackup(secondary)
+    for _ in range(3):
+        world.faults.begin("link cut", primary.name, 15)
+        _write_for_a_while(world)
+        assert world.becomes_protected()
+    world.faults.begin("power cut", secondary.name, 5)
+    backup.restore_disks()
+    _lose_the_primary_once_protected(world)
+
+
+def secondary_is_rolled_back_with_its_memory(world: World) -> None:
+    _, secondary = _protect(world)
+    _roll_back_with_memory(world, secondary, 20)
+    _lose_the_primary_once_protected(world)
+
+
+def primary_is_rolled_back_with_its_memory(world: World) -> None:
+    """The masters still wait for the primary's node when it returns, as they do if the host answers pings."""
+    primary, _ = _protect(world)
+    world.masters.replace_rounds = 1000
+    _roll_back_with_memory(world, primary, 20)
+    _wait(world)
+    world.masters.replace_rounds = REPLACE_ROUNDS
+
+
+def _restore_after_writes(world: World, host: Host) -> None:
+    backup = HostBackup(host)
+    _write_for_a_while(world)
+    world.faults.begin("power cut", host.name, 2)
+    backup.restore_disks()
+
+
+def _roll_back_with_memory(world: World, host: Host, rounds: int) -> None:
+    """The host's kernel and pod run for a while before its worker hears from the masters."""
+    backup = HostBackup(host)
+    _write_for_a_while(world)
+    world.faults.begin("power cut", host.name)
+    backup.restore_disks()
+    _wait(world, rounds)
+    world.faults.end("power cut", host.name)
+    backup.resume_memory()
+    world.faults.begin("slow assignments", host.name, 20)
+
+
+def _write_for_a_while(world: World) -> None:
+    _wait(world, 2 * _RACE_ROUNDS)
+    assert world.writes_again(), "the scenario did not unfold as scripted"
+
+
+def _lose_the_primary_once_protected(world: World) -> None:
+    _wait(world)
+    if world.becomes_protected():
+        world.faults.begin("power cut", world.masters.state.record.primary)
+        _wait(world, 2 * _RACE_ROUNDS)
 
 
 def _interrupt_resync(world: World, new: Host) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from collections.abc import Iterator
 
 from orchestr8.api.storage.replication import CopyReport, Replication
@@ -13,6 +14,7 @@ from tests.simulation.replication.host import Host
 from tests.simulation.replication.masters import Stored
 
 _BACKOFF_ROUNDS = _RESEND_ROUNDS = 3
+_COUNT_ROUNDS, _COUNT_TIME = 12, dt.datetime(2026, 1, 1, tzinfo=dt.UTC)  # the time is only shown to users
 
 
 class Worker:
@@ -25,6 +27,7 @@ class Worker:
         self._waiting_since: int | None = None
         self._retry_at: dict[CopyStep, int] = {}
         self._sent: tuple[CopyReport | None, int] = (None, 0)
+        self._counted: tuple[int | None, int] = (None, -_COUNT_ROUNDS)  # the writes on the disk, and the round
         self._background: Iterator[None] | None = None
         self._loop = self._run()
 
@@ -35,6 +38,10 @@ class Worker:
         if self._is_confirmed and self.assignments is not None and self.assignments.index < index:
             index = self.world.random.choice((self.assignments.index + 1, index))
         self.assignments, self._is_confirmed = history[index], True
+
+    def resume(self, assignments: Stored | None) -> None:
+        """Continue from a snapshot with memory, unaware that any time has passed."""
+        self.assignments, self._is_confirmed = assignments, True
 
     def advance(self) -> None:
         next(self._loop)
@@ -65,7 +72,14 @@ class Worker:
             is_trusted = is_confirmed and stored is not None and (record is None or stored.is_verified)
             observed = self.host.observe()
             followed = steps.followed_record(record, is_trusted, observed)
-            desired = Desired(node=self.name, record=record, is_trusted=is_trusted, link=self._link(followed, stored))
+            desired = Desired(
+                node=self.name,
+                record=record,
+                is_trusted=is_trusted,
+                link=self._link(followed, stored),
+                stored=stored.reports.get(self.name) if stored is not None else None,
+                count_at=_COUNT_TIME if self._is_count_due() else None,
+            )
             decision = steps.decide(desired, observed, self._waiting_since, frozenset(self._retry_at))
             self._waiting_since = decision.waiting_since
             if CopyStep.SAVE not in decision.steps:
@@ -79,6 +93,10 @@ class Worker:
                 self._background = running
             else:
                 yield from running
+
+    def _is_count_due(self) -> bool:
+        (writes, at), disk = self._counted, self.host.disk
+        return disk is not None and disk.writes != writes and self.world.now >= at + _COUNT_ROUNDS
 
     def _link(self, record: Replication | None, stored: Stored | None) -> Link | None:
         if record is None or stored is None:
@@ -116,3 +134,5 @@ class Worker:
                 step.name, self.name, record and record.epoch, self.host.device and self.host.device.status()
             )
             self._retry_at.pop(step, None)
+            if step is CopyStep.COUNT:
+                self._counted = self.host.disk.writes, self.world.now

@@ -39,7 +39,7 @@ class World:
         self._checks_copies = checks_copies
         self.hosts = {name: Host(self, name) for name in "abcd"[: self.random.choice((2, 3, 3, 4))]}
         self.workers = {name: Worker(host) for name, host in self.hosts.items()}
-        self._cached: dict[str, Stored | None] = {}
+        self.cached: dict[str, Stored | None] = {}
         self.faults = Faults(self)
         has_data = self.random.random() < 0.4
         if has_data:
@@ -79,10 +79,10 @@ class World:
 
     def kill_worker(self, node: str) -> None:
         if (worker := self.workers.pop(node, None)) is not None:
-            self._cached[node] = worker.assignments
+            self.cached[node] = worker.assignments
 
     def start_worker(self, node: str) -> None:
-        self.workers[node] = Worker(self.hosts[node], self.random.choice((None, self._cached[node])))
+        self.workers[node] = Worker(self.hosts[node], self.random.choice((None, self.cached[node])))
 
     def can_reach_masters(self, node: str) -> bool:
         has = self.faults.has

@@ -50,7 +50,7 @@ def running_cluster(binary: Path, master_command: Sequence[str] = ()) -> Iterato
         network.run("sysctl", "net.ipv4.ip_forward=1", *no_redirects)
         first, second, spare = (cleanup.enter_context(qemu.created(network, image, number)) for number in (1, 2, 3))
         cluster = cleanup.enter_context(VmCluster(lab, binary, [first, second], spare))
-        cluster.programs = dict.fromkeys(MASTERS, list(master_command)) if master_command else {}
+        cluster.programs = {name: list(master_command) for name in MASTERS if master_command}
         for vm in cluster.vms:
             vm.start()
         for name in (*MASTERS, REGISTRY_HOST):
@@ -71,13 +71,16 @@ def count_worker_starts(vm: Vm) -> int:
 
 
 class VmCluster(Cluster):
-    """``vms`` are the current workers. ``spare`` is a third VM, which is off unless a test adds it."""
+    """``vms`` are the current workers. ``spare`` is a third VM, which is off unless a test adds it.
+
+    A VM that joins installs ``binary``.
+    """
 
     def __init__(self, lab: Lab, binary: Path, vms: list[Vm], spare: Vm) -> None:
         super().__init__(lab, MASTERS, [])
         self.vms = vms
         self.spare = spare
-        self._binary = binary
+        self.binary = binary
         addresses = {host.name: host.ip for host in self.masters} | {vm.name: vm.address for vm in (*vms, spare)}
         self.partitions = Partitions(spare.network, addresses)
 
@@ -91,7 +94,7 @@ class VmCluster(Cluster):
         """Install the binary on a VM, and join it with the command that `orchestr8 token create` prints."""
         vm.run(f"echo {self.lab[REGISTRY_HOST].ip} {REGISTRY.partition(':')[0]} >>/etc/hosts")
         vm.run("cat >/etc/containers/registries.conf.d/lab.conf", _TRUST_REGISTRY)
-        vm.copy(self._binary, "/root/orchestr8")
+        vm.copy(self.binary, "/root/orchestr8")
         printed = self.cli("token", "create", f"--address={self.masters[0].ip}:{RPC_PORT}")
         vm.run(f"./{re.findall(r'orchestr8 join .*', printed)[0]} && sync")
 

@@ -51,6 +51,17 @@ def read_backing_device(vm: Vm) -> str:
     return str(backing)
 
 
+def wait_until_equal(first: Vm, second: Vm, read: str) -> None:
+    """Wait until the dd command ``read`` gets the same data from both backing devices."""
+    until(
+        "the copies are equal",
+        lambda: {vm.run(f"{read} if={read_backing_device(vm)} | md5sum") for vm in (first, second)},
+        holds=lambda digests: len(digests) == 1,
+        seconds=TIMEOUT_SECONDS,
+        step=2,
+    )
+
+
 def read_local_address(vm: Vm) -> str:
     (address,) = re.findall(r"_this_host {\s*address\s+ipv4 ([\d.]+):", vm.run("drbdsetup show all"))
     return str(address)

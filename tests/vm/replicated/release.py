@@ -49,3 +49,12 @@ def upgrade_worker(cluster: VmCluster, vm: Vm) -> None:
     vm.run("./orchestr8 install --role=worker && sync && systemctl restart orchestr8-worker")
     until(f"{vm.name} runs this version", lambda: worker_version(cluster, vm) == dist.version())
     cluster.wait_ready(vm)
+
+
+def finish_upgrade(cluster: VmCluster) -> None:
+    for name in list(cluster.programs):
+        upgrade_master(cluster, name)
+    for vm in cluster.vms:
+        if worker_version(cluster, vm) == VERSION:
+            upgrade_worker(cluster, vm)
+    cluster.binary = dist.built()

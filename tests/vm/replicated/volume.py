@@ -17,15 +17,19 @@ class Volume(NamedTuple):
     current: list[str]
     state: str
     message: str
+    counters: dict[str, int]
+    differing_bytes: int
 
 
 def read_volume(persistent_volume: dict[str, Any]) -> Volume:
     annotations = persistent_volume["metadata"].get("annotations", {})
-    record, status = (json.loads(annotations.get(key, "{}")) for key in (RECORD, STATUS))
+    record, status, reports = (json.loads(annotations.get(key, "{}")) for key in (RECORD, STATUS, REPORTS))
     return Volume(
         epoch=record.get("epoch", 0),
         primary=record.get("primary", ""),
         current=record.get("current", []),
         state=status.get("state", ""),
         message=status.get("message", ""),
+        counters={node: report.get("counter", 0) for node, report in reports.items()},
+        differing_bytes=status.get("comparison", {}).get("differingBytes", 0),
     )

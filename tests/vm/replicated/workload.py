@@ -82,6 +82,14 @@ class Workload:
             self.cluster.wait_for_image(vm, self._image)
         return copies
 
+    def reconnect(self) -> None:
+        """Cut the link until the primary writes alone, and wait until the volume is protected again."""
+        primary, secondary = self.wait_until_protected()
+        self.cluster.partitions.cut(primary.name, secondary.name)
+        self.wait_until_alone(primary)
+        self.cluster.partitions.heal()
+        self.wait_until_protected()
+
     def verify_both_copies(self) -> tuple[Vm, Vm]:
         """Wait until the volume is protected, and check that each copy holds every acknowledged record."""
         primary, secondary = self.wait_until_protected()

@@ -64,12 +64,11 @@ def plan_recovery(view: View, volume: PersistentVolume, node_name: str, found_on
     node_name = node_name or _choose_copy(view, volume, record)
     if problem := _copy_problem(view, volume, record, node_name, found_on):
         raise BadRequest(f"cannot recover the volume, because {problem}: {_ALTERNATIVES}")
-    is_known_stale = not record.verification and node_name not in record.current
     return RecoveryPlan(
         node=node_name,
         other_nodes=tuple(each for each in record.nodes if each != node_name),
         pods=restarted_pods(view, volume),
-        stale_since=status.unprotected_since if is_known_stale else None,
+        stale_since=_stale_since(volume, record, node_name),
         is_verification=bool(record.verification),
     )
 
@@ -88,6 +87,14 @@ def recovery_step(
     return lock_steps.put_step(placement.with_its_claim(view, recovered, node_name))
 
 
+def _stale_since(volume: PersistentVolume, record: Replication, node: str) -> dt.datetime | None:
+    report, status = read_reports(volume).get(node), read_status(volume)
+    if report is not None and report.is_rewound:
+        return report.rewound_to
+    is_known_stale = not record.verification and node not in record.current
+    return status.unprotected_since if status is not None and is_known_stale else None
+
+
 def _has_working_primary(view: View, volume: PersistentVolume, record: Replication) -> bool:
     node, report = view.get(Node, "", record.primary), read_reports(volume).get(record.primary)
     if node is None or not node.is_ready or report is None:
@@ -100,21 +107,33 @@ def _is_healthy(report: CopyReport, disk_states: Collection[str]) -> bool:
 
 
 def _choose_copy(view: View, volume: PersistentVolume, record: Replication) -> str:
-    """Return the node of the only usable copy. A damaged copy is used only if the user names it."""
+    """Return the node of the only usable copy. A damaged copy is used only if the user names it.
+
+    A copy that has gone back in time may be older or newer than a stale one, so the user chooses between them.
+    """
     reports = read_reports(volume)
     problems = {node: _copy_problem(view, volume, record, node, ()) for node in record.nodes}
     usable = [node for node, problem in problems.items() if not problem]
     healthy = [node for node in usable if _is_healthy(reports[node], (*INTACT, "Outdated"))]
-    if len(healthy) == 1:
+    if len(healthy) == 1 and not any(reports[node].is_rewound for node in usable):
         return healthy[0]
     if usable:
         choices = ", ".join(
-            f"{node} ({'disk failed' if reports[node].has_failed else reports[node].disk})" for node in usable
+            f"{node} ({_describe_copy(reports[node], _stale_since(volume, record, node))})" for node in usable
         )
         raise BadRequest(f"no copy is clearly the best: choose one with --from. The copies are on {choices}")
     elsewhere = "name another node that has the data with --from, " if record.verification else ""
     reasons = " and ".join(problems.values()) or "it has no copy yet"
     raise BadRequest(f"cannot recover the volume, because {reasons}: {elsewhere}{_ALTERNATIVES}")
+
+
+def _describe_copy(report: CopyReport, stale_since: dt.datetime | None) -> str:
+    if report.has_failed:
+        return "disk failed"
+    facts = ["restored from a backup or snapshot"] if report.is_rewound else []
+    if stale_since is not None:
+        facts.append(f"lacks the writes since {stale_since.astimezone(dt.UTC):%F %T} UTC")
+    return ", ".join(facts) or report.disk
 
 
 def _copy_problem(

@@ -31,6 +31,7 @@ class Situation(msgspec.Struct, frozen=True, kw_only=True):
 
     - ``revision`` is the store's. ``ready`` names the nodes that are ready.
     - ``in_use_on`` names the nodes with a pod that uses the volume or waits for it, and that is not being replaced.
+    - ``is_primary_awaited``: the primary's node has not been silent for long, and no evicted pod needs to leave it.
     - ``is_locked``: a restore or move may be replacing the volume's data.
     - ``new_secondary`` is the node on which a second copy should be built now, or "".
     - ``size_bytes`` is the space that the volume's size requires.
@@ -39,6 +40,7 @@ class Situation(msgspec.Struct, frozen=True, kw_only=True):
     revision: int
     ready: frozenset[str]
     in_use_on: frozenset[str] = frozenset()
+    is_primary_awaited: bool = False
     is_locked: bool = False
     new_secondary: str = ""
     size_bytes: int = 0
@@ -131,9 +133,10 @@ def _take_over(record: Replication, reports: Reports, situation: Situation) -> R
     """Make the secondary the primary if the primary's node is lost and its pods are being replaced.
 
     Both copies stay current until the new primary has cut the link and asks to write alone. If it turns out to be
-    unable to, the old primary can still continue.
+    unable to, the old primary can still continue. A takeover costs a resync, so it is not rushed without a pod.
     """
-    is_lost = record.primary not in situation.ready and record.primary not in situation.in_use_on
+    is_wanted = record.secondary in situation.in_use_on or not situation.is_primary_awaited
+    is_lost = is_wanted and record.primary not in situation.ready and record.primary not in situation.in_use_on
     return _taken_over(record) if is_lost and _can_serve(record, record.secondary, situation) else None
 
 
@@ -158,13 +161,33 @@ def _renew_link(record: Replication, reports: Reports, situation: Situation) -> 
     return replace(record, link=record.epoch + 1) if is_asked else None
 
 
+def _retire_broken_link(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
+    """Change a link that the secondary has lost, because a primary that is rolled back with its memory would reconnect.
+
+    A link is retired only if it is older than the epoch, so the epoch moves on once the copies have connected.
+    """
+    report = reports.get(record.secondary)
+    if record.stage != "Active" or len(record.current) < 2 or report is None or report.disk != "UpToDate":
+        return None
+    if report.is_connected:
+        return record if record.link == record.epoch else None
+    return replace(record, link=record.epoch + 1) if record.link < record.epoch else None
+
+
+def _repair_difference(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
+    """DRBD copies the blocks that differ when the secondary reconnects. Pods have read the primary's, so those win."""
+    report = reports.get(record.primary)
+    is_different = report is not None and report.is_connected and report.is_different
+    return replace(record, current=(record.primary,), link=record.epoch + 1) if is_different else None
+
+
 def _add_synchronized_copy(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
     """Both nodes must agree, because a primary takes a while to notice that its peer has gone."""
     primary, secondary = reports.get(record.primary), reports.get(record.secondary)
     if primary is None or secondary is None or record.secondary in record.current:
         return None
     is_synchronized = primary.is_primary and _is_synchronized(primary) and _is_synchronized(secondary)
-    return replace(record, current=record.nodes) if is_synchronized else None
+    return replace(record, current=record.nodes, is_rebuilt_in_place=False) if is_synchronized else None
 
 
 def _is_synchronized(report: CopyReport) -> bool:
@@ -201,7 +224,7 @@ def _replace_secondary(record: Replication, reports: Reports, situation: Situati
     copies = (*(copy for copy in record.copies if copy.node == record.primary), VolumeCopy(node=node, since=epoch))
     # Nothing has been written to a volume that is being created, so its new copy is current from the start.
     current = (record.primary, node) if record.stage == "Creating" else record.current
-    return replace(record, copies=copies, current=current, link=epoch)
+    return replace(record, copies=copies, current=current, link=epoch, is_rebuilt_in_place=node == record.secondary)
 
 
 def _recheck(record: Replication, reports: Reports, situation: Situation) -> Replication | None:
@@ -213,10 +236,12 @@ _RULES = (
     _take_over,
     _grant_writing_alone,
     _renew_link,
+    _repair_difference,
     _add_synchronized_copy,
     _activate,
     _follow_pods,
     _resize,
     _replace_secondary,
+    _retire_broken_link,
     _recheck,
 )

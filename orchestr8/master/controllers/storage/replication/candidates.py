@@ -12,7 +12,7 @@ from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import layout_of
-from orchestr8.api.storage.replication import COPIES_PER_NODE, REPLICATION_FEATURE, read_replication
+from orchestr8.api.storage.replication import COPIES_PER_NODE, REPLICATION_FEATURE, read_replication, read_reports
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.api.well_known import ZONE_LABEL
 from orchestr8.master.controllers.storage.replication.pods import pods_of
@@ -33,7 +33,7 @@ class SecondaryChoice(NamedTuple):
 
 
 def choose_secondary(view: View, volume: PersistentVolume, primary: str) -> SecondaryChoice:
-    """Return the best node other than those that have a copy now.
+    """Return the best node other than those that have a copy now, or else the node whose copy is unusable.
 
     A pod can fail over only to a node that has all of its volumes, so a node with its other volumes comes first. Then
     come a node in another zone than the primary, and the node with the most free space.
@@ -43,6 +43,9 @@ def choose_secondary(view: View, volume: PersistentVolume, primary: str) -> Seco
     others = [node for node in view.list(Node) if node.metadata.name not in taken]
     problems = {node.metadata.name: _problem(view, volume, primary, node, pods) for node in others}
     suitable = [node for node in others if not problems[node.metadata.name]]
+    if not suitable and (node := _node_of_unusable_copy(view, volume)) is not None:
+        problems = {node.metadata.name: _problem(view, volume, primary, node, pods), **problems}
+        suitable = [] if problems[node.metadata.name] else [node]
     if not suitable:
         reasons = [f"{name} {problem}" for name, problem in problems.items()][:_LISTED_MAX]
         return SecondaryChoice("", "; ".join(reasons) or "the cluster has no other node")
@@ -55,6 +58,15 @@ def choose_secondary(view: View, volume: PersistentVolume, primary: str) -> Seco
         return shared, is_elsewhere, volume_space.free_bytes(volumes, node), node.metadata.name
 
     return SecondaryChoice(max(suitable, key=rank).metadata.name)
+
+
+def _node_of_unusable_copy(view: View, volume: PersistentVolume) -> Node | None:
+    """Return the secondary's node if it cannot open its copy. Each attempt adds to its trash, so it gets only one."""
+    record = read_replication(volume)
+    if record is None or record.is_rebuilt_in_place or record.secondary in record.current:
+        return None
+    report = read_reports(volume).get(record.secondary)
+    return view.get(Node, "", record.secondary) if report is not None and report.disk == "Unavailable" else None
 
 
 def _problem(view: View, volume: PersistentVolume, primary: str, node: Node, pods: Sequence[Pod]) -> str:

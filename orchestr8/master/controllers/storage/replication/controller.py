@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.machinery import durations
+from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import ObjectMeta, owner_reference, without_finalizer
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of, is_mount_pod
@@ -33,6 +34,7 @@ from orchestr8.master.controllers.storage.snapshots.sources import is_settled
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.cluster_settings import cluster_settings
+from orchestr8.master.volume_health.comparison import DIFFERENCE, describe_difference
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Update, merge
 from orchestr8.store.view import Change, View
@@ -42,6 +44,7 @@ from orchestr8.util.names import NameGenerator
 WATCHED_KINDS = ("PersistentVolume", "Pod", "Node", "Secret", "ClusterSettings")
 _REBUILD_DELAY = "10m"
 _CANDIDATE_RETRY = timedelta(seconds=30)  # space that other volumes free does not wake this one
+_IDLE_TAKEOVER_DELAY = timedelta(minutes=1)
 _IMAGES_MAX = 16
 
 
@@ -164,10 +167,12 @@ def _reconcile(view: View, volume: PersistentVolume, record: Replication, now: d
     reports, pods = read_reports(volume), pods_of(view, volume)
     before = replication.read_status(volume) or ReplicationStatus(state="Creating")
     ready = frozenset(node.metadata.name for node in view.list(Node) if node.is_ready)
+    awaited_until = _awaited_until(view, record, pods, now)
     situation = Situation(
         revision=view.revision,
         ready=ready,
         in_use_on=nodes_in_use(view, pods, ready),
+        is_primary_awaited=awaited_until is not None,
         is_locked=storage.BUSY in volume.metadata.annotations,
         size_bytes=rules.target_layout(volume).reserved_bytes,
     )
@@ -182,15 +187,35 @@ def _reconcile(view: View, volume: PersistentVolume, record: Replication, now: d
         _with_images(status, before, pods),
         unprotected_since=None if is_complete else before.unprotected_since or to_seconds(now),
         secondary_absent_since=to_seconds(absent_since) if absent_since and decided.copies == record.copies else None,
+        comparison=_latest_comparison(before, reports),
     )
     updated = replication.with_status(_with_record(view, volume, record, decided), status)
     plan = Plan(
         writes=_update(volume, updated).writes,
         events=tuple(_events(view, volume, (record, decided), (before, status))),
-        wake_at=now + _CANDIDATE_RETRY if is_due else rebuild_at,
+        wake_at=now + _CANDIDATE_RETRY if is_due else rebuild_at or awaited_until,
     )
     # Evictions wait for a pass that changes nothing else, so that a busy pod cannot make a grant conflict.
     return plan if plan.writes else merge((plan, evictions(view, record, pods, ready, now)))
+
+
+def _awaited_until(view: View, record: Replication, pods: Sequence[Pod], now: datetime) -> datetime | None:
+    """Return until when a silent primary keeps a volume that no pod needs elsewhere, or None if it does not.
+
+    The replacement of an evicted pod may not be created until the volume has moved. Backups and deletion can wait.
+    """
+    node = view.get(Node, "", record.primary)
+    ready = find_condition(node, "Ready") if node is not None and not node.is_ready else None
+    is_evicted = any(pod.spec.node_name == record.primary and find_condition(pod, "DisruptionTarget") for pod in pods)
+    if ready is None or ready.last_transition_time is None or is_evicted:
+        return None
+    until = ready.last_transition_time + _IDLE_TAKEOVER_DELAY
+    return until if now < until else None
+
+
+def _latest_comparison(before: ReplicationStatus, reports: arbiter.Reports) -> replication.Comparison | None:
+    known = (before.comparison, *(report.comparison for report in reports.values()))
+    return max(filter(None, known), key=lambda each: each.finished_at, default=None)
 
 
 def _lacks_secondary(record: Replication, reports: arbiter.Reports, situation: Situation) -> bool:
@@ -249,6 +274,9 @@ def _events(
     if decided.primary != record.primary:
         message = f"The volume moves from node {record.primary} to node {decided.primary}"
         yield PlannedEvent(claim or volume, "Normal", "VolumeFailover", message)
+    if status.comparison is not None and status.comparison != before.comparison and status.comparison.differing_bytes:
+        message = f"Repairing the volume from node {record.primary}: {describe_difference(status.comparison)}"
+        yield PlannedEvent(claim or volume, "Warning", DIFFERENCE, message)
     if status.state != before.state:
         type_ = "Warning" if status.state in ("Degraded", "Waiting") else "Normal"
         message = status.message or f"nodes {' and '.join(decided.current)} have every write"

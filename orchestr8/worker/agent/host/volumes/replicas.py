@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from typing import Literal, Protocol
 
 import msgspec
 
 from orchestr8.api.storage.layout import VolumeLayout
-from orchestr8.api.storage.replication import DiskState, Replication
+from orchestr8.api.storage.replication import Comparison, DiskState, Replication
 from orchestr8.api.storage.trash_entry import TrashOrigin
 
 # A grant takes much less than this. A volume that stays frozen may have been taken over, so its pods must not keep
@@ -15,12 +16,33 @@ from orchestr8.api.storage.trash_entry import TrashOrigin
 PAUSE_AFTER_SECONDS = 2.0
 
 
+class ComparedRange(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The part of the copies whose comparison began in ``epoch``, and the differences that were found before it."""
+
+    start_bytes: int
+    end_bytes: int
+    epoch: int
+    differing_bytes: int = 0
+
+
 class LocalCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What a node durably knows about its copy: the newest record that it has acted on, and whether its disk failed."""
+    """What a node durably knows about its copy.
+
+    - ``record`` is the newest that it has acted on. ``has_failed``: the disk has returned an error.
+    - ``counter`` was last raised at ``counted_at``. ``is_rewound``: the copy is known to have gone back in time.
+    - ``needs_full_resync``: it may have, so DRBD's list of changed blocks cannot be trusted.
+    - ``comparison`` is the last comparison of the copies that this node finished. One is running if it has a range.
+    """
 
     record: Replication
     slot: int
     has_failed: bool = False
+    counter: int = 0
+    counted_at: dt.datetime | None = None
+    is_rewound: bool = False
+    needs_full_resync: bool = False
+    comparison: Comparison | None = None
+    compared_range: ComparedRange | None = None
 
 
 class DeviceStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,7 +54,13 @@ class DeviceStatus(msgspec.Struct, frozen=True, kw_only=True):
     disk: DiskState
     peer_disk: DiskState
     is_frozen: bool
+    is_comparing: bool = False
     out_of_sync_bytes: int = 0
+    written_bytes: int = 0
+
+    @property
+    def is_synchronized(self) -> bool:
+        return self.connection == "Connected" and self.disk == self.peer_disk == "UpToDate"
 
 
 class Link(msgspec.Struct, frozen=True, kw_only=True):
@@ -103,7 +131,21 @@ class ReplicaHost(Protocol):
         """Kill the pods' processes that use the device, fail their pending writes, and remove the device."""
         ...
 
-    async def connect(self, name: str, link: Link, *, discard_own_data: bool) -> None: ...
+    async def forget_generation(self, name: str) -> None:
+        """Make a StandAlone secondary the target of a full resync. Its data stays usable until that begins."""
+        ...
+
+    async def invalidate_peer(self, name: str) -> None:
+        """Make a StandAlone primary the source of a full resync."""
+        ...
+
+    async def connect(self, name: str, link: Link, *, discard_own_data: bool, use_checksums: bool) -> None:
+        """With ``use_checksums``, a resync sends only blocks that differ. The peer must use the same value."""
+        ...
+
+    async def compare(self, name: str, start_bytes: int, end_bytes: int) -> None:
+        """Start to compare a part of the connected copies. Blocks that differ count as out of sync."""
+        ...
 
     async def disconnect(self, name: str) -> None:
         """Cut the link without notifying the peer, so that a primary freezes."""

@@ -15,7 +15,7 @@ from orchestr8.rpc.connection import RpcConnection
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.volumes.replication.task import CopyTask
+from orchestr8.worker.agent.volumes.replication.task import ComparisonPace, CopyTask
 
 _UNMOUNT_SECONDS = 10.0
 
@@ -31,6 +31,7 @@ class ReplicationManager:
         self._connection = connection
         self._notify_pod = notify_pod
         self._tasks: dict[str, CopyTask] = {}
+        self._pace = ComparisonPace()
         self._is_confirmed = False
         self._seen: object = None
         self._changed = Wakeup()
@@ -59,7 +60,9 @@ class ReplicationManager:
             self._tasks.clear()  # a restart has cancelled them
             while True:
                 for name in sorted((names | self._assigned_names()) - self._tasks.keys()):
-                    task = CopyTask(self._context, name, self._connection, lambda: self._is_confirmed, self._mounted)
+                    task = CopyTask(
+                        self._context, name, self._connection, lambda: self._is_confirmed, self._mounted, self._pace
+                    )
                     self._tasks[name] = task
                     nursery.start_soon(self._run_task, name, task)
                 names = frozenset()

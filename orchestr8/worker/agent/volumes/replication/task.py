@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import math
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
@@ -20,12 +21,13 @@ from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.util.clock import to_seconds
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.replicas import PAUSE_AFTER_SECONDS, Link, ObservedCopy
-from orchestr8.worker.agent.volumes.replication import steps
+from orchestr8.worker.agent.volumes.replication import comparison, rewinds, steps
 from orchestr8.worker.agent.volumes.replication.steps import CopyDecision, CopyStep, Desired
 from orchestr8.worker.network import families
 from orchestr8.worker.network.ipam import node_address
@@ -33,7 +35,12 @@ from orchestr8.worker.network.ipam import node_address
 _RESYNC_SECONDS = 5.0  # state changes wake the task at once; this only catches the progress of a rebuild
 _FIRST_RETRY_SECONDS, _MAX_RETRY_SECONDS = 0.25, 8.0
 # These steps can succeed and be needed again at once: the peer rejects the secret, or the disk fails again.
-_REPEAT_SECONDS = {CopyStep.CONNECT: 1.0, CopyStep.RESERVE: 10.0, CopyStep.ATTACH: 10.0}
+_REPEAT_SECONDS = {
+    CopyStep.CONNECT: 1.0,
+    CopyStep.RESERVE: 10.0,
+    CopyStep.ATTACH: 10.0,
+    CopyStep.COUNT: rewinds.COUNT_SECONDS,
+}
 _MIN_REPEAT_SECONDS = 0.02
 _REPORT_SECONDS, _REPORT_RETRY_SECONDS = 5.0, 1.0
 
@@ -41,6 +48,13 @@ _REPORT_SECONDS, _REPORT_RETRY_SECONDS = 5.0, 1.0
 class _Failure(NamedTuple):
     message: str
     retry_seconds: float
+
+
+@dataclass
+class ComparisonPace:
+    """The time on trio's clock at which any volume of the node may compare its next range."""
+
+    next_at: float = -math.inf
 
 
 class CopyTask:
@@ -57,6 +71,7 @@ class CopyTask:
         connection: Callable[[], RpcConnection | None],
         is_confirmed: Callable[[], bool],
         on_mounted: Callable[[str], None],
+        pace: ComparisonPace,
     ) -> None:
         self._context = context
         self._host = context.host.volumes.replicas
@@ -64,6 +79,8 @@ class CopyTask:
         self._connection = connection
         self._is_confirmed = is_confirmed
         self._on_mounted = on_mounted
+        self._pace = pace
+        self._counted_bytes: int | None = None  # how much the device had written when the counter was last raised
         self.woken, self._report_due = Wakeup(), Wakeup()
         self._report: CopyReport | None = None
         self._waiting_since: int | None = None
@@ -95,12 +112,15 @@ class CopyTask:
         desired = desired_state(assignments, self._context.settings.node_name, volume, observed, is_confirmed)
         if observed.copy is None and (desired.record is None or desired.node not in desired.record.nodes):
             return None
+        if observed.device is not None and observed.device.written_bytes not in (0, self._counted_bytes):
+            desired = msgspec.structs.replace(desired, count_at=to_seconds(self._context.clock.now()))
         decision = steps.decide(desired, observed, self._waiting_since, frozenset(self._failures))
+        decision = self._with_comparison(decision, volume, desired, observed)
         self._waiting_since = decision.waiting_since
         if CopyStep.SAVE not in decision.steps:  # a pending SAVE hides the other steps
             self._failures = {step: failure for step, failure in self._failures.items() if step in decision.steps}
         if decision.report is not None:
-            problem = next((failure.message for failure in self._failures.values()), "")
+            problem = next((failure.message for failure in self._failures.values()), decision.report.problem)
             self._publish(msgspec.structs.replace(decision.report, problem=problem[: replication.PROBLEM_CHARS_MAX]))
         await self._pause_if_frozen(observed)
         now = trio.current_time()
@@ -114,6 +134,24 @@ class CopyTask:
         else:
             await self._attempt(step, volume, desired, observed, decision)
         return now
+
+    def _with_comparison(
+        self, decision: CopyDecision, volume: PersistentVolume | None, desired: Desired, observed: ObservedCopy
+    ) -> CopyDecision:
+        """Continue the comparison of the copies if no other step is ready."""
+        is_count_ready = self._not_before.get(CopyStep.COUNT, -math.inf) <= trio.current_time()
+        is_idle = not decision.steps or (decision.steps == (CopyStep.COUNT,) and not is_count_ready)
+        if not is_idle or not desired.is_trusted or volume is None or observed.copy is None:
+            return decision
+        status, now = replication.read_status(volume), to_seconds(self._context.clock.now())
+        if status is None or not _uses_checksums(volume):
+            return decision
+        is_due = comparison.is_due(observed.copy, status, volume.metadata.creation_timestamp or now, now)
+        copy = comparison.advanced(observed, now, is_due=is_due, is_turn=self._pace.next_at <= trio.current_time())
+        if copy is None:
+            return decision
+        self._pace.next_at = trio.current_time() + comparison.RANGE_SECONDS
+        return msgspec.structs.replace(decision, steps=(CopyStep.COMPARE,), copy=copy)
 
     async def _attempt(
         self,
@@ -135,7 +173,8 @@ class CopyTask:
         else:
             seconds = _REPEAT_SECONDS.get(step, _MIN_REPEAT_SECONDS)
             self._failures.pop(step, None)
-            get_logger().info("finished a replication step", volume=self._name, step=step.name)
+            if step not in (CopyStep.COUNT, CopyStep.COMPARE):  # these repeat for as long as the volume is used
+                get_logger().info("finished a replication step", volume=self._name, step=step.name)
         self._not_before[step] = trio.current_time() + seconds
         if step in steps.BLOCKING_STEPS:
             self._is_blocked = False
@@ -156,12 +195,17 @@ class CopyTask:
                 await host.create(name, record, layout_of(volume), origin_of(volume, MOVED))
             case CopyStep.ADOPT if record is not None:
                 await host.adopt(name, record)
-            case CopyStep.SAVE if decision.copy is not None:
-                await host.save(name, decision.copy)
+            case CopyStep.FORGET_GENERATION:
+                await host.forget_generation(name)
+            case CopyStep.INVALIDATE_PEER:
+                await host.invalidate_peer(name)
+            case CopyStep.COMPARE if decision.copy is not None and (part := decision.copy.compared_range) is not None:
+                await host.compare(name, part.start_bytes, part.end_bytes)
             case CopyStep.RESERVE if record is not None:
                 await host.reserve(name, record.size_bytes)
             case CopyStep.CONNECT if record is not None and desired.link is not None:
-                await host.connect(name, desired.link, discard_own_data=desired.node not in record.current)
+                is_stale, use_checksums = desired.node not in record.current, _uses_checksums(volume)
+                await host.connect(name, desired.link, discard_own_data=is_stale, use_checksums=use_checksums)
             case CopyStep.PROMOTE | CopyStep.PROMOTE_ALONE:
                 await host.promote(name, alone=step is CopyStep.PROMOTE_ALONE)
             case CopyStep.MOUNT if record is not None:
@@ -181,6 +225,10 @@ class CopyTask:
                 await host.resume(name)
             case CopyStep.DEMOTE:
                 await host.demote(name)
+        if step in steps.RECORDING_STEPS and decision.copy is not None:
+            await host.save(name, decision.copy)
+        if step is CopyStep.COUNT and observed.device is not None:
+            self._counted_bytes = observed.device.written_bytes
 
     async def _pause_if_frozen(self, observed: ObservedCopy) -> None:
         now, is_frozen = trio.current_time(), observed.device is not None and observed.device.is_frozen
@@ -202,7 +250,9 @@ class CopyTask:
         get_logger().warning("failed to inspect a replicated volume", volume=self._name, why=why)
         if volume is not None and (record := replication.read_replication(volume)) is not None:
             problem = f"cannot read its copy: {why}"[: replication.PROBLEM_CHARS_MAX]
-            self._publish(CopyReport(epoch=record.epoch, disk="Unavailable", problem=problem))
+            stored = replication.read_reports(volume).get(self._context.settings.node_name)
+            report = CopyReport(epoch=record.epoch, disk="Unavailable", problem=problem)
+            self._publish(steps.with_stored_counter(report, stored))
 
     def _publish(self, report: CopyReport) -> None:
         if report != self._report:
@@ -240,7 +290,14 @@ def desired_state(
         is_trusted=is_trusted,
         is_locked=storage.BUSY in volume.metadata.annotations,
         link=_link(assignments, node, volume, followed) if followed is not None else None,
+        stored=replication.read_reports(volume).get(node),
     )
+
+
+def _uses_checksums(volume: PersistentVolume | None) -> bool:
+    """Return whether both nodes run a release with checksums. Both read the same reports, so they come to agree."""
+    reports = replication.read_reports(volume).values() if volume is not None else ()
+    return sum(report.since > 0 for report in reports) == 2
 
 
 def _link(assignments: Assignments, node: str, volume: PersistentVolume, record: Replication) -> Link | None:

@@ -77,13 +77,13 @@ class DiskCopy:
             with space.device():  # updates a loop device's size
                 pass
 
-    def attach(self) -> None:
+    def attach(self, *, forget_generation: bool = False) -> None:
         if self.device.status() is not None:
             self.device.down()  # left by an attempt that was interrupted
         snapshots.forget_markers(self.disk)  # left if the host crashed as the primary
         try:
             with self.disk.backing.device() as backing, self.disk.metadata.device() as metadata:
-                self.device.attach(backing, metadata)
+                self.device.attach(backing, metadata, forget_generation=forget_generation)
         except VolumeFailed:
             with contextlib.suppress(VolumeFailed):
                 self.device.down()

@@ -15,7 +15,7 @@ from orchestr8.worker.agent.host.volumes.drbd.status import UNCONFIGURED, read_d
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link
 
 RESOURCE_PREFIX = "orchestr8-"
-_MIB = 1 << 20
+_MIB, _SECTOR_BYTES = 1 << 20, 512
 _BYTES_PER_BITMAP_BYTE = 8 * 4096
 _DISK_OPTIONS = (
     "--fencing=resource-and-stonith",  # freeze all I/O when the link breaks
@@ -30,6 +30,9 @@ _NET_OPTIONS = (
     *("--ping-int=2", "--ping-timeout=30", "--connect-int=2"),
     "--socket-check-timeout=2",  # otherwise each attempt to connect sleeps for the ping timeout
 )
+_CHECKSUM_OPTIONS = ("--csums-alg=sha256", "--verify-alg=sha256")  # DRBD refuses a peer that connects with others
+# The generation ID of new metadata, without history. The flag "consistent" is kept, and all others are cleared.
+_NO_GENERATION = "4:0:0:0::0:0:0:0:0:0"
 _ADDRESS = re.compile(r"^\s*address\s+ipv4 ([\d.]+):(\d+);", re.MULTILINE)
 _SECRET = re.compile(r'^\s*shared-secret\s+"?(\w*)', re.MULTILINE)
 
@@ -64,12 +67,15 @@ class DrbdDevice:
         self.down()  # drbdmeta refuses a device that exists
         return self._run_drbdmeta(metadata, "dstate").startswith("Inconsistent")
 
-    def attach(self, backing: str, metadata: str) -> None:
+    def attach(self, backing: str, metadata: str, *, forget_generation: bool) -> None:
+        """A disk without a generation is Outdated at best, and can only be the target of a full resync."""
         # Fencing applies only while the disk is attached. If the disk fails too, this option keeps pending writes
         # frozen, which DRBD would otherwise report as successful.
         run_program("drbdsetup", "new-resource", self.resource, "--on-no-data-accessible=suspend-io")
         run_program("drbdsetup", "new-minor", self.resource, str(self.minor), "0")
         self._run_drbdmeta(metadata, "apply-al")  # after a crash, this marks the blocks that were being written
+        if forget_generation:
+            self._run_drbdmeta(metadata, "set-gi", _NO_GENERATION)
         self._run("attach", backing, metadata, "flexible", *_DISK_OPTIONS)
 
     def down(self) -> None:
@@ -90,8 +96,9 @@ class DrbdDevice:
             secret=secret[1] if secret else "",
         )
 
-    def connect(self, link: Link, *, discard_own_data: bool) -> None:
-        options = (f"--shared-secret={link.secret}", *(["--discard-my-data"] if discard_own_data else []))
+    def connect(self, link: Link, *, discard_own_data: bool, use_checksums: bool) -> None:
+        options = [f"--shared-secret={link.secret}", *(["--discard-my-data"] if discard_own_data else [])]
+        options += _CHECKSUM_OPTIONS if use_checksums else ()
         run_program("drbdsetup", "connect", self.resource, *self._endpoints(link), *_NET_OPTIONS, *options)
 
     def disconnect(self) -> None:
@@ -103,6 +110,14 @@ class DrbdDevice:
             except VolumeFailed:
                 if self.link() is not None:  # otherwise the kernel has dropped the link first
                     raise
+
+    def invalidate_peer(self) -> None:
+        self._run("invalidate-remote")
+
+    def compare(self, link: Link, start_bytes: int, end_bytes: int) -> None:
+        # The link may be older than the checksums. The peer adopts options that change while it is connected.
+        run_program("drbdsetup", "net-options", *self._endpoints(link), *_CHECKSUM_OPTIONS)
+        self._run("verify", f"--start={start_bytes // _SECTOR_BYTES}s", f"--stop={end_bytes // _SECTOR_BYTES}s")
 
     def skip_first_sync(self) -> None:
         self._run("new-current-uuid", "--clear-bitmap")

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-import msgspec
 import trio
+from msgspec.structs import replace
 
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT, Replication
@@ -53,7 +53,7 @@ class DrbdHost:
         while self._polled == before:
             await trio.sleep(_POLL_SECONDS)
             devices = status.read_devices().items()
-            self._polled = {minor: msgspec.structs.replace(each, out_of_sync_bytes=0) for minor, each in devices}
+            self._polled = {minor: replace(each, out_of_sync_bytes=0, written_bytes=0) for minor, each in devices}
 
     async def create(self, name: str, record: Replication, layout: VolumeLayout, replaced: TrashOrigin) -> None:
         await self._in_thread(functools.partial(self._create, name, record, layout, replaced))
@@ -90,11 +90,30 @@ class DrbdHost:
 
         await self._change(name, take_down, even_if_unreadable=True)
 
-    async def connect(self, name: str, link: Link, *, discard_own_data: bool) -> None:
+    async def forget_generation(self, name: str) -> None:
+        def forget(copy: DiskCopy) -> None:
+            self._attached.discard(copy.device.minor)
+            copy.attach(forget_generation=True)
+            self._attached.add(copy.device.minor)
+
+        await self._change(name, forget)
+
+    async def invalidate_peer(self, name: str) -> None:
+        await self._change(name, lambda copy: copy.device.invalidate_peer())
+
+    async def compare(self, name: str, start_bytes: int, end_bytes: int) -> None:
+        def compare(copy: DiskCopy) -> None:
+            if (link := copy.device.link()) is None:
+                raise VolumeFailed("the copies are not connected")
+            copy.device.compare(link, start_bytes, end_bytes)
+
+        await self._change(name, compare)
+
+    async def connect(self, name: str, link: Link, *, discard_own_data: bool, use_checksums: bool) -> None:
         def connect(copy: DiskCopy) -> None:
             self._handler.revoke(copy.device)
             self._links.pop(copy.device.minor, None)
-            copy.device.connect(link, discard_own_data=discard_own_data)
+            copy.device.connect(link, discard_own_data=discard_own_data, use_checksums=use_checksums)
             self._links[copy.device.minor] = link
 
         await self._change(name, connect)

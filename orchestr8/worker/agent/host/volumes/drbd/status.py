@@ -13,7 +13,7 @@ STATUS_FILE = Path("/proc/drbd")
 _DEVICE = re.compile(
     r"^ *(?P<minor>\d+): cs:(?P<connection>\w+)"
     r"(?: ro:(?P<role>\w+)/(?P<peer_role>\w+) ds:(?P<disk>\w+)/(?P<peer_disk>\w+)"
-    r" . (?P<io>[rs]).*\n.* oos:(?P<oos>\d+))?",
+    r" . (?P<io>[rs]).*\n.* dw:(?P<written>\d+) .* oos:(?P<oos>\d+))?",
     re.MULTILINE,
 )
 _CONNECTED = re.compile(
@@ -63,7 +63,9 @@ def _status(match: re.Match[str]) -> DeviceStatus:
         disk=_DISKS.get(match["disk"], "Unknown"),
         peer_disk=_DISKS.get(match["peer_disk"], "Unknown"),
         is_frozen=match["io"] == "s",
+        is_comparing=match["connection"].startswith("Verify"),
         out_of_sync_bytes=int(match["oos"]) * 1024,
+        written_bytes=int(match["written"]) * 1024,
     )
 
 
