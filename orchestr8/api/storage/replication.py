@@ -143,9 +143,19 @@ class CopyReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     is_different: bool = False
     comparison: Comparison | None = None
 
-    def predates(self, other: CopyReport) -> bool:
-        """Return whether this report was delayed, or comes from a host that has gone back in time."""
-        return self.since == other.since and 0 < self.counter < other.counter
+    def merged_into(self, stored: CopyReport | None) -> CopyReport:
+        """Return what the masters store after this report. They are the witness of the node's highest counter.
+
+        A lower counter was delayed, or comes from a host that has gone back in time. A report without a slot was made
+        without the node's record. Only a release without counters, which also erases the node's, resets the counter.
+        """
+        if stored is None:
+            return self
+        if self.counter:
+            return stored if (self.since, self.counter) < (stored.since, stored.counter) else self
+        return (
+            self if self.slot is not None else msgspec.structs.replace(self, since=stored.since, counter=stored.counter)
+        )
 
 
 class CopyReportParams(msgspec.Struct, frozen=True):
@@ -207,9 +217,9 @@ def read_reports(volume: PersistentVolume) -> dict[str, CopyReport]:
 
 
 def with_reports(volume: PersistentVolume, reports: Mapping[str, CopyReport]) -> PersistentVolume:
-    """Return the volume with these reports. A report never replaces one of the same copy with a higher counter."""
-    newer = {node: each for node, each in read_reports(volume).items() if reports.get(node, each).predates(each)}
-    return _annotated(volume, {REPORTS: dict(sorted({**reports, **newer}.items())) or None})
+    stored = read_reports(volume)
+    merged = {node: report.merged_into(stored.get(node)) for node, report in sorted(reports.items())}
+    return _annotated(volume, {REPORTS: merged or None})
 
 
 def with_status(volume: PersistentVolume, status: ReplicationStatus) -> PersistentVolume:

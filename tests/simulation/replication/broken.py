@@ -8,9 +8,9 @@ from collections.abc import Callable
 from types import CodeType
 from typing import Any, NamedTuple
 
-from orchestr8.api.storage.replication import Replication
+from orchestr8.api.storage.replication import CopyReport, Replication
 from orchestr8.master.controllers.storage.replication import arbiter
-from orchestr8.worker.agent.volumes.replication import steps
+from orchestr8.worker.agent.volumes.replication import rewinds, steps
 from tests.simulation.replication.device import Device
 from tests.simulation.replication.host import Host
 from tests.simulation.replication.worker import Worker
@@ -51,7 +51,11 @@ BUGS = {
     "a restore goes unnoticed": Bug(Replication.predates_restore, "return revision", "return False and revision"),
     "a restore keeps the old record": Bug(arbiter._verify, "newest.epoch > record.epoch", "False"),
     "a restore asks only one node": Bug(arbiter._verify, "if all(", "if any("),
+    "a broken link keeps its secret": Bug(arbiter._retire_broken_link, "if record.link < record.epoch", "if False"),
+    "a rewound host's reports count": Bug(CopyReport.merged_into, "return stored if", "return self if"),
     # The node
+    "a rewind goes unnoticed": Bug(rewinds.is_behind, "return 0 <", "return False\n    0 <"),
+    "a restarted copy gets only recent blocks": Bug(steps._next_copy, "if device is None and", "if False and"),
     "writing alone without a grant": Bug(steps._role_step, "not _is_granted(node, record, since)", "False"),
     "an old record counts as a grant": Bug(steps._is_granted, "granted_in > waiting_since and ", ""),
     "any new record counts as a grant": Bug(steps._is_granted, " and record.current == (record.primary,)", ""),
@@ -76,6 +80,7 @@ BUGS = {
     "an empty copy never connects": Bug(steps._may_connect, 'record.stage == "Creating"', "False"),
     # The host
     "a returning copy keeps the old link": Bug(Worker._link, "str(record.link)", "record.primary"),
+    "a copy keeps its generation": Bug(Host._forget_generation, "    forget_generation(disk)", "    pass"),
     "pods survive a take-down": Bug(Host._take_down, "self.pod = None", "pass"),
     "every mount formats": Bug(Host._mount, "if not visible & FILE_SYSTEM:", "if True:"),
     "no freeze when the link breaks": Bug(Device.lose_connection, "|= self.is_primary", "|= False"),

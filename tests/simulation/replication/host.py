@@ -97,11 +97,7 @@ class Host:
         elif self.device is None:
             raise Refused("no such device")
         elif step is CopyStep.FORGET_GENERATION:
-            self.device = None
-            yield
-            forget_generation(self.disk)
-            self.device = Device(self.name, self.disk)
-            yield
+            yield from self._forget_generation(self.disk)
         elif step is CopyStep.TAKE_DOWN:
             yield from self._take_down(self.device)
         elif step is CopyStep.MOUNT:
@@ -142,6 +138,15 @@ class Host:
                 yield
             device.promote(handler_outdates_peer=step is CopyStep.PROMOTE_ALONE)
             self.world.checker.note_promotion(device)
+
+    def _forget_generation(self, disk: Disk) -> Iterator[None]:
+        self.device = None
+        yield
+        if self.disk is not disk:
+            raise Refused("the copy is in the trash")
+        forget_generation(disk)
+        self.device = Device(self.name, disk)
+        yield
 
     def _take_down(self, device: Device) -> Iterator[None]:
         self.pod = None

@@ -55,9 +55,9 @@ class Masters:
         self.in_flight = [each for each in self.in_flight if each[0] > self.world.now]
         for _, node, report in due:
             stored = self.state.reports.get(node)
-            if node in self.state.record.nodes and report != stored and not (stored and report.predates(stored)):
+            if node in self.state.record.nodes and (merged := report.merged_into(stored)) != stored:
                 self.world.note("reports", node, report)
-                self._commit(reports={**self.state.reports, node: report})
+                self._commit(reports={**self.state.reports, node: merged})
 
     def schedule_pod(self) -> None:
         """Replace the pod of a silent or drained node, and bind a new pod to any current copy."""

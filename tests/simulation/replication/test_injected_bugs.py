@@ -53,6 +53,14 @@ CASES = [
     ("an empty copy never connects", scenarios.disk_fails_before_the_first_sync, 1, STUCK),
     ("a returning copy keeps the old link", scenarios.primary_vouches_for_a_secondary_that_has_restarted, 0, STALE),
     ("a returning copy keeps the old link", scenarios.dropped_primary_returns_before_the_promotion, 0, STUCK),
+    ("a restarted copy gets only recent blocks", scenarios.secondary_is_restored_from_its_last_moments, 0, LOST),
+    ("a restarted copy gets only recent blocks", random_faults("rewind"), 0, STALE),
+    ("a rewind goes unnoticed", scenarios.primary_is_restored_from_a_backup, 1, LOST),
+    ("a rewind goes unnoticed", scenarios.only_current_copy_is_restored_from_a_backup, 0, LOST),
+    ("a copy keeps its generation", scenarios.secondary_is_restored_from_a_backup, 0, LOST),
+    ("a copy keeps its generation", scenarios.secondary_is_restored_from_before_several_reconnects, 0, STUCK),
+    ("a broken link keeps its secret", scenarios.primary_is_rolled_back_with_its_memory, 0, LOST),
+    ("a rewound host's reports count", scenarios.primary_is_rolled_back_with_its_memory, 0, LOST),
 ]
 _SEEDS = 400
 
@@ -92,9 +100,24 @@ def test_every_planted_bug_has_a_case() -> None:
         scenarios.disk_fails_before_the_first_sync,
         scenarios.primary_vouches_for_a_secondary_that_has_restarted,
         scenarios.dropped_primary_returns_before_the_promotion,
+        scenarios.secondary_is_restored_from_a_backup,
+        scenarios.secondary_is_restored_from_its_last_moments,
+        scenarios.secondary_is_restored_from_before_several_reconnects,
+        scenarios.secondary_is_rolled_back_with_its_memory,
+        scenarios.primary_is_restored_from_a_backup,
+        scenarios.primary_is_rolled_back_with_its_memory,
     ],
     ids=lambda scenario: scenario.__name__,
 )
 def test_volume_recovers_from_a_scripted_race(scenario: Scenario) -> None:
     for seed in range(8):
         assert run(seed, scenario).figures()["recovered"], f"seed {seed} waits for an operator"
+
+
+def test_a_volume_whose_only_current_copy_was_rewound_waits_and_keeps_the_other_copy() -> None:
+    for seed in range(8):
+        world = run(seed, scenarios.only_current_copy_is_restored_from_a_backup)
+        record, reports = world.masters.state.record, world.masters.state.reports
+        rewound, other = world.hosts[record.primary], world.hosts[record.secondary]
+        assert (reports[rewound.name].is_rewound, rewound.device.is_primary) == (True, False)
+        assert other.disk.state != "Inconsistent" and other.disk.writes > rewound.disk.writes

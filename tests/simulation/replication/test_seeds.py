@@ -20,6 +20,8 @@ _EXPECTED = {
     "rebuilds": 50,
     "resyncs": 100,
     "verifications": 15,
+    "rewinds": 10,
+    "FORGET_GENERATION": 100,
     "format": 30,
     "ADOPT": 20,
     "RESUME": 60,

@@ -108,7 +108,9 @@ class Worker:
         return Link(own_address=self.name, peer_address=peer, peer_slot=report.slot, secret=str(record.link))
 
     def _send(self, report: CopyReport | None) -> None:
-        if report is None or self.assignments is None or report == self.assignments.reports.get(self.name):
+        if report is None or self.assignments is None:
+            return
+        if report.merged_into(stored := self.assignments.reports.get(self.name)) == stored:
             return
         if report != self._sent[0] or self.world.now >= self._sent[1] + _RESEND_ROUNDS:
             self._sent = report, self.world.now

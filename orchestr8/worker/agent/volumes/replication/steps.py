@@ -139,7 +139,6 @@ def _decide(
     is_deposed = device is not None and _is_deposed(node, copy, device)
     if copy != observed.copy:
         unrecorded = CopyReport(epoch=record.epoch, disk="Unavailable", has_data=True, has_failed=copy.has_failed)
-        unrecorded = with_stored_counter(unrecorded, desired.stored)
         steps: tuple[CopyStep, ...] = (CopyStep.SAVE, CopyStep.TAKE_DOWN) if is_deposed else (CopyStep.SAVE,)
         report = unrecorded if CopyStep.SAVE in failing else None
         return CopyDecision(steps=steps, copy=copy, waiting_since=waiting_since, report=report)
@@ -169,11 +168,6 @@ def _decide(
         waiting_since=waiting_since,
         report=replace(report, asks_to_write_alone=waiting_since is not None and not is_granted),
     )
-
-
-def with_stored_counter(report: CopyReport, stored: CopyReport | None) -> CopyReport:
-    """Repeat the masters' counter in a report that has none, so that they do not forget it."""
-    return replace(report, since=stored.since, counter=stored.counter) if stored is not None else report
 
 
 def _since(node: str, record: Replication) -> int:
@@ -229,7 +223,7 @@ def _without_copy(
     else:
         step = None if desired.node in record.current else CopyStep.CREATE
     disk: DiskState = "Missing" if step is None else "Unavailable" if step in failing else "Unknown"
-    report = with_stored_counter(CopyReport(epoch=record.epoch, disk=disk, has_data=observed.has_data), desired.stored)
+    report = CopyReport(epoch=record.epoch, disk=disk, has_data=observed.has_data)
     if step is not CopyStep.ADOPT and observed.device is not None:
         return CopyDecision(steps=(CopyStep.TAKE_DOWN,), report=report)
     must_wait = desired.is_locked or not record.size_bytes
@@ -316,7 +310,7 @@ def _report(desired: Desired, copy: LocalCopy, observed: ObservedCopy, failing: 
     report = replace(
         report,
         since=_since(desired.node, copy.record),
-        counter=copy.counter or _stored_report(desired, copy).counter,
+        counter=copy.counter,
         is_connected=report.is_connected and not _awaits_full_resync(desired.node, copy),
     )
     if not copy.is_rewound:

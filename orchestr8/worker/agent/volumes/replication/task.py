@@ -250,9 +250,7 @@ class CopyTask:
         get_logger().warning("failed to inspect a replicated volume", volume=self._name, why=why)
         if volume is not None and (record := replication.read_replication(volume)) is not None:
             problem = f"cannot read its copy: {why}"[: replication.PROBLEM_CHARS_MAX]
-            stored = replication.read_reports(volume).get(self._context.settings.node_name)
-            report = CopyReport(epoch=record.epoch, disk="Unavailable", problem=problem)
-            self._publish(steps.with_stored_counter(report, stored))
+            self._publish(CopyReport(epoch=record.epoch, disk="Unavailable", problem=problem))
 
     def _publish(self, report: CopyReport) -> None:
         if report != self._report:
@@ -264,7 +262,7 @@ class CopyTask:
         while True:
             volume, connection = self._context.assignments().volume(self._name), self._connection()
             stored = replication.read_reports(volume).get(self._context.settings.node_name) if volume else None
-            is_due = self._report is not None and self._report != stored
+            is_due = self._report is not None and self._report.merged_into(stored) != stored
             if is_due and self._report is not None and volume is not None and connection is not None:
                 params = msgspec.to_builtins(CopyReportParams(self._name, volume.metadata.uid, self._report))
                 with trio.move_on_after(_REPORT_SECONDS):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import datetime as dt
+
 import pytest
 from msgspec.structs import replace
 
@@ -42,6 +44,19 @@ async def test_recovery_starts_a_newer_record_from_the_surviving_copy(autojump_c
     assert (world.record.stage, world.record.current, world.record.epoch > epoch) == ("Active", ("w2",), True)
     assert (storage.node_of(world.volume), storage.stale_nodes(world.volume), world.pod) == ("w2", {"w1"}, None)
     assert world.claim.metadata.annotations[storage.SELECTED_NODE] == "w2"
+
+
+async def test_the_user_chooses_between_a_rewound_copy_and_a_stale_one(autojump_clock):
+    world = waiting()
+    world.store.put(node("w1"))
+    world.report("w1", disk="Outdated", is_rewound=True, rewound_to=dt.datetime(2026, 1, 1, tzinfo=dt.UTC))
+    assert (await world.post("recover", acceptLoss=True))["error"].endswith(
+        "choose one with --from. The copies are on "
+        "w1 (restored from a backup or snapshot, lacks the writes since 2026-01-01 00:00:00 UTC), "
+        "w2 (lacks the writes since 2026-01-02 03:04:05 UTC)"
+    )
+    assert (await world.post("recover", node="w1"))["staleSince"] == "2026-01-01T00:00:00Z"
+    assert world.store.proposals == 0
 
 
 async def test_only_a_waiting_volume_is_recovered(autojump_clock):

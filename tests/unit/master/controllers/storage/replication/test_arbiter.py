@@ -17,6 +17,7 @@ A_LOST = {"ready": frozenset("bc"), "in_use_on": frozenset()}
 ON_B = {"in_use_on": frozenset("b")}
 SYNCED = {"disk": "UpToDate", "peer_disk": "UpToDate", "is_connected": True}
 SERVING = SYNCED | {"is_primary": True}
+DIFFERS, AWAITED = SERVING | {"is_different": True}, {"is_primary_awaited": True}
 ASKS = {"asks_to_write_alone": True}
 ONLY_A, TO_B = {"current": ("a",), "link": 6}, {"primary": "b", "link": 6}
 ONLY_B = TO_B | {"current": ("b",)}
@@ -33,6 +34,13 @@ CASES = {
     "a takeover keeps both copies current": (PROTECTED, {}, A_LOST, TO_B),
     "a takeover wins over a request": (PROTECTED, {"a": ASKS}, A_LOST, TO_B),
     "no takeover until the pods are replaced": (PROTECTED, {}, {"ready": frozenset("bc")}, None),
+    "an idle volume waits for its primary": (PROTECTED, {}, A_LOST | AWAITED, None),
+    "a new pod does not wait for the primary": (PROTECTED, {}, A_LOST | AWAITED | ON_B, TO_B),
+    "a link that the secondary has lost is changed": (PROTECTED, {"b": {"disk": "UpToDate"}}, {}, {"link": 6}),
+    "a new link is not changed again": (replace(PROTECTED, link=5), {"b": {"disk": "UpToDate"}}, {}, None),
+    "a new link that works can be changed later": (replace(PROTECTED, link=5), {"b": SYNCED}, {}, {}),
+    "a difference drops the secondary": (PROTECTED, {"a": DIFFERS, "b": SYNCED}, {}, ONLY_A),
+    "a copy that differs does not become current": (DEGRADED, {"a": DIFFERS, "b": SYNCED}, {}, ONLY_A),
     "no takeover by a stale copy": (DEGRADED, {}, A_LOST, None),
     "no takeover by a lost node": (PROTECTED, {}, A_LOST | {"ready": frozenset("c")}, None),
     "the secondary's disk failed": (PROTECTED, {"b": {"has_failed": True}}, {}, ONLY_A),

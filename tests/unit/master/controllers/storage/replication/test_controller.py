@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import datetime as dt
+
 import pytest
 from msgspec.structs import replace
 
 from orchestr8 import limits
-from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.node import Node, NodeCondition
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import LocalObjectReference, ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod
@@ -15,8 +17,10 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, VolumeResourceRequirements
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import ZONE_LABEL
+from orchestr8.master.controllers.storage.replication import controller
 from orchestr8.master.nodes.assignments import NodeAssignments
 from orchestr8.master.nodes.reports import VolumeDirectoryReport, volume_report_step
+from orchestr8.master.policy.disruption import with_disruption_target
 from orchestr8.master.scheduler.explain import explain
 from orchestr8.master.state.batches import transaction
 from tests.support.controllers.cluster import key
@@ -98,6 +102,95 @@ def test_a_lost_primary_is_taken_over_and_its_pod_is_released_only_after_the_gra
     assert world.get(Pod, "db-0") is None
     assert (world.status().state, world.status().message) == ("Degraded", "node w1 is not ready")
     assert "VolumeFailover" in world.events
+
+
+def fall_silent(world, node):
+    condition = NodeCondition(type="Ready", status="Unknown", last_transition_time=world.now.wall)
+    world.change(world.get(Node, node, ""), status={"conditions": (condition,)})
+
+
+@pytest.mark.parametrize("is_terminating", [False, True])
+def test_a_volume_without_a_running_pod_stays_with_a_silent_primary_for_a_minute(is_terminating):
+    world = protected()
+    (delete if is_terminating else type(world).remove)(world, world.get(Pod, "db-0"))
+    fall_silent(world, "w1")
+    world.seconds += 59
+    world.reconcile()
+    assert world.record().primary == "w1"
+    (volume_key,) = controller.all_keys(world.view)
+    assert world.step(controller.decide, volume_key, world.names).wake_at == world.now.wall + dt.timedelta(seconds=1)
+    world.seconds += 1
+    world.reconcile()
+    assert world.record().primary == "w2"
+
+
+def test_an_evicted_pod_does_not_wait_for_a_silent_primary():
+    world = protected()
+    fall_silent(world, "w1")
+    world.put(with_disruption_target(world.get(Pod, "db-0"), "DeletionByTaintManager", "", world.now.wall))
+    delete(world, world.get(Pod, "db-0"))
+    world.reconcile()
+    assert world.record().primary == "w2"
+
+
+def test_a_new_pod_does_not_wait_for_a_silent_primary():
+    world = protected()
+    world.remove(world.get(Pod, "db-0"))
+    fall_silent(world, "w1")
+    assert feasible_nodes(world) == ["w2"]
+    world.put(stateful_pod("next", "data", on="w2"))
+    world.reconcile()
+    assert world.record().primary == "w2"
+
+
+def test_an_unusable_copy_is_replaced_once_on_its_own_node_if_there_is_no_other():
+    world = protected()
+
+    def fail_for_ten_minutes():
+        before = world.record().copy_on("w2")
+        world.report("w1", world.volume(), disk="UpToDate", is_primary=True, is_mounted=True)
+        world.report("w2", world.volume(), disk="Unavailable", problem="cannot attach the copy")
+        world.reconcile()
+        world.seconds += 600
+        world.reconcile()
+        return world.record().copy_on("w2") != before
+
+    assert [fail_for_ten_minutes(), fail_for_ten_minutes()] == [True, False]
+    assert storage.stale_nodes(world.volume()) == set()
+    world.converge()
+    assert world.status().state == "Protected"
+    assert fail_for_ten_minutes()
+
+
+def test_a_comparison_is_kept_in_the_status_and_a_difference_is_reported_once():
+    world = protected()
+    found = replication.Comparison(finished_at=world.now.wall, differing_bytes=4096)
+    world.report("w1", world.volume(), disk="UpToDate", is_connected=True, is_different=True, comparison=found)
+    world.reconcile()
+    assert world.record().current == ("w1",)
+    world.converge()
+    assert (world.status().state, world.status().comparison) == ("Protected", found)
+    assert world.events.count("VolumeCopiesDiffered") == 1
+
+
+@pytest.mark.parametrize(
+    ("fields", "disk", "counter"),
+    [
+        ({"slot": 0, "since": 3, "counter": 8}, "Consistent", 8),
+        ({"slot": 0, "since": 3, "counter": 6}, "UpToDate", 7),
+        ({"slot": 0, "since": 2, "counter": 9}, "UpToDate", 7),
+        ({"slot": 0, "since": 4, "counter": 1}, "Consistent", 1),
+        ({}, "Consistent", 7),
+        ({"slot": 0}, "Consistent", 0),
+    ],
+    ids=["a later count", "an earlier count", "an earlier copy", "a later copy", "no record", "an old release"],
+)
+def test_the_masters_keep_the_highest_counter_of_a_copy(fields, disk, counter):
+    world = protected()
+    world.report("w1", world.volume(), disk="UpToDate", slot=0, since=3, counter=7)
+    world.report("w1", world.volume(), disk="Consistent", **fields)
+    stored = replication.read_reports(world.volume())["w1"]
+    assert (stored.disk, stored.counter) == (disk, counter)
 
 
 def test_a_pod_that_also_has_a_local_claim_keeps_the_volume_on_its_node():

@@ -6,6 +6,7 @@ The host only records its calls. The simulation tests the decisions, and the VM 
 from __future__ import annotations
 
 import contextlib
+import datetime as dt
 
 import msgspec
 import trio
@@ -16,7 +17,14 @@ from orchestr8.api.pods.pod import PersistentVolumeClaimVolumeSource, Volume, Vo
 from orchestr8.api.storage import replication
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus
-from orchestr8.api.storage.replication import CopyReportParams, Replication, ReplicationStatus, VolumeCopy
+from orchestr8.api.storage.replication import (
+    Comparison,
+    CopyReport,
+    CopyReportParams,
+    Replication,
+    ReplicationStatus,
+    VolumeCopy,
+)
 from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, PersistentVolumeSpec
 from orchestr8.rpc.service import NODES, RpcService
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -35,6 +43,7 @@ ALONE = DeviceStatus(
     peer_disk="Unknown",
     is_frozen=False,
 )
+CONNECTED = replace(ALONE, connection="Connected", is_primary=True, peer_disk="UpToDate")
 FROZEN = replace(ALONE, is_primary=True, is_frozen=True)
 CLAIM = PersistentVolumeClaim(
     metadata=ObjectMeta(name="data", namespace="default", uid="uid-claim"),
@@ -82,6 +91,9 @@ class RecordingHost:
     async def promote(self, name, *, alone):
         self.record("promote", {"is_primary": True})
 
+    async def compare(self, name, start_bytes, end_bytes):
+        self.record(f"compare {start_bytes >> 20}")
+
     async def resume(self, name):
         self.record("resume", {"is_frozen": False})
 
@@ -110,7 +122,7 @@ async def node_with_copy(device, record=PROTECTED, **observed):
     """Yield a running node. Its masters receive the reports but do not store them."""
     async with world() as w:
         await w.kill_agent()
-        copy = ObservedCopy(has_data=True, copy=LocalCopy(record=record, slot=0), device=device, **observed)
+        copy = ObservedCopy(has_data=True, copy=LocalCopy(record=record, slot=0, counter=1), device=device, **observed)
         w.host.volumes.replicas = host = RecordingHost(w.cluster, copy)
         w.host.volumes.data["pv"] = b""
         for master in w.masters.values():
@@ -163,6 +175,38 @@ async def test_a_restarted_worker_does_not_take_its_saved_assignments_for_a_gran
         await w.start_agent()
         await trio.sleep(600)
         assert host.calls == ["continue"]
+
+
+def with_counters(own, peer=1):
+    reports = {
+        node: CopyReport(epoch=5, since=count and 1, counter=count) for node, count in (("w1", own), ("w2", peer))
+    }
+    return replication.with_reports(volume(PROTECTED), reports)
+
+
+async def test_the_counter_is_raised_only_after_a_write(autojump_clock):
+    async with node_with_copy(replace(CONNECTED, written_bytes=1024), is_mounted=True) as (w, host):
+        w.cluster.put(with_counters(1))
+        await w.cluster.until(lambda: host.reports and host.reports[-1].counter == 2)
+        w.cluster.put(with_counters(2))
+        await trio.sleep(100)
+        assert host.observed.copy.counter == 2
+        host.record("write", {"written_bytes": 2048})
+        await w.cluster.until(lambda: host.reports[-1].counter == 3)
+
+
+async def test_overdue_copies_are_compared_once_both_nodes_have_checksums(autojump_clock):
+    overdue = ReplicationStatus(
+        state="Protected", comparison=Comparison(finished_at=dt.datetime(1970, 1, 1, tzinfo=dt.UTC))
+    )
+    async with node_with_copy(CONNECTED, is_mounted=True, size_bytes=300 << 20) as (w, host):
+        w.cluster.put(replication.with_status(with_counters(1, peer=0), overdue))
+        await trio.sleep(100)
+        assert host.calls == ["continue"]
+        w.cluster.put(replication.with_status(with_counters(1), overdue))
+        await w.cluster.until(lambda: host.reports[-1].comparison)
+        await trio.sleep(100)
+        assert [call for call in host.calls if "compare" in call] == ["compare 0", "compare 256"]
 
 
 async def test_a_shutdown_takes_the_device_down(autojump_clock):

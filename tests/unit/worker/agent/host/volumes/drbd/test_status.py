@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from orchestr8.worker.agent.host.volumes.drbd.status import UNCONFIGURED, parse_devices
 
-COUNTERS = "    ns:0 nr:0 dw:0 dr:0 al:8 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:"
+COUNTERS = "    ns:0 nr:0 dw:12 dr:0 al:8 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:"
 PROC = f"""\
 version: 8.4.11 (api:1/proto:86-101)
 srcversion: 8A6ECBB384627AB4D9C4760
@@ -17,7 +17,7 @@ srcversion: 8A6ECBB384627AB4D9C4760
 \t[=====>..............] sync'ed: 31.3% (4/65280)K
 7502: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C s---d-
 {COUNTERS}0
-7503: cs:Connected ro:Secondary/Primary ds:Failed/UpToDate C r-----
+7503: cs:VerifyT ro:Secondary/Primary ds:Failed/UpToDate C r-----
 {COUNTERS}0
 7504: cs:WFReportParams ro:Secondary/Unknown ds:Negotiating/Outdated C r-----
 {COUNTERS}0
@@ -37,4 +37,5 @@ def test_every_device_is_read():
         (7503, "Connected", False, True, "Diskless", "UpToDate", False),
         (7504, "Connecting", False, False, "Unknown", "Outdated", False),
     ]
-    assert devices[7501].out_of_sync_bytes == 4096
+    assert (devices[7501].out_of_sync_bytes, devices[7501].written_bytes) == (4096, 12 * 1024)
+    assert [minor for minor, each in devices.items() if each.is_comparing] == [7503]

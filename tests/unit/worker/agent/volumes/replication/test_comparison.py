@@ -1,0 +1,65 @@
+"""Tests of the schedule and the progress of a comparison."""
+
+import datetime as dt
+
+import pytest
+from msgspec.structs import replace
+
+from orchestr8.api.storage.replication import Comparison, Replication, ReplicationStatus
+from orchestr8.worker.agent.host.volumes.replicas import ComparedRange, DeviceStatus, LocalCopy, ObservedCopy
+from orchestr8.worker.agent.volumes.replication.comparison import RANGE_BYTES, advanced, is_due
+
+NOW, DAY, SIZE = dt.datetime(2026, 2, 1, tzinfo=dt.UTC), dt.timedelta(days=1), 3 * RANGE_BYTES
+COPY = LocalCopy(record=Replication(epoch=5, checked_revision=1, current=("a", "b")), slot=0)
+PRIMARY = DeviceStatus(
+    connection="Connected",
+    is_primary=True,
+    is_peer_primary=False,
+    disk="UpToDate",
+    peer_disk="UpToDate",
+    is_frozen=False,
+)
+FIRST = ComparedRange(start_bytes=0, end_bytes=RANGE_BYTES, epoch=5)
+
+
+def after(last, *, is_due=True, is_turn=True, **device):
+    seen = ObservedCopy(copy=replace(COPY, compared_range=last), device=replace(PRIMARY, **device), size_bytes=SIZE)
+    return advanced(seen, NOW, is_due=is_due, is_turn=is_turn)
+
+
+@pytest.mark.parametrize(
+    ("days", "differing_bytes", "expected"), [(6, 0, False), (7, 0, True), (0.5, 4096, False), (1, 4096, True)]
+)
+def test_a_comparison_is_due_after_a_week_or_a_day_after_a_difference(days, differing_bytes, expected):
+    last, status = (
+        Comparison(finished_at=NOW - days * DAY, differing_bytes=differing_bytes),
+        ReplicationStatus(state="Protected"),
+    )
+    assert is_due(COPY, replace(status, comparison=last), NOW - 99 * DAY, NOW) == expected
+    assert is_due(replace(COPY, comparison=last), status, NOW - 99 * DAY, NOW) == expected
+
+
+def test_the_ranges_follow_each_other_with_pauses():
+    assert after(None).compared_range == FIRST
+    assert after(FIRST).compared_range == replace(FIRST, start_bytes=RANGE_BYTES, end_bytes=2 * RANGE_BYTES)
+    assert after(FIRST, is_turn=False) is None
+    assert after(replace(FIRST, end_bytes=SIZE)) == replace(COPY, comparison=Comparison(finished_at=NOW))
+
+
+@pytest.mark.parametrize("device", [{"is_comparing": True}, {"is_primary": False}, {"peer_disk": "Inconsistent"}])
+def test_only_an_idle_primary_with_a_synchronized_peer_compares(device):
+    assert after(FIRST, **device) is None
+
+
+def test_a_range_that_may_have_been_interrupted_is_repeated():
+    assert after(replace(FIRST, epoch=4)).compared_range == FIRST
+
+
+def test_after_a_difference_the_rest_is_compared_at_once_and_the_difference_is_kept():
+    rest = after(FIRST, is_turn=False, out_of_sync_bytes=4096).compared_range
+    assert (rest.start_bytes, rest.end_bytes) == (RANGE_BYTES, SIZE)
+    assert after(rest).comparison == Comparison(finished_at=NOW, differing_bytes=4096)
+
+
+def test_a_comparison_is_abandoned_once_the_other_node_has_finished_one():
+    assert after(FIRST, is_due=False) == COPY
