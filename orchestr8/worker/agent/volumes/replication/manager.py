@@ -13,6 +13,7 @@ from orchestr8.error_boundary import run_with_restarts
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.util.wakeup import Wakeup
+from orchestr8.worker.agent.assignments import ObjectKey
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.volumes.replication.task import ComparisonPace, CopyTask
@@ -33,19 +34,24 @@ class ReplicationManager:
         self._tasks: dict[str, CopyTask] = {}
         self._pace = ComparisonPace()
         self._is_confirmed = False
-        self._seen: object = None
+        self._seen: dict[ObjectKey, object] = {}
         self._changed = Wakeup()
         self._scope, self._stopped = trio.CancelScope(), trio.Event()
 
     def changed(self, *, confirmed: bool) -> None:
-        """Wake the tasks if the assignments have changed in a way that can affect them."""
+        """Wake the tasks that a change of the assignments can affect. A busy volume changes every few seconds."""
+        is_first_confirmation = confirmed and not self._is_confirmed
         self._is_confirmed = self._is_confirmed or confirmed
         assignments = self._context.assignments()
         kinds = ("PersistentVolume", "Secret", "Node") if self._tasks else ("PersistentVolume",)
-        seen = (self._is_confirmed, [obj for key, obj in assignments.objects.items() if key[0] in kinds])
-        if seen != self._seen:
-            self._seen = seen
+        seen: dict[ObjectKey, object] = {key: obj for key, obj in assignments.objects.items() if key[0] in kinds}
+        keys = [key for key in seen.keys() | self._seen.keys() if seen.get(key) != self._seen.get(key)]
+        self._seen = seen
+        if keys or is_first_confirmation:
             self._changed.set()
+        wakes_all = is_first_confirmation or any(key[0] != "PersistentVolume" for key in keys)
+        for name in self._tasks.keys() if wakes_all else self._tasks.keys() & {key[-1] for key in keys}:
+            self._tasks[name].woken.set()
 
     async def run(self) -> None:
         """Reconcile the copies until cancelled. The devices keep replicating while no worker runs."""
@@ -67,8 +73,6 @@ class ReplicationManager:
                     nursery.start_soon(self._run_task, name, task)
                 names = frozenset()
                 await self._wait_for_change()
-                for task in self._tasks.values():
-                    task.woken.set()
 
     @property
     def shutdown_seconds(self) -> float:
@@ -100,6 +104,8 @@ class ReplicationManager:
     async def _wait_for_change(self) -> None:
         async def watch_devices() -> None:
             await self._host.wait_for_change()
+            for task in self._tasks.values():
+                task.woken.set()
             self._changed.set()
 
         async with trio.open_nursery() as nursery:
