@@ -55,6 +55,7 @@ BUGS = {
     "a rewound host's reports count": Bug(CopyReport.merged_into, "return stored if", "return self if"),
     # The node
     "a rewind goes unnoticed": Bug(rewinds.is_behind, "return 0 <", "return False\n    0 <"),
+    "writes are not counted": Bug(rewinds.counted, "if is_witnessed", "if False"),
     "a restarted copy gets only recent blocks": Bug(steps._next_copy, "if device is None and", "if False and"),
     "writing alone without a grant": Bug(steps._role_step, "not _is_granted(node, record, since)", "False"),
     "an old record counts as a grant": Bug(steps._is_granted, "granted_in > waiting_since and ", ""),

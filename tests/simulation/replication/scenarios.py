@@ -82,6 +82,7 @@ def successor_forgets_its_grant(world: World) -> None:
 def disk_fails_while_the_link_is_breaking(world: World) -> None:
     primary, _ = _protect(world)
     world.faults.begin("slow timeout", primary.name)
+    world.faults.begin("slow controller", primary.name, 12)  # a new link would make the primary notice
     world.faults.begin("link cut", primary.name)
     _wait(world, 10)
     world.faults.begin("bad disk", primary.name)
@@ -117,6 +118,7 @@ def secondary_is_restored_from_its_last_moments(world: World) -> None:
 def primary_is_restored_from_a_backup(world: World) -> None:
     primary, _ = _protect(world)
     _restore_after_writes(world, primary)
+    world.checker.note_rewind(primary.name, is_witnessed=True)  # the backup is old enough to leave no excuse
     _wait(world)
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 from tests.vm.qemu import Vm
 from tests.vm.replicated import drbd, writers
-from tests.vm.replicated.cluster import Object, VmCluster
+from tests.vm.replicated.cluster import VmCluster
 from tests.vm.replicated.volume import STATUS
 from tests.vm.replicated.workload import Workload
 
@@ -40,13 +40,8 @@ def backed_up(workload: Workload, vm: Vm) -> Iterator[Callable[[], None]]:
         backup.unlink(missing_ok=True)
 
 
-def patient_writer(port: int) -> Object:
-    """The pod waits for its host for ever, so the volume stays with a primary that is rebooting."""
-    return writers.file_writer(port) | {"tolerations": [{"operator": "Exists", "effect": "NoExecute"}]}
-
-
 def test_the_secondary_is_restored_from_a_recent_backup_and_from_one_several_reconnects_old(workload: Workload) -> None:
-    workload.start()
+    workload.start(writers.patient_writer)
     primary, secondary = workload.wait_until_protected()
     for reconnects in (0, 3):
         with backed_up(workload, secondary) as restore:
@@ -58,7 +53,7 @@ def test_the_secondary_is_restored_from_a_recent_backup_and_from_one_several_rec
 
 
 def test_the_primary_is_restored_and_then_the_only_current_copy(cluster: VmCluster, workload: Workload) -> None:
-    workload.start(patient_writer)
+    workload.start(writers.patient_writer)  # so that the restored host is still the primary when it returns
     first, second = workload.wait_until_protected()
     with backed_up(workload, first) as restore:
         restore()
@@ -82,7 +77,7 @@ def test_the_primary_is_restored_and_then_the_only_current_copy(cluster: VmClust
 
 
 def test_a_difference_and_damaged_metadata_are_repaired(cluster: VmCluster, workload: Workload) -> None:
-    workload.start()
+    workload.start(writers.patient_writer)
     primary, secondary = workload.wait_until_protected()
     instance = workload.checker.wait_for_writes()
 

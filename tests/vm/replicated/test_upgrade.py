@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from tests.vm.replicated import release
+from tests.vm.replicated import release, writers
 from tests.vm.replicated.cluster import MASTERS, VmCluster
 from tests.vm.replicated.workload import Workload, checked_workload
 
@@ -25,7 +25,7 @@ def test_an_upgrade_neither_interrupts_nor_unprotects_a_volume(released_cluster:
     cluster = released_cluster
     assert {release.worker_version(cluster, vm) for vm in cluster.vms} == {release.VERSION}
     with checked_workload(cluster) as workload:
-        workload.start()
+        workload.start(writers.patient_writer)
         primary, secondary = workload.wait_until_protected()
         instance = workload.checker.wait_for_writes()
 

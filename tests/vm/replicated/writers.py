@@ -44,6 +44,11 @@ def file_writer(port: int) -> Object:
     return {"containers": [_writer_container(port, _FILE_RECORDS)], "hostNetwork": True}
 
 
+def patient_writer(port: int) -> Object:
+    """Return a file writer that is never evicted, however long its VM is off or too slow to send heartbeats."""
+    return file_writer(port) | {"tolerations": [{"operator": "Exists", "effect": "NoExecute"}]}
+
+
 def postgres_writer(port: int) -> Object:
     """Return the spec of a pod that commits each record to PostgreSQL."""
     main = _writer_container(port, _TABLE_RECORDS, _START_POSTGRES) | {"image": f"{REGISTRY}/postgres:1"}
