@@ -12,11 +12,13 @@ import trio
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi import CSIDriver
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
-from orchestr8.api.storage.layout import TRASH_FEATURE, layout_of
+from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.api.storage.layout import BTRFS, TRASH_FEATURE, layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
@@ -24,10 +26,12 @@ from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, RefillRequest
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.controllers.storage.volume_growth import choose_class
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.deleted_data import is_in_owning_namespace
+from orchestr8.master.volume_health.backups import backup_remedy
 from orchestr8.master.volumes import listing, lock_steps, placement
 from orchestr8.master.volumes.backups.catalog import list_backups, read_repository
 from orchestr8.master.volumes.csi_access import with_mount_pod
@@ -35,6 +39,7 @@ from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.master.volumes.placement import Destination
 from orchestr8.master.volumes.progress import Progress
+from orchestr8.master.volumes.sizing import sized_for_backup, sized_for_data
 from orchestr8.master.volumes.streams import receive_response
 from orchestr8.master.volumes.trash.survey import survey_trash
 from orchestr8.store.view import View
@@ -65,6 +70,10 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     is_of_earlier_namespace: bool = False  # lets the client warn; of a backup, only its time can tell
     keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
     is_replicated: bool = False
+    changed: FileNotes = FileNotes()
+    corrupt: FileNotes = FileNotes()
+    left_out: FileNotes = FileNotes()
+    remedy: str = ""  # keeps files from changing during later backups
 
 
 def choose_backup(backups: Sequence[BackupRecord], source: str, volume: PersistentVolume) -> BackupRecord:
@@ -100,20 +109,38 @@ class ClaimRestore:
         if not params.source:
             return self._plan(volume, placement.destination(view, volume, params.node))
         repository = target_repository(view, volume_repository(self._namespace, self._claim))
-        to = placement.destination(view, volume, params.node, needs_restic=True)
+        to = self._destination(volume, params.node, needs_restic=True)
         progress.step("reading the list of backups")
         if params.dry_run:  # the destination receives nothing, so it must not receive the password
             backups = await list_backups(view, self._deps.sessions, self._namespace, self._claim, volume)
         else:
             backups = await read_repository(self._deps.sessions, to.node.metadata.name, repository)
         backup = choose_backup(backups, params.source, volume)
+        to = sized_for_backup(self._deps.store.view(), volume, to, backup)
         plan = self._plan(volume, to)
         if not params.dry_run:
-            await self._manager.restore_backup(await self.provisioned(to), to, (repository, backup), progress)
+            source = repository, backup
+            left_out = await self._manager.restore_backup(await self.provisioned(to), to, source, progress)
+            plan = msgspec.structs.replace(plan, left_out=left_out)
         return self._with_backup(plan, backup, volume)
 
-    def destination(self, node: str) -> Destination:
-        return placement.destination(self._deps.store.view(), self._volume(), node)
+    def destination(self, node: str, data_bytes: int = 0) -> Destination:
+        volume = self._volume()
+        return sized_for_data(self._deps.store.view(), volume, self._destination(volume, node), data_bytes)
+
+    def _destination(self, volume: PersistentVolume, node: str, *, needs_restic: bool = False) -> Destination:
+        """Return the destination. A claim that awaits its class gets the class that a pod on that node would cause."""
+        view = self._deps.store.view()
+        to = placement.destination(view, volume, node, needs_restic=needs_restic)
+        claim, default = self._claim_without_class(view), view.get(StorageClass, "", storage.LOCAL_CLASS)
+        if claim is None or default is None:
+            return to
+        chosen = choose_class(view, claim, default, to.node, view.list(PersistentVolume)).claim
+        return placement.destination(view, volume, to.node.metadata.name, storage.class_of(chosen) or "")
+
+    def _claim_without_class(self, view: View) -> PersistentVolumeClaim | None:
+        claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
+        return claim if claim and rules.awaits_class(claim, rules.default_class(view.list(StorageClass))) else None
 
     async def provisioned(self, to: Destination) -> PersistentVolume:
         """Return the claim's volume. If no pod has used the claim yet, have one provisioned on the destination."""
@@ -158,7 +185,7 @@ class ClaimRestore:
             await list_backups(view, deps.sessions, self._namespace, self._claim, present), params.source, present
         )
 
-        async def refill(pod: Pod) -> str:
+        async def refill(pod: Pod) -> tuple[str, FileNotes]:
             node, volume = pod.spec.node_name or "", self._volume()
             request = RefillRequest(
                 repository=repository, backup=backup, name=volume.metadata.name, mounted_by=pod.metadata.uid
@@ -166,18 +193,20 @@ class ClaimRestore:
             async with deps.sessions.open_stream(node, "backup.refill", msgspec.to_builtins(request)) as stream:
                 await receive_response(stream, node)  # the lock comes later, because it would also block the mount pod
 
-                async def write(mark: str) -> str:
+                async def write(mark: str) -> tuple[str, FileNotes]:
                     lock_steps.check_unused(deps.store.view(), (volume,))
                     with suppress(trio.BrokenResourceError):  # the node's response contains the error
                         await stream.send({"locked": True})
-                    await receive_response(stream, node, progress.report)
-                    return node
+                    response = await receive_response(stream, node, progress.report)
+                    return node, msgspec.convert(response.get("leftOut", {}), FileNotes)
 
                 return await VolumeLocks(deps.store, deps.clock, deps.names).held((volume,), "restore", write)
 
         progress.step("mounting the volume")
+        node, left_out = ("", FileNotes()) if params.dry_run else await with_mount_pod(deps, claim, refill)
         plan = RestorePlan(
-            node="" if params.dry_run else await with_mount_pod(deps, claim, refill),
+            node=node,
+            left_out=left_out,
             previous_node="",
             pods=[],
             keeps_data=True,
@@ -187,12 +216,16 @@ class ClaimRestore:
 
     def _with_backup(self, plan: RestorePlan, backup: BackupRecord, volume: PersistentVolume) -> RestorePlan:
         namespace = self._deps.store.view().get(Namespace, "", self._namespace)
+        claim = self._deps.store.view().get(PersistentVolumeClaim, self._namespace, self._claim)
         is_earlier = backup.volume_uid not in data_uids(volume)
         predates_namespace = namespace is not None and backup.at.timestamp() < namespace.metadata.created_seconds
         return msgspec.structs.replace(
             plan,
             source=backup.id,
             at=backup.at,
+            changed=backup.changed,
+            corrupt=backup.corrupt,
+            remedy=backup_remedy(backup, claim, volume),
             is_of_earlier_volume=is_earlier,
             is_of_earlier_namespace=is_earlier and predates_namespace,
         )
@@ -212,12 +245,17 @@ class ClaimRestore:
         if export is None and params.node not in ("", item.node):
             raise BadRequest(f"the entry is on node {item.node}: restore it without --to, and then move the volume")
         kept = item.entry.origin.layout
-        if kept.size_bytes and kept.fs_type != layout_of(volume).fs_type:
+        class_name = ""
+        if self._claim_without_class(view) is not None and kept.fs_type in ("", BTRFS):
+            class_name = storage.DISK_CLASS if kept.fs_type else storage.LOCAL_CLASS
+        elif kept.size_bytes and kept.fs_type != layout_of(volume).fs_type:
             raise BadRequest(
                 f"the entry is from a volume of class `{storage.DISK_CLASS if kept.fs_type else storage.LOCAL_CLASS}`: "
                 "restore it to a claim of that class, or first convert this one with `orchestr8 volume move --class`"
             )
-        to = placement.destination(view, volume, item.node)
+        to = placement.destination(view, volume, item.node, class_name)
+        if kept.fs_type and kept.size_bytes > to.layout.size_bytes and self._grows(view, class_name):
+            to = msgspec.structs.replace(to, layout=kept)
         plan = self._plan(volume, to)
         if not params.dry_run:
             await self._manager.restore_trash(await self.provisioned(to), to, item.entry.id, progress)
@@ -228,12 +266,17 @@ class ClaimRestore:
             plan, source=item.entry.id, at=item.entry.trashed_at, is_of_earlier_namespace=is_earlier
         )
 
+    def _grows(self, view: View, new_class: str) -> bool:
+        claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
+        return claim is not None and growth.grows(growth.with_growth(claim) if new_class else claim)
+
     def _volume(self) -> PersistentVolume:
         """Return the claim's volume or, if it has none yet, the volume that it would get."""
         view = self._deps.store.view()
         claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
         if claim is not None and not claim.spec.volume_name and claim.spec.data_source_ref is None:
-            storage_class = view.get(StorageClass, "", storage.class_of(claim) or "")
+            class_name = storage.LOCAL_CLASS if self._claim_without_class(view) else storage.class_of(claim)
+            storage_class = view.get(StorageClass, "", class_name or "")
             if storage_class is not None and rules.is_local(storage_class):
                 return placement.future_volume(claim, storage_class)
         return listing.find_volume(view, self._namespace, self._claim)[1]
