@@ -16,6 +16,7 @@ from typing import Annotated, Literal, TypeVar
 import msgspec
 
 from orchestr8 import limits
+from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import with_metadata, without_finalizer
 from orchestr8.api.storage.volume import (
     DISK_PROVISIONER,
@@ -45,6 +46,7 @@ DiskState = Literal[
 ]
 INTACT: tuple[DiskState, ...] = ("Consistent", "UpToDate")  # DRBD knows of no write that the disk lacks
 PROBLEM_CHARS_MAX = 500
+COPIES_DIFFERED = "VolumeCopiesDiffered"  # the reason of an event and of a problem
 
 
 class VolumeCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -107,6 +109,9 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     finished_at: dt.datetime
     differing_bytes: int = 0
+
+    def describe_difference(self) -> str:
+        return f"a comparison found that {quantity.format_bytes(self.differing_bytes)} of its two copies differed"
 
 
 class CopyReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

@@ -2,16 +2,9 @@
 
 from __future__ import annotations
 
-from orchestr8.api.machinery import quantity
-from orchestr8.api.storage.replication import Comparison, read_replication, read_status
+from orchestr8.api.storage.replication import COPIES_DIFFERED, read_replication, read_status
 from orchestr8.master.volume_health.backups import ClaimedVolume
 from orchestr8.problems import Problem
-
-DIFFERENCE = "VolumeCopiesDiffered"
-
-
-def describe_difference(comparison: Comparison) -> str:
-    return f"a comparison found that {quantity.format_bytes(comparison.differing_bytes)} of its two copies differed"
 
 
 def difference_warning(claimed: ClaimedVolume) -> Problem | None:
@@ -20,8 +13,8 @@ def difference_warning(claimed: ClaimedVolume) -> Problem | None:
     if record is None or status is None or status.comparison is None or not status.comparison.differing_bytes:
         return None
     return Problem(
-        reason=DIFFERENCE,
-        cause=f"{describe_difference(status.comparison)}, so the primary's blocks were copied to the secondary",
+        reason=COPIES_DIFFERED,
+        cause=f"{status.comparison.describe_difference()}, so the primary's blocks were copied to the secondary",
         hurts=claimed.subject,
         remedy=f"wait a day for the next comparison; if they differ again, check the disks and the memory of nodes "
         f"{' and '.join(record.nodes)}",

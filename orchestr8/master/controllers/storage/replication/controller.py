@@ -34,7 +34,6 @@ from orchestr8.master.controllers.storage.snapshots.sources import is_settled
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.cluster_settings import cluster_settings
-from orchestr8.master.volume_health.comparison import DIFFERENCE, describe_difference
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Update, merge
 from orchestr8.store.view import Change, View
@@ -275,8 +274,8 @@ def _events(
         message = f"The volume moves from node {record.primary} to node {decided.primary}"
         yield PlannedEvent(claim or volume, "Normal", "VolumeFailover", message)
     if status.comparison is not None and status.comparison != before.comparison and status.comparison.differing_bytes:
-        message = f"Repairing the volume from node {record.primary}: {describe_difference(status.comparison)}"
-        yield PlannedEvent(claim or volume, "Warning", DIFFERENCE, message)
+        message = f"Repairing the volume from node {record.primary}: {status.comparison.describe_difference()}"
+        yield PlannedEvent(claim or volume, "Warning", replication.COPIES_DIFFERED, message)
     if status.state != before.state:
         type_ = "Warning" if status.state in ("Degraded", "Waiting") else "Normal"
         message = status.message or f"nodes {' and '.join(decided.current)} have every write"
