@@ -46,7 +46,6 @@ DiskState = Literal[
 ]
 INTACT: tuple[DiskState, ...] = ("Consistent", "UpToDate")  # DRBD knows of no write that the disk lacks
 PROBLEM_CHARS_MAX = 500
-COPIES_DIFFERED = "VolumeCopiesDiffered"  # the reason of an event and of a problem
 
 
 class VolumeCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.api.storage.replication import COPIES_DIFFERED, read_replication, read_status
+from orchestr8.api.storage.replication import read_replication, read_status
 from orchestr8.master.volume_health.backups import ClaimedVolume
 from orchestr8.problems import Problem
 
@@ -13,7 +13,7 @@ def difference_warning(claimed: ClaimedVolume) -> Problem | None:
     if record is None or status is None or status.comparison is None or not status.comparison.differing_bytes:
         return None
     return Problem(
-        reason=COPIES_DIFFERED,
+        reason="VolumeCopiesDiffered",
         cause=f"{status.comparison.describe_difference()}, so the primary's blocks were copied to the secondary",
         hurts=claimed.subject,
         remedy=f"wait a day for the next comparison; if they differ again, check the disks and the memory of nodes "

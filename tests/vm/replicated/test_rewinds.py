@@ -8,12 +8,13 @@ import re
 import shutil
 from collections.abc import Callable, Iterator
 
-from tests.vm.qemu import Vm
+from tests.vm.qemu import Vm, until
 from tests.vm.replicated import drbd, writers
 from tests.vm.replicated.cluster import VmCluster
 from tests.vm.replicated.volume import STATUS
 from tests.vm.replicated.workload import Workload
 
+_WORKER = "/var/lib/orchestr8/worker"
 _MERGE = "application/merge-patch+json"
 
 
@@ -38,6 +39,12 @@ def backed_up(workload: Workload, vm: Vm) -> Iterator[Callable[[], None]]:
         yield restore
     finally:
         backup.unlink(missing_ok=True)
+
+
+def damage_while_down(vm: Vm, command: str) -> None:
+    """Run a command while the VM has no DRBD device, as if the damage had been found at boot."""
+    signal = "systemctl kill --kill-whom=main orchestr8-worker --signal"
+    vm.run(f"{signal}=STOP && drbdsetup down all && {command} && {signal}=CONT")
 
 
 def test_the_secondary_is_restored_from_a_recent_backup_and_from_one_several_reconnects_old(workload: Workload) -> None:
@@ -96,10 +103,7 @@ def test_a_difference_and_damaged_metadata_are_repaired(cluster: VmCluster, work
     file = secondary.run(f"losetup --noheadings --output=BACK-FILE {metadata}")
     cluster.partitions.cut(primary.name, secondary.name)
     workload.wait_until_alone(primary)
-    secondary.run(
-        "systemctl kill --signal=STOP --kill-whom=main orchestr8-worker && drbdsetup down all"
-        f" && {block} if=/dev/zero of={file} conv=notrunc,fsync; systemctl kill --signal=CONT orchestr8-worker"
-    )
+    damage_while_down(secondary, f"{block} if=/dev/zero of={file} conv=notrunc,fsync")
     cluster.partitions.heal()
     workload.wait_for_volume("cannot open a copy", lambda volume: "cannot attach" in volume.message)
     cluster.configure_nodes(volumeRebuildDelay="30s")
@@ -107,5 +111,11 @@ def test_a_difference_and_damaged_metadata_are_repaired(cluster: VmCluster, work
         assert workload.verify_both_copies() == (primary, secondary)
     finally:
         cluster.configure_nodes(volumeRebuildDelay=None)
-    assert secondary.run("find /var/lib/orchestr8/worker -xdev -name disk.json | grep -c trash") == "1"
+
+    # The node's own record is damaged as well, so it no longer knows the data as a copy.
+    record = secondary.run(f"find {_WORKER} -xdev -name replica")
+    damage_while_down(secondary, f"truncate --size=0 {record}")
+    count_trashed = f"find {_WORKER} -xdev -name disk.json -path '*trash*' | wc -l"
+    until("both old copies are in the trash", lambda: secondary.run(count_trashed) == "2")
+    assert workload.verify_both_copies() == (primary, secondary)
     assert workload.checker.wait_for_writes() is instance, "a repair restarted the pod"

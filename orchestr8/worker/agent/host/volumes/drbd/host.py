@@ -20,8 +20,8 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
-from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk, is_replica
-from orchestr8.worker.agent.host.volumes.drbd import status, users
+from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_disk, is_replica
+from orchestr8.worker.agent.host.volumes.drbd import record_file, status, users
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy, locked, retire
 from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link, LocalCopy, ObservedCopy
@@ -159,9 +159,26 @@ class DrbdHost:
         except (OSError, VolumeFailed):
             # A device must still be paused and taken down if the host's disk has become unreadable.
             if name not in self._known or self._known[name].device.status() is None:
+                if self._has_corrupt_record(name) and not self._has_unclaimed_device():
+                    return ObservedCopy(has_data=True)  # the data is no longer a copy, so a new one can replace it
                 raise
         copy = self._known[name]
         return self._observe_device(copy, bool(kernel.mounts_of(copy.device.path)), copy.state.record.size_bytes)
+
+    def _has_corrupt_record(self, name: str) -> bool:
+        exists = self._directories.exists(name)
+        return exists and record_file.is_corrupt(self._directories.generation(name) / REPLICA_RECORD)
+
+    def _has_unclaimed_device(self) -> bool:
+        minors = status.read_devices().keys() - self._claimed_minors()
+        return any(FIRST_PORT <= minor < FIRST_PORT + COPIES_PER_NODE for minor in minors)
+
+    def _replace_corrupt_record(self, name: str) -> None:
+        """Retiring a copy needs a slot. The new record names no node, so the data is never taken for a copy."""
+        if self._has_corrupt_record(name):
+            with self._slots_lock:
+                blank = LocalCopy(record=Replication(epoch=0, checked_revision=0), slot=self._free_slot())
+                record_file.create(self._directories.generation(name) / REPLICA_RECORD, blank)
 
     def _observe_device(self, copy: DiskCopy, is_mounted: bool, size_bytes: int) -> ObservedCopy:
         minor, device = copy.device.minor, copy.device.status()
@@ -177,6 +194,7 @@ class DrbdHost:
 
     def _create(self, name: str, record: Replication, layout: VolumeLayout, replaced: TrashOrigin) -> None:
         with self._directories.lock(name):
+            self._replace_corrupt_record(name)
             staging = self._directories.new_files(name, layout, is_blank=True)
             try:
                 with self._slots_lock:
@@ -190,6 +208,7 @@ class DrbdHost:
         generation = self._directories.generation(name)
         if not is_disk(generation):
             raise VolumeFailed(f"persistentvolume {name!r} is a plain directory, not a volume of the class disk")
+        self._replace_corrupt_record(name)
         retire(generation)
         with self._directories.lock(name), locked(generation):
             disk = VolumeDisk(generation)
@@ -202,12 +221,16 @@ class DrbdHost:
                 DiskCopy.create(disk, LocalCopy(record=record, slot=self._free_slot()), has_data=True)
 
     def _free_slot(self) -> int:
-        taken = {DiskCopy(generation).device.minor for generation in self._copies()} | status.read_devices().keys()
+        taken = self._claimed_minors() | status.read_devices().keys()
         for slot in range(COPIES_PER_NODE):
             if FIRST_PORT + slot not in taken and _is_free_port(FIRST_PORT + slot):
                 self._attached.discard(FIRST_PORT + slot)
                 return slot
         raise VolumeFailed(f"all {COPIES_PER_NODE} ports for replicated volumes, from {FIRST_PORT} on, are in use")
+
+    def _claimed_minors(self) -> set[int]:
+        readable = (each for each in self._copies() if not record_file.is_corrupt(each / REPLICA_RECORD))
+        return {DiskCopy(generation).device.minor for generation in readable}
 
     def _copies(self) -> list[Path]:
         return [generation for generation in self._directories.generations() if is_replica(generation)]

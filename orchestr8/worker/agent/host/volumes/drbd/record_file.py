@@ -31,6 +31,15 @@ def read(path: Path) -> LocalCopy:
     return _newest(path)[1]
 
 
+def is_corrupt(path: Path) -> bool:
+    """Return whether the file can be read, but both halves are damaged."""
+    try:
+        _newest(path)
+    except (OSError, VolumeFailed) as error:
+        return isinstance(error, VolumeFailed)
+    return False
+
+
 def update(path: Path, copy: LocalCopy) -> None:
     sequence = _newest(path)[0] + 1
     with path.open("r+b", buffering=0) as file:

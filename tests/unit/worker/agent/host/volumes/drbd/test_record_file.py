@@ -37,3 +37,9 @@ def test_a_destroyed_record_is_an_error(tmp_path):
     (tmp_path / "replica").write_bytes(bytes(8192))
     with pytest.raises(VolumeFailed, match="is corrupt"):
         record_file.read(tmp_path / "replica")
+
+
+def test_only_a_record_that_can_be_read_counts_as_corrupt(tmp_path):
+    record_file.create(tmp_path / "intact", copy_in(0))
+    (tmp_path / "empty").touch()
+    assert [record_file.is_corrupt(tmp_path / name) for name in ("intact", "empty", "missing")] == [False, True, False]
