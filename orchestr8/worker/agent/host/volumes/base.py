@@ -14,6 +14,7 @@ from typing import Protocol
 
 import msgspec
 
+from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.snapshot_messages import (
@@ -22,6 +23,7 @@ from orchestr8.api.storage.snapshot_messages import (
     SnapshotInfo,
     SnapshotReference,
     SnapshotRequest,
+    TrimmedSnapshot,
 )
 from orchestr8.api.storage.transfer_messages import ArchiveNotes, WriteResult
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
@@ -138,7 +140,9 @@ class DiskHost(Protocol):
 
     async def grow(self, request: GrowRequest) -> None: ...
 
-    async def clone(self, request: CloneRequest) -> None: ...
+    async def clone(self, request: CloneRequest) -> FileNotes:
+        """Create the volume unless it exists, and return the files that the copy left out."""
+        ...
 
     async def create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo: ...
 
@@ -152,8 +156,20 @@ class DiskHost(Protocol):
         """Replace the volume's data with a snapshot's, and keep all snapshots. No pod may be using the volume."""
         ...
 
-    async def trim_automatic(self, volume: str) -> list[SnapshotInfo]:
+    async def trim_automatic(self, volume: str) -> list[TrimmedSnapshot]:
         """Delete and return the automatic snapshots that are too many or that fill the volume."""
+        ...
+
+    async def wait_until_low_on_space(self, volume: str, seconds: float) -> bool:
+        """Return True as soon as ``trim_automatic`` and ``compact`` must run, or False after ``seconds``."""
+        ...
+
+    async def compact(self, volume: str) -> None:
+        """Free the space of overwritten data if the volume is low on space. This may rewrite all of its files."""
+        ...
+
+    async def has_outdated_layout(self, volume: str) -> bool | None:
+        """Return whether this node's copy needs `volume move --convert`, or None if that is unknown."""
         ...
 
     def frozen(self, volume: str, snapshot_id: str = "") -> AbstractAsyncContextManager[FrozenFiles]:
