@@ -43,8 +43,9 @@ def backed_up(workload: Workload, vm: Vm) -> Iterator[Callable[[], None]]:
 
 def damage_while_down(vm: Vm, command: str) -> None:
     """Run a command while the VM has no DRBD device, as if the damage had been found at boot."""
+    resource = f"orchestr8-{drbd.read_device(vm).minor}"
     signal = "systemctl kill --kill-whom=main orchestr8-worker --signal"
-    vm.run(f"{signal}=STOP && drbdsetup down all && {command} && {signal}=CONT")
+    vm.run(f"{signal}=STOP && drbdsetup down {resource} && {command} && {signal}=CONT")
 
 
 def test_the_secondary_is_restored_from_a_recent_backup_and_from_one_several_reconnects_old(workload: Workload) -> None:

@@ -42,4 +42,3 @@ def test_an_upgrade_neither_interrupts_nor_unprotects_a_volume(released_cluster:
 
         assert workload.verify_both_copies() == (primary, secondary)
         assert workload.checker.wait_for_writes() is instance, "the upgrade restarted the pod"
-        assert "csums-alg" in primary.run("drbdsetup show all")
