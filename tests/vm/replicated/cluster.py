@@ -11,7 +11,7 @@ import json
 import platform
 import re
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -37,8 +37,11 @@ _MERGE = "application/merge-patch+json"
 
 
 @contextlib.contextmanager
-def running_cluster(binary: Path) -> Iterator[VmCluster]:
-    """Start the masters, the registry and two workers, which install ``binary``."""
+def running_cluster(binary: Path, master_command: Sequence[str] = ()) -> Iterator[VmCluster]:
+    """Start the masters, the registry and two workers, which install ``binary``.
+
+    The masters run this source tree, unless ``master_command`` names another `orchestr8`.
+    """
     image = images.build("trixie", platform.machine())
     with Lab(MASTERS, registry=True) as lab, contextlib.ExitStack() as cleanup:
         network = qemu.Network(lab.segment, lab.directory, _JUMBO_MTU)
@@ -47,6 +50,7 @@ def running_cluster(binary: Path) -> Iterator[VmCluster]:
         network.run("sysctl", "net.ipv4.ip_forward=1", *no_redirects)
         first, second, spare = (cleanup.enter_context(qemu.created(network, image, number)) for number in (1, 2, 3))
         cluster = cleanup.enter_context(VmCluster(lab, binary, [first, second], spare))
+        cluster.programs = {name: list(master_command) for name in MASTERS if master_command}
         for vm in cluster.vms:
             vm.start()
         for name in (*MASTERS, REGISTRY_HOST):
@@ -67,13 +71,16 @@ def count_worker_starts(vm: Vm) -> int:
 
 
 class VmCluster(Cluster):
-    """``vms`` are the current workers. ``spare`` is a third VM, which is off unless a test adds it."""
+    """``vms`` are the current workers. ``spare`` is a third VM, which is off unless a test adds it.
+
+    A VM that joins installs ``binary``.
+    """
 
     def __init__(self, lab: Lab, binary: Path, vms: list[Vm], spare: Vm) -> None:
         super().__init__(lab, MASTERS, [])
         self.vms = vms
         self.spare = spare
-        self._binary = binary
+        self.binary = binary
         addresses = {host.name: host.ip for host in self.masters} | {vm.name: vm.address for vm in (*vms, spare)}
         self.partitions = Partitions(spare.network, addresses)
 
@@ -87,7 +94,7 @@ class VmCluster(Cluster):
         """Install the binary on a VM, and join it with the command that `orchestr8 token create` prints."""
         vm.run(f"echo {self.lab[REGISTRY_HOST].ip} {REGISTRY.partition(':')[0]} >>/etc/hosts")
         vm.run("cat >/etc/containers/registries.conf.d/lab.conf", _TRUST_REGISTRY)
-        vm.copy(self._binary, "/root/orchestr8")
+        vm.copy(self.binary, "/root/orchestr8")
         printed = self.cli("token", "create", f"--address={self.masters[0].ip}:{RPC_PORT}")
         vm.run(f"./{re.findall(r'orchestr8 join .*', printed)[0]} && sync")
 

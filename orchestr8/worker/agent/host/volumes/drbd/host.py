@@ -10,8 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-import msgspec
 import trio
+from msgspec.structs import replace
 
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT, Replication
@@ -20,8 +20,8 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
-from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk, is_replica
-from orchestr8.worker.agent.host.volumes.drbd import status, users
+from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_disk, is_replica
+from orchestr8.worker.agent.host.volumes.drbd import record_file, status, users
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy, locked, retire
 from orchestr8.worker.agent.host.volumes.drbd.handler import FenceHandler
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, Link, LocalCopy, ObservedCopy
@@ -53,7 +53,7 @@ class DrbdHost:
         while self._polled == before:
             await trio.sleep(_POLL_SECONDS)
             devices = status.read_devices().items()
-            self._polled = {minor: msgspec.structs.replace(each, out_of_sync_bytes=0) for minor, each in devices}
+            self._polled = {minor: replace(each, out_of_sync_bytes=0, written_bytes=0) for minor, each in devices}
 
     async def create(self, name: str, record: Replication, layout: VolumeLayout, replaced: TrashOrigin) -> None:
         await self._in_thread(functools.partial(self._create, name, record, layout, replaced))
@@ -90,11 +90,30 @@ class DrbdHost:
 
         await self._change(name, take_down, even_if_unreadable=True)
 
-    async def connect(self, name: str, link: Link, *, discard_own_data: bool) -> None:
+    async def forget_generation(self, name: str) -> None:
+        def forget(copy: DiskCopy) -> None:
+            self._attached.discard(copy.device.minor)
+            copy.attach(forget_generation=True)
+            self._attached.add(copy.device.minor)
+
+        await self._change(name, forget)
+
+    async def invalidate_peer(self, name: str) -> None:
+        await self._change(name, lambda copy: copy.device.invalidate_peer())
+
+    async def compare(self, name: str, start_bytes: int, end_bytes: int) -> None:
+        def compare(copy: DiskCopy) -> None:
+            if (link := copy.device.link()) is None:
+                raise VolumeFailed("the copies are not connected")
+            copy.device.compare(link, start_bytes, end_bytes)
+
+        await self._change(name, compare)
+
+    async def connect(self, name: str, link: Link, *, discard_own_data: bool, use_checksums: bool) -> None:
         def connect(copy: DiskCopy) -> None:
             self._handler.revoke(copy.device)
             self._links.pop(copy.device.minor, None)
-            copy.device.connect(link, discard_own_data=discard_own_data)
+            copy.device.connect(link, discard_own_data=discard_own_data, use_checksums=use_checksums)
             self._links[copy.device.minor] = link
 
         await self._change(name, connect)
@@ -140,9 +159,26 @@ class DrbdHost:
         except (OSError, VolumeFailed):
             # A device must still be paused and taken down if the host's disk has become unreadable.
             if name not in self._known or self._known[name].device.status() is None:
+                if self._has_corrupt_record(name) and not self._has_unclaimed_device():
+                    return ObservedCopy(has_data=True)  # the data is no longer a copy, so a new one can replace it
                 raise
         copy = self._known[name]
         return self._observe_device(copy, bool(kernel.mounts_of(copy.device.path)), copy.state.record.size_bytes)
+
+    def _has_corrupt_record(self, name: str) -> bool:
+        exists = self._directories.exists(name)
+        return exists and record_file.is_corrupt(self._directories.generation(name) / REPLICA_RECORD)
+
+    def _has_unclaimed_device(self) -> bool:
+        minors = status.read_devices().keys() - self._claimed_minors()
+        return any(FIRST_PORT <= minor < FIRST_PORT + COPIES_PER_NODE for minor in minors)
+
+    def _replace_corrupt_record(self, name: str) -> None:
+        """Retiring a copy needs a slot. The new record names no node, so the data is never taken for a copy."""
+        if self._has_corrupt_record(name):
+            with self._slots_lock:
+                blank = LocalCopy(record=Replication(epoch=0, checked_revision=0), slot=self._free_slot())
+                record_file.create(self._directories.generation(name) / REPLICA_RECORD, blank)
 
     def _observe_device(self, copy: DiskCopy, is_mounted: bool, size_bytes: int) -> ObservedCopy:
         minor, device = copy.device.minor, copy.device.status()
@@ -158,6 +194,7 @@ class DrbdHost:
 
     def _create(self, name: str, record: Replication, layout: VolumeLayout, replaced: TrashOrigin) -> None:
         with self._directories.lock(name):
+            self._replace_corrupt_record(name)
             staging = self._directories.new_files(name, layout, is_blank=True)
             try:
                 with self._slots_lock:
@@ -171,6 +208,7 @@ class DrbdHost:
         generation = self._directories.generation(name)
         if not is_disk(generation):
             raise VolumeFailed(f"persistentvolume {name!r} is a plain directory, not a volume of the class disk")
+        self._replace_corrupt_record(name)
         retire(generation)
         with self._directories.lock(name), locked(generation):
             disk = VolumeDisk(generation)
@@ -183,12 +221,16 @@ class DrbdHost:
                 DiskCopy.create(disk, LocalCopy(record=record, slot=self._free_slot()), has_data=True)
 
     def _free_slot(self) -> int:
-        taken = {DiskCopy(generation).device.minor for generation in self._copies()} | status.read_devices().keys()
+        taken = self._claimed_minors() | status.read_devices().keys()
         for slot in range(COPIES_PER_NODE):
             if FIRST_PORT + slot not in taken and _is_free_port(FIRST_PORT + slot):
                 self._attached.discard(FIRST_PORT + slot)
                 return slot
         raise VolumeFailed(f"all {COPIES_PER_NODE} ports for replicated volumes, from {FIRST_PORT} on, are in use")
+
+    def _claimed_minors(self) -> set[int]:
+        readable = (each for each in self._copies() if not record_file.is_corrupt(each / REPLICA_RECORD))
+        return {DiskCopy(generation).device.minor for generation in readable}
 
     def _copies(self) -> list[Path]:
         return [generation for generation in self._directories.generations() if is_replica(generation)]
