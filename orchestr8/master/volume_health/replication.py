@@ -25,6 +25,7 @@ from orchestr8.master.controllers.storage.replication.pods import pods_of
 from orchestr8.master.state.node_absence import is_rebooting
 from orchestr8.master.state.volume_backups import backup_health
 from orchestr8.master.volume_health.backups import ClaimedVolume, claimed_volumes, describe_backup
+from orchestr8.master.volume_health.comparison import difference_warning
 from orchestr8.master.volume_health.failover import seconds_until_failover
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
@@ -53,10 +54,10 @@ def pod_replication_warnings(view: View, pods: Iterable[Pod], now: dt.datetime) 
 
 
 def replication_warning(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Problem | None:
-    """Return the problem of a volume that is Degraded or Rebuilding, or has been Creating for too long."""
+    """Return the problem of a volume that is Degraded, Rebuilding or Creating for too long, or had a difference."""
     volume = as_replicated(claimed.volume)
     if volume is None or volume.status.state not in _WARNINGS:
-        return None
+        return difference_warning(claimed)
     status, record = volume.status, volume.record
     earliest = status.unprotected_since or claimed.volume.metadata.creation_timestamp
     if status.state == "Creating" and earliest is not None and now - earliest < _CREATION_OVERDUE_AFTER:
@@ -132,6 +133,11 @@ def waiting_problem(
             f"check or reconnect the disk of node {failed}, then continue with the data that it holds: "
             f"orchestr8 volume recover {claimed.arguments} --from {failed}"
         )
+    elif (own := read_reports(claimed.volume).get(volume.record.primary)) is not None and own.is_rewound:
+        remedy = (
+            f"the newest writes are lost; see how old each copy is with: orchestr8 volume recover {claimed.arguments}"
+        )
+        last_resorts = []
     if last_resorts:
         precaution = ", make sure that the host is off and run" if absent else ""
         remedy += f"; to give up the newest writes instead{precaution}: {', or '.join(last_resorts)}"

@@ -10,7 +10,7 @@ from orchestr8.api.cluster.node import NodeCondition
 from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.layout import RESTIC_FEATURE
-from orchestr8.api.storage.replication import REPLICATION_FEATURE, CopyReport, with_reports
+from orchestr8.api.storage.replication import REPLICATION_FEATURE, Comparison, CopyReport, with_reports
 from orchestr8.api.well_known import REBOOTS_FROM, UNREACHABLE_TAINT
 from orchestr8.master.explain.applications import explain_application
 from orchestr8.master.explain.claims import explain_claim
@@ -204,3 +204,18 @@ def test_nodes_lack_drbd_only_if_the_cluster_uses_it():
     assert nodes_lacking_drbd(holding(*nodes, storage_class, *claimed())) == []
     assert nodes_lacking_drbd(holding(*nodes, storage_class, pending)) == ["w2"]
     assert nodes_lacking_drbd(holding(*nodes, *replicated("Degraded"))) == ["w2"]
+
+
+def test_a_difference_is_a_warning_until_a_comparison_finds_none():
+    assert problems(W1, W2, *replicated("Protected", comparison=Comparison(finished_at=NOW))) == []
+    objects = [W1, W2, *replicated("Protected", comparison=Comparison(finished_at=NOW, differing_bytes=8192))]
+    (problem,) = problems(*objects)
+    assert (problem.reason, problem.severity, problem.since) == ("VolumeCopiesDiffered", WARNING, NOW)
+    assert "8Ki of its two copies differed" in explain_claim(holding(*objects), "shop", "data", NOW)["text"]
+
+
+def test_a_rewound_copy_leaves_the_choice_of_a_copy_to_the_user():
+    claim, volume = replicated("Waiting")
+    volume = with_reports(volume, {"w1": CopyReport(epoch=1, disk="Outdated", is_rewound=True)})
+    (problem,) = problems(W1, W2, claim, volume)
+    assert problem.remedy.endswith("see how old each copy is with: orchestr8 volume recover data -n shop")

@@ -33,7 +33,8 @@ NO_COMMAND = {
         FailedCreate NotServed SourceFailed AuthServiceFailing""",
     "the user must choose between adding capacity and asking for less": """
         Unschedulable ClaimWaits MemoryPressure PIDPressure RuntimeSlow SlowDisk TooMuch NoRelay""",
-    "the user must repair a host or add one": "VolumeDegraded VolumeCreationStuck VolumeNeedsMasters",
+    "the user must repair a host or add one": """
+        VolumeDegraded VolumeCreationStuck VolumeCopiesDiffered VolumeNeedsMasters""",
     "the user must choose between changing the pod and changing the node": "VolumeFailoverBlocked",
     "only the user can decide what to delete": "LowOnSpace DiskNotWritable DiskPressure StoreFull NamespaceFillsStore",
     "data is lost, and the user must choose what to restore": "ClaimLost WritesLost StateDiffers VolumeWaiting",
