@@ -30,7 +30,7 @@ function fileList({ count, examples }) {
   return examples.map(({ path, reason }) => `${path} (${reason})`).join(", ") + rest;
 }
 
-const changedFiles = (changed) => changed && `${fileList(changed)} changed during the live copy`;
+const changedFiles = (changed) => changed?.count > 0 && `${fileList(changed)} changed during the live copy`;
 
 /** @param {ApiObject} volume */
 export const backupState = ({ backup }) => [
@@ -90,8 +90,9 @@ function trialRestore({ backup: { last, verified } }) {
   const when = [age(verified.at), " ago"];
   if (verified.error) return ["failed ", when];
   if (last?.hasChangedDatabase && verified.lastBackup !== last.id) return muted("none yet");
-  if (verified.corrupt) return ["found damage ", when, detail(fileList(verified.corrupt))];
-  return ["passed ", when, detail(verified.unchecked && `not checked: ${fileList(verified.unchecked)}`)];
+  if (verified.corrupt?.count) return ["found damage ", when, detail(fileList(verified.corrupt))];
+  const unchecked = verified.unchecked?.count > 0 && `not checked: ${fileList(verified.unchecked)}`;
+  return ["passed ", when, detail(unchecked)];
 }
 
 const backupTable = (refresh) =>
