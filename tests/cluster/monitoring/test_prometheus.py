@@ -179,7 +179,7 @@ def test_alert_rules_evaluate_and_dashboard_queries_return_data(cluster: Cluster
     rules = until(
         "every rule has been evaluated",
         lambda: [rule for group in _data(here, f"{prometheus}/rules")["groups"] for rule in group["rules"]],
-        holds=lambda rules: [rule["health"] for rule in rules] == ["ok"] * 22,
+        holds=lambda rules: [rule["health"] for rule in rules] == ["ok"] * 23,
         seconds=90,
         step=0.5,
     )
@@ -188,6 +188,7 @@ def test_alert_rules_evaluate_and_dashboard_queries_return_data(cluster: Cluster
     rare = {
         "orchestr8_volume_backup_age_seconds",  # needs a backup target
         "orchestr8_volume_replication_state",  # needs DRBD
+        "orchestr8_volume_failover_at_risk",  # needs DRBD
         "orchestr8_volume_unavailable",
         "orchestr8_problem",
         "kube_pod_container_status_waiting_reason",
