@@ -93,7 +93,8 @@ def test_07_the_replaced_pod_is_paused_while_its_worker_is_down(workload: Worklo
     old.run("systemctl stop orchestr8-worker")
     try:
         workload.wait_until_alone(new)
-        until("the old writer is paused", lambda: writer_states() == {"T"})
+        # A process that waits for the frozen device is in state D, and would stop as soon as its call returned.
+        until("the old writer is paused", lambda: writer_states() - {"D"} == {"T"})
     finally:
         old.run("systemctl start orchestr8-worker")
     assert workload.verify_both_copies() == (new, old)
