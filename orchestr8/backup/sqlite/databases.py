@@ -100,7 +100,7 @@ class DatabaseCollection:
         if suffix is None or database in self._obstacles:
             return
         if size_bytes > self._spare_bytes:
-            self._obstacles[database] = "the node has no room for it"
+            self._obstacles[database] = "the node has too little space"
             return
         self._spare_bytes -= size_bytes
         try:

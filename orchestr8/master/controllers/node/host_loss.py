@@ -33,7 +33,7 @@ class SimulatedHeartbeats:
 
 
 class VotersAfterLoss(NamedTuple):
-    """The numbers of voting masters: in all, on the lost hosts, and still connected afterwards."""
+    """The numbers of voting masters: in total, on the lost hosts, and still connected afterwards."""
 
     total: int
     lost: int

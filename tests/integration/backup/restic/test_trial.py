@@ -89,7 +89,7 @@ async def test_backup_that_does_not_fit_is_streamed_and_its_databases_checked(sm
     os.mknod(files / "null", stat.S_IFCHR, os.makedev(1, 3))
     (files / "tagged").touch()
     report = await node.verify(await node.back_up())
-    assert (report.sound_count, report.unchecked.describe()) == (1, "large.db (the node has no room for it)")
+    assert (report.sound_count, report.unchecked.describe()) == (1, "large.db (the node has too little space)")
 
     create_torn_database(files / "small.db")
     os.setxattr(files / "tagged", "trusted.a=b", b"tar cannot hold this name")
