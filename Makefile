@@ -41,7 +41,9 @@ demo: venv packages
 demo-down: venv
 	$(BIN)/python -m tests.demo down
 
-UNIT_TESTS := $(PYTEST) --numprocesses=auto --dist=loadfile tests/unit
+# A test that hangs prints its stack and fails, instead of blocking the run.
+UNIT_TESTS := $(PYTEST) --numprocesses=auto --dist=loadfile tests/unit \
+              -o faulthandler_timeout=300 -o faulthandler_exit_on_timeout=true
 test-unit: venv
 	$(UNIT_TESTS) -m 'not slow'
 

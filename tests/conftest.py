@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 import pytest
 import structlog
 import trio
+import trio.testing
 from hypothesis import HealthCheck, settings
 from trio._core import _run as trio_run
 
@@ -72,6 +73,13 @@ def inline_threads(monkeypatch: pytest.MonkeyPatch) -> None:
         return work(*arguments)
 
     monkeypatch.setattr(trio.to_thread, "run_sync", run_inline)
+    monkeypatch.setattr("trio._path.run_sync", run_inline)  # trio.Path has its own reference
+
+
+@pytest.fixture
+def autojump_clock(inline_threads: None) -> trio.testing.MockClock:
+    """Replace the fixture of pytest-trio, so that no test combines a virtual clock with real threads."""
+    return trio.testing.MockClock(autojump_threshold=0)
 
 
 @pytest.fixture(scope="session")

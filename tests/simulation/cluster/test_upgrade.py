@@ -172,7 +172,7 @@ async def test_upgrade_rejects_old_hosts_unauthorised_users_and_bad_parameters(a
 
 
 @fixes("VersionSkew", "UpgradeStopped", "UpgradePaused")
-async def test_advice_completes_an_upgrade(autojump_clock, inline_threads, tmp_path, monkeypatch) -> None:
+async def test_advice_completes_an_upgrade(autojump_clock, tmp_path, monkeypatch) -> None:
     (file := tmp_path / "orchestr8").write_bytes(CONTENT)
     monkeypatch.setattr("orchestr8.release.file.read_manifest", lambda path: SimpleNamespace(version=NEW))
     # Simulated masters would report the version of the source tree.

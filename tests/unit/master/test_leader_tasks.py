@@ -47,7 +47,6 @@ def test_every_job_is_queued_or_has_another_limit():
     assert {*started_jobs(main), *started_jobs(leader_tasks)} == {"_run_queued"}.union(*NOT_QUEUED.values())
 
 
-@pytest.mark.usefixtures("inline_threads")
 async def test_queued_jobs_take_turns_in_the_executor_of_the_api(autojump_clock, monkeypatch):
     queued, run_steps = set(), FairExecutor.run_steps
 
@@ -81,7 +80,6 @@ async def test_queued_jobs_can_send_requests_to_a_busy_master(autojump_clock):
     assert sorted(finished) == ["a", "b", "c"]
 
 
-@pytest.mark.usefixtures("inline_threads")
 async def test_exception_restarts_only_its_job(autojump_clock, monkeypatch, unexpected_errors):
     bug = Bug(monkeypatch, nas, "known_exports")
     async with world_of(seed=1, masters=1, workers=0) as world:
@@ -91,7 +89,6 @@ async def test_exception_restarts_only_its_job(autojump_clock, monkeypatch, unex
     assert set(unexpected_errors.take()) == {"run_nfs_volumes"}
 
 
-@pytest.mark.usefixtures("inline_threads")
 async def test_exception_in_a_raft_handler_still_ends_the_master(autojump_clock, monkeypatch):
     Bug(monkeypatch, proposer.LocalProposer, "serve_read_index")
     with pytest.raises(ExceptionGroup) as raised:

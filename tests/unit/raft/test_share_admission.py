@@ -245,7 +245,7 @@ async def test_an_invalid_percentage_is_rejected(percent):
 
 
 @pytest.mark.slow
-async def test_a_thousand_large_replicas_stop_at_the_share_and_status_says_why(autojump_clock, inline_threads):
+async def test_a_thousand_large_replicas_stop_at_the_share_and_status_says_why(autojump_clock):
     async def until(holds):
         with trio.fail_after(120):
             while not holds():  # noqa: ASYNC110 - virtual

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 
-import pytest
 import trio
 
 from orchestr8.client.failures import from_response
@@ -167,7 +166,6 @@ def _deps(world: World, name: str) -> ApiDeps:
     return deps
 
 
-@pytest.mark.usefixtures("inline_threads")
 async def test_concurrent_maximum_size_objects_replicate_to_every_master(autojump_clock: object) -> None:
     async with world_of(seed=15, masters=3, workers=0) as world:
         leader = await _leader(world)

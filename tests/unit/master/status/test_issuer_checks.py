@@ -16,7 +16,6 @@ from tests.support.dashboard.masters import ROOT
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("inline_threads")
 async def test_each_master_reports_its_errors_or_is_unreachable_or_older(autojump_clock, monkeypatch):
     body = json.dumps({"issuers": [{"url": "https://dex.default.svc"}]}).encode()
     async with world_of(seed=1, masters=3, workers=0) as world:

@@ -141,7 +141,7 @@ async def test_every_stream_fails_alone(autojump_clock, monkeypatch, unexpected_
 
 
 async def test_failed_build_tells_its_client_and_frees_the_node(
-    autojump_clock, inline_threads, monkeypatch, unexpected_errors, tmp_path
+    autojump_clock, monkeypatch, unexpected_errors, tmp_path
 ):
     async def build(service, request, task, stream):
         files.workspace.mkdir(parents=True)  # fails unless the previous build was cleaned up

@@ -96,7 +96,10 @@ class BuildService:
             event = BuildEvent(error=f"cannot access the build's files: {error}")
         finally:
             self._contexts.remove(request.context)
-            with trio.CancelScope(shield=True), contextlib.suppress(Orchestr8Error, OSError):
+            with (
+                trio.move_on_after(limits.PODMAN_CALL_SECONDS, shield=True),
+                contextlib.suppress(Orchestr8Error, OSError),
+            ):
                 await self._release(request)
         await _send_event(stream, event)
 

@@ -408,7 +408,7 @@ async def test_node_without_restic_is_reported(world: World, autojump_clock: Moc
 
 
 @fixes("VolumeBackupMissing", "VolumeBackupOld", "VolumeBackupFailed", "VolumeVerificationFailed")
-async def test_advice_fixes_each_backup_problem(world, autojump_clock, inline_threads, tmp_path, monkeypatch):
+async def test_advice_fixes_each_backup_problem(world, autojump_clock, tmp_path, monkeypatch):
     operator = Operator.of_api(world.deps, tmp_path, monkeypatch)
     world.add("data")
     for reason in ("VolumeBackupMissing", "VolumeBackupOld"):

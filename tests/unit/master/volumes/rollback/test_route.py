@@ -225,9 +225,7 @@ async def test_rollback_needs_both_permissions_and_the_confirmed_plan(live, node
 
 
 @fixes("VolumeRollbackUnfinished")
-async def test_advice_finishes_an_interrupted_rollback(
-    live, node, autojump_clock, inline_threads, tmp_path, monkeypatch
-):
+async def test_advice_finishes_an_interrupted_rollback(live, node, autojump_clock, tmp_path, monkeypatch):
     workload = await migrate(live, node)
     node.faults["snapshot.roll_back", "b"] = None
     await roll_back(live, workload)
