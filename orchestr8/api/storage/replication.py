@@ -104,10 +104,20 @@ class Replication(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Comparison(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The result of comparing every block of the two copies."""
+    """The result of comparing every block of the two copies, up to ``size_bytes``.
+
+    ``has_new_space``: part of a logical volume was compared for the first time. Its unused blocks hold whatever was on
+    each disk before, so a difference is expected.
+    """
 
     finished_at: dt.datetime
     differing_bytes: int = 0
+    size_bytes: int = 0
+    has_new_space: bool = False
+
+    @property
+    def is_alarming(self) -> bool:
+        return self.differing_bytes > 0 and not self.has_new_space
 
     def describe_difference(self) -> str:
         return f"a comparison found that {quantity.format_bytes(self.differing_bytes)} of its two copies differed"

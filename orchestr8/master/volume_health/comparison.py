@@ -10,7 +10,7 @@ from orchestr8.problems import Problem
 def difference_warning(claimed: ClaimedVolume) -> Problem | None:
     """Return a warning that lasts until a comparison finds the copies equal."""
     record, status = read_replication(claimed.volume), read_status(claimed.volume)
-    if record is None or status is None or status.comparison is None or not status.comparison.differing_bytes:
+    if record is None or status is None or status.comparison is None or not status.comparison.is_alarming:
         return None
     return Problem(
         reason="VolumeCopiesDiffered",

@@ -275,7 +275,8 @@ def _events(
         yield PlannedEvent(claim or volume, "Normal", "VolumeFailover", message)
     if status.comparison is not None and status.comparison != before.comparison and status.comparison.differing_bytes:
         message = f"Repairing the volume from node {record.primary}: {status.comparison.describe_difference()}"
-        yield PlannedEvent(claim or volume, "Warning", "VolumeCopiesDiffered", message)
+        type_, cause = ("Warning", "") if status.comparison.is_alarming else ("Normal", ", as new space on LVM does")
+        yield PlannedEvent(claim or volume, type_, "VolumeCopiesDiffered", message + cause)
     if status.state != before.state:
         type_ = "Warning" if status.state in ("Degraded", "Waiting") else "Normal"
         message = status.message or f"nodes {' and '.join(decided.current)} have every write"

@@ -85,6 +85,7 @@ class ObservedCopy(msgspec.Struct, frozen=True, kw_only=True):
     link: Link | None = None
     is_mounted: bool = False
     size_bytes: int = 0
+    is_on_lvm: bool = False
 
 
 class ReplicaHost(Protocol):

@@ -146,8 +146,8 @@ class CopyTask:
         status, now = replication.read_status(volume), to_seconds(self._context.clock.now())
         if status is None or not _uses_checksums(volume):
             return decision
-        is_due = comparison.is_due(observed.copy, status, volume.metadata.creation_timestamp or now, now)
-        copy = comparison.advanced(observed, now, is_due=is_due, is_turn=self._pace.next_at <= trio.current_time())
+        previous = comparison.latest(observed.copy, status, volume.metadata.creation_timestamp or now)
+        copy = comparison.advanced(observed, previous, now, is_turn=self._pace.next_at <= trio.current_time())
         if copy is None:
             return decision
         self._pace.next_at = trio.current_time() + comparison.RANGE_SECONDS

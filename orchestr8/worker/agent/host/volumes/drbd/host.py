@@ -20,6 +20,7 @@ from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
 from orchestr8.worker.agent.host.volumes.disks import snapshots
+from orchestr8.worker.agent.host.volumes.disks.backing import LogicalVolume
 from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_disk, is_replica
 from orchestr8.worker.agent.host.volumes.drbd import record_file, status, users
 from orchestr8.worker.agent.host.volumes.drbd.copy import DiskCopy, locked, retire
@@ -189,7 +190,13 @@ class DrbdHost:
             self._links[minor] = copy.device.link()
         link = self._links[minor] if is_linked else None
         return ObservedCopy(
-            has_data=True, copy=copy.state, device=device, link=link, is_mounted=is_mounted, size_bytes=size_bytes
+            has_data=True,
+            copy=copy.state,
+            device=device,
+            link=link,
+            is_mounted=is_mounted,
+            size_bytes=size_bytes,
+            is_on_lvm=isinstance(copy.disk.backing, LogicalVolume),
         )
 
     def _create(self, name: str, record: Replication, layout: VolumeLayout, replaced: TrashOrigin) -> None:
