@@ -82,6 +82,15 @@ def awaits_trial(last: CompletedBackup, verified: Attempt | None) -> bool:
     return last.has_changed_database and (verified is None or verified.last_backup != last.id)
 
 
+def describe_doubt(status: VolumeBackupStatus) -> str:
+    """Return what to append to any mention of the last backup, or "" if nothing speaks against it."""
+    if status.last is None:
+        return ""
+    if status.verified is not None and status.verified.error:
+        return ", but the trial restore FAILED"
+    return ", but may be inconsistent" if status.last.changed and not status.last.had_command else ""
+
+
 def _counted(previous: Attempt | None, attempt: Attempt) -> Attempt:
     failures = (previous.failures if previous else 0) + 1 if attempt.error else 0
     return msgspec.structs.replace(attempt, error=attempt.error[:_ERROR_CHARS_MAX], failures=failures)

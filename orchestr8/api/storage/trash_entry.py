@@ -9,7 +9,7 @@ import datetime as dt
 
 import msgspec
 
-from orchestr8.api.storage.backup_status import read_backup_status
+from orchestr8.api.storage.backup_status import describe_doubt, read_backup_status
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.volume import NAMESPACE_UID, PersistentVolume
 
@@ -31,6 +31,7 @@ class TrashOrigin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     claim_uid: str = ""
     layout: VolumeLayout = VolumeLayout()
     last_backup_at: dt.datetime | None = None
+    backup_doubt: str = ""  # completes a sentence about that backup
 
 
 class TrashEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -40,7 +41,7 @@ class TrashEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def origin_of(volume: PersistentVolume, reason: str) -> TrashOrigin:
-    claim, last = volume.spec.claim_ref, read_backup_status(volume).last
+    claim, backups = volume.spec.claim_ref, read_backup_status(volume)
     return TrashOrigin(
         volume=volume.metadata.name,
         reason=reason,
@@ -50,5 +51,6 @@ def origin_of(volume: PersistentVolume, reason: str) -> TrashOrigin:
         claim=claim.name or "" if claim is not None else "",
         claim_uid=claim.uid or "" if claim is not None else "",
         layout=layout_of(volume),
-        last_backup_at=last.at if last is not None else None,
+        last_backup_at=backups.last.at if backups.last is not None else None,
+        backup_doubt=describe_doubt(backups),
     )

@@ -12,7 +12,7 @@ from typing import Any
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.storage import volume as storage
-from orchestr8.api.storage.backup_status import read_backup_status
+from orchestr8.api.storage.backup_status import describe_doubt, read_backup_status
 from orchestr8.api.storage.layout import TRASH_FEATURE, supports_backups
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import read_replication
@@ -167,12 +167,7 @@ def _backup_of(volume: PersistentVolume) -> str:
     if not supports_backups(volume):
         return "orchestr8 does not back it up"
     status = read_backup_status(volume)
-    if status.last is None:
-        return describe_backup(None)
-    if status.verified is not None and status.verified.error:
-        return f"{describe_backup(status.last.at)}, but the trial restore FAILED"
-    doubt = ", but may be inconsistent" if status.last.changed and not status.last.had_command else ""
-    return f"{describe_backup(status.last.at)}{doubt}"
+    return describe_backup(status.last.at if status.last is not None else None) + describe_doubt(status)
 
 
 def _say(text: str) -> None:

@@ -118,6 +118,7 @@ def _fetch(cluster: Cluster) -> Any:
 
 def _row(item: TrashItem) -> list[str]:
     entry, origin = item.entry, item.entry.origin
+    doubt = " (doubtful)" if origin.backup_doubt else ""
     return [
         entry.id,
         origin.namespace or "-",
@@ -127,7 +128,7 @@ def _row(item: TrashItem) -> list[str]:
         output.age_of(entry.trashed_at.isoformat()),
         "?" if item.size_bytes is None else format_size(item.size_bytes),
         "never (snapshots)" if item.is_pinned else f"in {output.format_age(max(item.remaining_seconds, 0))}",
-        f"{output.age_of(origin.last_backup_at.isoformat())} ago" if origin.last_backup_at else "none",
+        f"{output.age_of(origin.last_backup_at.isoformat())} ago{doubt}" if origin.last_backup_at else "none",
     ]
 
 
@@ -137,5 +138,5 @@ def _describe(item: TrashItem) -> str:
     snapshots = ", with its snapshots" if item.is_pinned else ""
     return (
         f"{item.entry.id}: {format_size(item.size_bytes or 0)} of {origin.reason} data of {owner} on {item.location}"
-        f"{snapshots}; {describe_backup(origin.last_backup_at)}"
+        f"{snapshots}; {describe_backup(origin.last_backup_at)}{origin.backup_doubt}"
     )

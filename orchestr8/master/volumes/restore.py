@@ -14,6 +14,7 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi import CSIDriver
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
@@ -24,7 +25,7 @@ from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, RefillRequest
-from orchestr8.errors import BadRequest, NotFound, Orchestr8Error
+from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.controllers.storage.volume_growth import choose_class
 from orchestr8.master.scheduler import volume_matching as rules
@@ -34,7 +35,7 @@ from orchestr8.master.state.deleted_data import is_in_owning_namespace
 from orchestr8.master.volume_health.backups import backup_remedy
 from orchestr8.master.volumes import listing, lock_steps, placement
 from orchestr8.master.volumes.backups.catalog import list_backups, read_repository
-from orchestr8.master.volumes.backups.runner import BackupRunner
+from orchestr8.master.volumes.backups.runner import doubt_backups
 from orchestr8.master.volumes.csi_access import with_mount_pod
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.manager import VolumeDataManager
@@ -77,8 +78,13 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     remedy: str = ""  # keeps files from changing during later backups
 
 
-def choose_backup(backups: Sequence[BackupRecord], source: str, volume: PersistentVolume) -> BackupRecord:
-    """Return the named backup. The latest is the volume's own, or else that of an earlier claim of the same name."""
+def choose_backup(
+    backups: Sequence[BackupRecord], source: str, volume: PersistentVolume, *, has_command: bool = False
+) -> BackupRecord:
+    """Return the named backup. The latest is the volume's own, or else that of an earlier claim of the same name.
+
+    A backup with a corrupt database must be named by its ID, unless the claim's backup command writes a copy.
+    """
     if source == LATEST:
         matches = [each for each in backups if each.volume_uid in data_uids(volume)] or backups
     else:
@@ -86,7 +92,18 @@ def choose_backup(backups: Sequence[BackupRecord], source: str, volume: Persiste
     if not matches:
         what = "no backups" if source == LATEST else f'no backup "{source}"'
         raise NotFound(f"the claim has {what} in the target: see `orchestr8 volume backups`")
+    if source == LATEST and matches[-1].corrupt and not has_command:
+        raise BadRequest(_describe_corrupt_latest(matches))
     return matches[-1]
+
+
+def _describe_corrupt_latest(backups: Sequence[BackupRecord]) -> str:
+    latest, others = backups[-1], [each for each in backups if not each.corrupt]
+    other = f", or --from {others[-1].id} for that of {others[-1].at:%Y-%m-%d %H:%M} UTC" if others else ""
+    return (
+        f"the latest backup has a corrupt database: {latest.corrupt.describe()}. Nothing was restored. Use "
+        f"--from {latest.id} to restore it anyway{other}"
+    )
 
 
 class ClaimRestore:
@@ -116,7 +133,7 @@ class ClaimRestore:
             backups = await list_backups(view, self._deps.sessions, self._namespace, self._claim, volume)
         else:
             backups = await read_repository(self._deps.sessions, to.node.metadata.name, repository)
-        backup = choose_backup(backups, params.source, volume)
+        backup = await self._choose(backups, params.source, volume)
         to = sized_for_backup(self._deps.store.view(), volume, to, backup)
         plan = self._plan(volume, to)
         if not params.dry_run:
@@ -124,17 +141,16 @@ class ClaimRestore:
             try:
                 left_out = await self._manager.restore_backup(await self.provisioned(to), to, source, progress)
             except BadRequest:
-                await self._doubt_backups()
+                await doubt_backups(self._deps, self._namespace, self._claim)
                 raise
             plan = msgspec.structs.replace(plan, left_out=left_out)
         return self._with_backup(plan, backup, volume)
 
-    async def _doubt_backups(self) -> None:
-        """A failed restore may be the first sign of a damaged target, which must not stay green for a month."""
-        deps = self._deps
-        with suppress(Orchestr8Error):  # the restore's own error matters more
-            bound = listing.find(deps.store.view(), self._namespace, self._claim)
-            await BackupRunner(deps, deps.store.propose, bound).request_trial()
+    async def _choose(self, backups: Sequence[BackupRecord], source: str, volume: PersistentVolume) -> BackupRecord:
+        await doubt_backups(self._deps, self._namespace, self._claim, backups)
+        claim = self._deps.store.view().get(PersistentVolumeClaim, self._namespace, self._claim)
+        has_command = claim is not None and COMMAND in claim.metadata.annotations
+        return choose_backup(backups, source, volume, has_command=has_command)
 
     def destination(self, node: str, data_bytes: int = 0) -> Destination:
         volume = self._volume()
@@ -193,7 +209,7 @@ class ClaimRestore:
         present = view.get(PersistentVolume, "", claim.spec.volume_name or "") or PersistentVolume()
         lock_steps.check_unused(view, (present,))
         repository = target_repository(view, volume_repository(self._namespace, self._claim))
-        backup = choose_backup(
+        backup = await self._choose(
             await list_backups(view, deps.sessions, self._namespace, self._claim, present), params.source, present
         )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import shlex
 from pathlib import Path
 
@@ -113,7 +114,10 @@ def test_database_that_changes_during_a_live_copy_is_reported(cluster: Cluster, 
             assert "has a corrupt database: app.db (" in failed["VolumeVerificationFailed"]["cause"]
             assert "live copy, corrupt" in cli("volume", "backups", "data")
 
-            restored = cli("volume", "restore", "data", "--from=latest", "--yes")
+            corrupt = json.loads(cluster.cli("volume", "backups", "data", "-n", here.name, "-o", "json"))["backups"][
+                -1
+            ]["id"]
+            restored = cli("volume", "restore", "data", f"--from={corrupt}", "--yes")
             assert "has a corrupt database: app.db (" in restored.partition("restored data on")[0]
             assert "note: left out " in restored and "b (hard link to a special file" in restored
             runs(here, "db-0")

@@ -15,7 +15,7 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND, BackupPolicy, is_opted_out
-from orchestr8.api.storage.backup_status import Attempt, VolumeBackupStatus, awaits_trial
+from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, VolumeBackupStatus, awaits_trial
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord, Retention
 from orchestr8.master.state.backup_target import read_target
@@ -133,6 +133,11 @@ def retention(policy: BackupPolicy, backups: Sequence[BackupRecord], now: dt.dat
     recent = [each.at for each in backups if each.is_manual and now - each.at < _KEEP_MANUAL_FOR]
     covered = sum(each.at >= min(recent) for each in backups) if recent else 1
     return msgspec.structs.replace(keep, last=max(keep.last, covered))
+
+
+def is_gone(last: CompletedBackup | None, backups: Sequence[BackupRecord]) -> bool:
+    """Return whether a volume's backups in the target lack its last one, and any newer one that has replaced it."""
+    return last is not None and not any(each.id == last.id or each.at >= last.at for each in backups)
 
 
 def due_runs(view: View, now: dt.datetime) -> Iterator[Run]:

@@ -24,7 +24,7 @@ from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.volume_health.backups import backup_remedy
 from orchestr8.master.volumes import listing
 from orchestr8.master.volumes.backups.catalog import list_backups
-from orchestr8.master.volumes.backups.runner import BackupRunner
+from orchestr8.master.volumes.backups.runner import BackupRunner, doubt_backups
 from orchestr8.master.volumes.progress import Progress, progress_response
 
 
@@ -52,6 +52,7 @@ def answer_backups(deps: ApiDeps, method: str, namespace: str, claim: str, verb:
 
             async def list_all(_progress: Progress) -> list[dict[str, Any]]:
                 backups = await list_backups(view, deps.sessions, namespace, claim, volume)
+                await doubt_backups(deps, namespace, claim, backups)
                 return [
                     {
                         **msgspec.to_builtins(each),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 
 import msgspec
@@ -131,8 +131,8 @@ class BackupRunner:
             check_has_restic(self._bound.node)
             repository = self._repository()
             backups = await self._own_backups(repository)
-            if not backups:
-                raise NotFound("the target no longer has a backup of this volume: run `orchestr8 volume backup`")
+            if not backups or plan.is_gone(last, backups):
+                raise NotFound("the target no longer has this volume's last backup: run `orchestr8 volume backup`")
             has_command = last is not None and last.had_command
             request = VerifyRequest(repository=repository, backup=backups[-1], has_backup_command=has_command)
             response = await call_node(self._deps.sessions, self._node, "backup.verify", request)
@@ -154,8 +154,11 @@ class BackupRunner:
         await self._record(lambda status: with_verification(status, trial))
         await self._emit(*event)
 
-    async def request_trial(self) -> None:
-        """Make a trial restore due at once, unless the last one has failed and is being retried anyway."""
+    async def request_trial(self, listed: Sequence[BackupRecord]) -> None:
+        """Make a trial restore due at once, unless ``listed`` has the last backup or the last trial has failed."""
+        uid, last = self._bound.volume.metadata.uid, status_in(self._target, self._bound.volume).last
+        if not plan.is_gone(last, [each for each in listed if each.volume_uid == uid]):
+            return
         await self._record(
             lambda status: (
                 status if status.verified and status.verified.error else msgspec.structs.replace(status, verified=None)
@@ -243,6 +246,16 @@ class BackupRunner:
         if txn.writes:
             with suppress(Orchestr8Error):  # a lost event does not change the outcome
                 await self._propose(txn)
+
+
+async def doubt_backups(deps: ApiDeps, namespace: str, claim: str, listed: Sequence[BackupRecord] = ()) -> None:
+    """Request a trial restore after a failed restore, or if a listing of the target lacks the claim's last backup.
+
+    Either may be the first sign of a damaged target, which must not stay green until the next scheduled run.
+    """
+    with suppress(Orchestr8Error):  # the caller's own result matters more
+        bound = listing.find(deps.store.view(), namespace, claim)
+        await BackupRunner(deps, deps.store.propose, bound).request_trial(listed)
 
 
 def _describe_trial(backup: BackupRecord, report: TrialReport) -> str:

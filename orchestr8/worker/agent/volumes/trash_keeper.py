@@ -159,5 +159,5 @@ def _eviction_message(entry: TrashEntry) -> str:
     owner = f"claim {origin.namespace}/{origin.claim}" if origin.claim else f"volume {origin.volume}"
     backup = "it had no backup"
     if origin.last_backup_at is not None:
-        backup = f"its last backup is from {origin.last_backup_at.isoformat(timespec='minutes')}"
+        backup = f"its last backup is from {origin.last_backup_at.isoformat(timespec='minutes')}{origin.backup_doubt}"
     return f"The disk is low on space, so the {origin.reason} data of {owner} was removed from the trash; {backup}"

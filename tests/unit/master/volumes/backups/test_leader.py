@@ -25,9 +25,10 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, ENABLED, RETENTION, SCHEDULE
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.api.storage.nas import NFS_FEATURE, NFS_PROVISIONER, NfsExport
+from orchestr8.api.storage.trash_entry import origin_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
-from orchestr8.errors import BadRequest, Unavailable
+from orchestr8.errors import BadRequest, NotFound, Unavailable
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.state.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
 from orchestr8.master.state.volume_backups import BackupHealth, backup_health
@@ -268,6 +269,59 @@ async def test_failed_restore_leads_to_a_trial(world: World, autojump_clock: Moc
         await ClaimRestore(world.deps, "default", "data").run(RestoreParams(source="latest"), Progress())
     assert await world.lead(3 * MINUTE) == ["verify"]
     assert world.health().state == "VerificationFailed"
+
+
+@pytest.mark.parametrize("kept", [0, 1])
+@pytest.mark.parametrize("noticed_by", ["listing", "restore"])
+async def test_last_backup_that_is_gone_from_the_target_stops_counting(world, autojump_clock, kept, noticed_by):
+    world.add("data", {SCHEDULE: "@every 720h"})
+    await world.lead(3 * MINUTE)
+    await world.ask("POST", "data")
+    await world.ask("GET", "data")
+    assert await world.lead(3 * MINUTE) == []
+    del world.backups[kept:]
+    if noticed_by == "listing":
+        await world.ask("GET", "data")
+    else:
+        with pytest.raises(NotFound):
+            await ClaimRestore(world.deps, "default", "data").run(RestoreParams(source="b1"), Progress())
+    await world.lead(3 * MINUTE)
+    assert world.health().state == "VerificationFailed" and "no longer has" in world.health().error
+    await world.ask("POST", "data")
+    await world.lead(3 * MINUTE)
+    assert world.health().state == "Ok"
+
+
+@pytest.mark.parametrize(("policy", "source"), [({}, "b1"), ({COMMAND: "dump"}, "latest")])
+async def test_corrupt_backup_is_restored_only_by_id_or_with_a_dump(world, autojump_clock, policy, source):
+    async def plan(claim, source):
+        return await ClaimRestore(world.deps, "default", claim).run(
+            RestoreParams(source=source, dry_run=True), Progress()
+        )
+
+    world.add("data")
+    await world.ask("POST", "data")
+    world.findings = {"corrupt": {"count": 1, "examples": [{"path": "app.db", "reason": "malformed"}]}}
+    await world.ask("POST", "data")
+    with pytest.raises(BadRequest, match=r"app\.db \(malformed\).* --from b1 to restore it anyway, or --from b0 "):
+        await plan("data", "latest")
+    world.add("data", policy)
+    assert (await plan("data", source)).source == "b1"
+
+
+async def test_trash_entry_repeats_the_doubt_about_its_backup(world, autojump_clock):
+    def doubt():
+        return origin_of(world.store.view().get(PersistentVolume, "", "data"), "deleted").backup_doubt
+
+    world.add("data")
+    await world.ask("POST", "data")
+    assert doubt() == ""
+    world.findings = {"changed": {"count": 1, "examples": [{"path": "app.db", "reason": "SQLite"}]}}
+    await world.ask("POST", "data")
+    assert doubt() == ", but may be inconsistent"
+    world.failing = {"backup.verify"}
+    await world.lead(3 * MINUTE)
+    assert doubt() == ", but the trial restore FAILED"
 
 
 async def test_lost_connection_does_not_count_against_the_backup(world: World, autojump_clock: MockClock) -> None:

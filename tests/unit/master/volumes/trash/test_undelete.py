@@ -90,7 +90,7 @@ async def test_latest_backup_of_a_reverted_volume_is_its_own(api):
     await delete_claim(api)
     await api.revert(DATA, who=BOB)
     assert await restored(api) == [b"marker"]
-    own, foreign = (SimpleNamespace(volume_uid=uid) for uid in ("deleted", "of a later namespace"))
+    own, foreign = (SimpleNamespace(volume_uid=uid, corrupt=None) for uid in ("deleted", "of a later namespace"))
     (volume,) = api.store.view().list(PersistentVolume)
     assert choose_backup([own, foreign], "latest", volume) is own
 
