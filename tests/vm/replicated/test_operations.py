@@ -20,6 +20,7 @@ from tests.vm.replicated.volume import RECORD, VOLUMES
 from tests.vm.replicated.workload import Workload
 
 IMAGE_FILES = "find /var/lib/orchestr8/worker -xdev -type f -size +32M"
+ALLOCATE = "busybox fallocate -l 400M /data/big 2>/dev/null && echo fits || echo full; rm -f /data/big"
 
 
 def run_in_pod(cluster: VmCluster, name: str, script: str) -> str:
@@ -41,19 +42,28 @@ def test_a_disk_claim_is_protected_grown_and_unprotected(cluster: VmCluster, wor
     workload.verify_both_copies()
     assert "Protected" in next(line for line in cluster.cli("volume", "list").splitlines() if workload.claim in line)
 
-    allocate = "busybox fallocate -l 400M /data/big 2>/dev/null && echo fits || echo full; rm -f /data/big"
-    assert run_in_pod(cluster, workload.pod, allocate) == "full"
+    assert run_in_pod(cluster, workload.pod, ALLOCATE) == "full"
     cluster.kubectl("patch", "pvc", workload.claim, "-p", '{"spec": {"resources": {"requests": {"storage": "512Mi"}}}}')
     cluster.wait_for(
         "the claim has grown", workload.claim_path, lambda each: "512Mi" in each["status"]["capacity"].values()
     )
     primary, secondary = fail_over(workload)
-    assert run_in_pod(cluster, workload.pod, allocate) == "fits"
+    assert run_in_pod(cluster, workload.pod, ALLOCATE) == "fits"
 
     cluster.cli("volume", "unprotect", workload.claim, "--yes")
     until("DRBD is down", lambda: not drbd.read_devices(primary) and not drbd.read_devices(secondary))
     workload.wait_for_volume("is no longer replicated", lambda volume: not volume.state)
     workload.checker.wait_for_writes(primary.name)
+
+
+def test_a_claim_grows_by_itself_on_both_nodes(cluster: VmCluster, workload: Workload) -> None:
+    workload.start()
+    workload.wait_until_protected()
+    assert run_in_pod(cluster, workload.pod, ALLOCATE) == "full"
+    cluster.kubectl("annotate", "pvc", workload.claim, "orchestr8.io/auto-grow=true")
+    until("the volume has grown", lambda: run_in_pod(cluster, workload.pod, ALLOCATE) == "fits")
+    fail_over(workload)
+    assert run_in_pod(cluster, workload.pod, ALLOCATE) == "fits"
 
 
 def test_deleting_the_claim_frees_both_copies(cluster: VmCluster, workload: Workload) -> None:
