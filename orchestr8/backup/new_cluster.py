@@ -28,6 +28,7 @@ from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership.founding import Founding
 from orchestr8.raft.membership.members import INVITED, Member
 from orchestr8.store.state import State
+from orchestr8.util.atomic_files import sync_directory
 from orchestr8.util.trees import remove_tree
 
 # The log starts at an index that an empty master cannot have. A joining master therefore receives a snapshot instead of
@@ -138,8 +139,8 @@ def _swap_directories(directory: Path, new: Path, aside: Path) -> Path | None:
     try:
         for source, target in moves:
             source.rename(target)
-            files.sync_directory(target.parent)
-            files.sync_directory(source.parent)
+            sync_directory(target.parent)
+            sync_directory(source.parent)
             done.append((source, target))
     except OSError:
         for source, target in reversed(done):

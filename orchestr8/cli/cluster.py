@@ -29,6 +29,7 @@ from orchestr8.client import access, resources
 from orchestr8.client.access import Access
 from orchestr8.client.resources import Catalogue, Resource, with_query
 from orchestr8.errors import BadRequest, Orchestr8Error, Unauthenticated
+from orchestr8.util.atomic_files import replace_file
 from orchestr8.util.names import host_port
 
 _DISCOVERY_SECONDS = 600
@@ -249,9 +250,7 @@ def _write_cache(cache: Path, documents: Any) -> None:
     """Write a cache file, ignoring errors. An unwritable home directory only costs an extra request."""
     try:
         cache.parent.mkdir(parents=True, exist_ok=True)
-        temporary = cache.with_suffix(".new")
-        temporary.write_text(json.dumps(documents))
-        temporary.replace(cache)
+        replace_file(cache, json.dumps(documents).encode(), 0o600, is_durable=False)
     except OSError:
         return
 

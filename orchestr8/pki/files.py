@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from orchestr8.pki import ca
+from orchestr8.util.atomic_files import replacing
 
 AUTHORITIES = "authorities.json"  # on masters whose CA was rotated (authorities.py)
 REVOCATIONS = "revoked.json"  # on masters (revocations.py)
@@ -71,34 +72,9 @@ def write_private_chunks(path: Path, pieces: Iterable[bytes], mode: int = 0o600)
     """
     # A world-readable file needs a world-accessible directory.
     _create_directory(path.parent, mode=0o700 if mode == 0o600 else 0o755)
-    temporary = path.with_name(f".{path.name}.new")
-    temporary.unlink(missing_ok=True)
-    # Root may be writing to another user's directory, so it must never follow an existing symlink.
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, mode)
-    try:
-        os.fchmod(descriptor, mode)
-        _give_to_owner_of(path.parent, descriptor)
-        for piece in pieces:
-            remaining = memoryview(piece)
-            while remaining:
-                remaining = remaining[os.write(descriptor, remaining) :]
-        os.fsync(descriptor)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise
-    finally:
-        os.close(descriptor)
-    temporary.replace(path)
-    sync_directory(path.parent)
-
-
-def sync_directory(directory: Path) -> None:
-    """Fsync a directory, so that its new and renamed entries survive a power loss."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    with replacing(path, mode) as file:
+        _give_to_owner_of(path.parent, file.fileno())
+        file.writelines(pieces)
 
 
 def _create_directory(directory: Path, mode: int) -> None:

@@ -9,7 +9,6 @@ A running program keeps using the tree that it was started from, even after a sw
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import fcntl
 import os
@@ -24,6 +23,7 @@ from orchestr8.errors import Conflict, NotFound, StorageFull
 from orchestr8.release import tree
 from orchestr8.release.file import Release
 from orchestr8.release.manifest import VERSION_PATTERN, check_architecture, own_architecture, version_order
+from orchestr8.util.atomic_files import replace_symlink, sync_directory, sync_file_system
 from orchestr8.util.trees import remove_tree
 
 DIRECTORY = Path("/usr/local/lib/orchestr8")
@@ -87,7 +87,7 @@ class Versions:
                 new.rename(target)
             finally:
                 remove_tree(new, ignore_errors=True)
-            sync(self.directory)
+            sync_directory(self.directory)
         return target
 
     def switch(self, version: str) -> None:
@@ -138,7 +138,7 @@ class Versions:
         try:
             create_readable_directory(new)
             release.unpack(new, unpacked)
-            sync(new, whole_file_system=True)
+            sync_file_system(new)
         except OSError as error:
             if error.errno in (errno.ENOSPC, errno.EDQUOT):
                 raise full from error
@@ -174,20 +174,5 @@ def create_readable_directory(directory: Path) -> None:
 
 
 def _link(link: Path, target: str) -> None:
-    new = link.with_name(f".{link.name}.new")
-    new.unlink(missing_ok=True)
-    new.symlink_to(target)
-    new.replace(link)
-    sync(link.parent)
-
-
-def sync(path: Path, *, whole_file_system: bool = False) -> None:
-    """Fsync a file or a directory, or its whole file system: one syncfs is faster than thousands of fsyncs."""
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        if not whole_file_system:
-            os.fsync(descriptor)
-        elif ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(path))
-    finally:
-        os.close(descriptor)
+    replace_symlink(link, target)
+    sync_directory(link.parent)

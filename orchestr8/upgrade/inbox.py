@@ -34,6 +34,7 @@ from orchestr8.upgrade.messages import (
     WritePiece,
 )
 from orchestr8.upgrade.paths import UpgradePaths
+from orchestr8.util.atomic_files import replace_file
 
 _PATH_UNIT = Path("/etc/systemd/system/orchestr8-upgrade.path")
 _MACHINE_ID = Path("/etc/machine-id")
@@ -155,10 +156,7 @@ class Inbox:
             part.rename(self._places.received(self._role, piece.version))
 
     def _write_root_request(self, request: RootRequest) -> None:
-        path = self._places.request(self._role)
-        new = path.with_suffix(".new")
-        new.write_bytes(msgspec.json.encode(request))
-        new.replace(path)
+        replace_file(self._places.request(self._role), msgspec.json.encode(request), 0o600, is_durable=False)
 
     def _verify(self, version: str) -> ReleaseManifest:
         try:

@@ -24,10 +24,11 @@ import msgspec
 from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.release import file
 from orchestr8.release.manifest import BadRelease, version_order
-from orchestr8.release.versions import create_readable_directory, sync
+from orchestr8.release.versions import create_readable_directory
 from orchestr8.upgrade.compatibility import path_obstacle
 from orchestr8.upgrade.messages import MASTER, TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, WORKER, Outcome, RootRequest
 from orchestr8.upgrade.paths import UpgradePaths
+from orchestr8.util.atomic_files import replace_file, sync_directory
 from orchestr8.util.trees import remove_tree
 
 # The worker restarts first, because it needs a running master to announce its restart to.
@@ -120,7 +121,7 @@ class Switcher:
         self._places.known_good.symlink_to(self._versions.directory / old)
         restarted: list[str] = []
         try:
-            sync(self._places.known_good.parent)
+            sync_directory(self._places.known_good.parent)
             deadline = self._seconds_now() + seconds
             self._versions.switch(request.version)
             self._services.place_units()
@@ -162,7 +163,7 @@ class Switcher:
 
     def _end_trial(self) -> None:
         self._places.known_good.unlink()
-        sync(self._places.known_good.parent)
+        sync_directory(self._places.known_good.parent)
 
     def _pop_request(self, role: str) -> RootRequest | None:
         """Delete and return the role's request.
@@ -220,8 +221,4 @@ def _remove(path: Path) -> None:
 
 def _write(path: Path, value: msgspec.Struct) -> None:
     create_readable_directory(path.parent)
-    new = path.with_suffix(".new")
-    new.write_bytes(msgspec.json.encode(value))
-    new.chmod(0o644)
-    sync(new)
-    new.replace(path)
+    replace_file(path, msgspec.json.encode(value))

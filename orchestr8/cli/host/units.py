@@ -18,6 +18,7 @@ from orchestr8.cli.failures import TIMED_OUT, Failure, file_failure, root_hint
 from orchestr8.config import SYSTEMD_DIR
 from orchestr8.release import tree, versions
 from orchestr8.upgrade.systemd import unit_of
+from orchestr8.util.atomic_files import replace_file
 from orchestr8.util.programs import ProgramResult, ProgramTimeout, run_program
 from orchestr8.util.trees import list_tree
 
@@ -168,17 +169,11 @@ def _program() -> list[str]:
 
 def _write(path: Path, text: str) -> bool:
     """Replace the file atomically if its contents differ, and return whether they did."""
-    new = path.with_name(f".{path.name}.new")
     try:
         if path.is_file() and path.read_bytes() == text.encode():
             return False
         path.parent.mkdir(parents=True, exist_ok=True)
-        with new.open("wb") as file:
-            file.write(text.encode())
-            file.flush()
-            os.fsync(file.fileno())
-        new.chmod(0o644)
-        new.replace(path)
+        replace_file(path, text.encode())
     except OSError as error:
         raise file_failure(error) from error
     return True

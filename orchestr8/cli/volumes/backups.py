@@ -21,6 +21,7 @@ from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, format_size, run_with_progress
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.util.atomic_files import replacing
 
 _TARGET_PATH = "/api/v1/namespaces/kube-system/configmaps/orchestr8-backup-target"
 _LEFT_OUT_SHOWN = 20
@@ -108,11 +109,9 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
 
     if path.exists():
         raise Failure(f"{path} already exists", "choose another file with -o", 4)
-    temporary = path.with_name(f".{path.name}.new")
     check, length_bytes, last_bytes, next_update = ArchiveCheck(), 0, b"", 0.0
     try:
-        with temporary.open("wb") as file, output.ProgressLine() as progress:
-            temporary.chmod(0o600)
+        with replacing(path, 0o600) as file, output.ProgressLine() as progress:
             for chunk in cluster.api.stream(
                 f"{claim_path(cluster, claim, 'backup')}?notes=true",
                 accept="application/octet-stream",
@@ -128,15 +127,12 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
             if (notes := decode_notes(last_bytes)) is None:
                 length_bytes += file.write(last_bytes)
                 check.feed(last_bytes)
-        if problem := check.problem():
-            raise Unavailable(f"the backup of {claim} is incomplete: {problem}")
-        temporary.rename(path)
+            if problem := check.problem():
+                raise Unavailable(f"the backup of {claim} is incomplete: {problem}")
     except Orchestr8Error as error:
         if reason := decode_failure(last_bytes[-FAILURE_BYTES:]):
             raise Unavailable(f"the backup of {claim} is incomplete: {reason}") from error
         raise
-    finally:
-        temporary.unlink(missing_ok=True)
     echo(f"wrote {path}, {format_size(length_bytes)}")
     if notes is not None:
         remedy = f"orchestr8 volume move {claim} -n {cluster.namespace} --class disk --stop-pods  # or stop its pods"

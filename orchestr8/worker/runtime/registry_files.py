@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+from orchestr8.util.atomic_files import replace_file
 from orchestr8.worker.runtime.image_store import RegistryTrust
 
 _AUTHORITY = "orchestr8.crt"
@@ -48,7 +49,5 @@ def _write(path: Path, text: str) -> bool:
     if path.is_file() and path.read_text() == text:
         return False
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.new")  # readers of the directory ignore this suffix
-    temporary.write_text(text)
-    temporary.replace(path)
+    replace_file(path, text.encode(), is_durable=False)
     return True

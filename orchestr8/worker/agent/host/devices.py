@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from orchestr8.util.atomic_files import replace_file
 from orchestr8.worker.agent.host.cdi import AdaptedDevices, adapt_devices, copy_id
 
 CDI_DIRECTORIES = (Path("/etc/cdi"), Path("/var/run/cdi"))
@@ -56,9 +57,7 @@ def prepare_cdi(devices: Sequence[str], podman_version: str) -> AdaptedDevices:
                 path.unlink()
         for name, content in adapted.copies.items():
             directory.mkdir(exist_ok=True)
-            unfinished = directory / f"{_COPY_PREFIX}{name}.tmp"
-            unfinished.write_bytes(content)
-            unfinished.replace(unfinished.with_suffix(".json"))
+            replace_file(directory / f"{_COPY_PREFIX}{name}.json", content, is_durable=False)
     return adapted
 
 

@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 
 from orchestr8.pki.encryption_keys import EncryptionKeys
+from orchestr8.util.atomic_files import replace_file, replace_symlink
 from orchestr8.util.programs import run_program
 from orchestr8.util.trees import disk_bytes, make_directories, remove_tree
 from orchestr8.worker.agent.host.base import VolumeFile
@@ -54,7 +55,7 @@ class HostFiles:
             return None
 
     def save(self, name: str, data: bytes) -> None:
-        _replace_file(self._state / name, data, 0o600, sync=True)
+        replace_file(self._state / name, data, 0o600)
 
     def save_encrypted(self, name: str, data: bytes, key_generation: int) -> None:
         """Encrypt and save a file with the newest key, then delete older keys, which no other file uses."""
@@ -160,30 +161,9 @@ class HostFiles:
                 entry.unlink()
 
 
-def _replace_file(path: Path, data: bytes, mode: int, *, sync: bool) -> None:
-    temporary = path.with_name(f"{path.name}.new")
-    with open(temporary, "wb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
-        file.write(data)
-        file.flush()
-        if sync:
-            os.fsync(file.fileno())
-    temporary.replace(path)
-    if sync:
-        directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
-
-
 def _set_symlink(link: Path, target: str) -> None:
-    """Create or retarget a symlink atomically."""
-    if link.is_symlink() and str(link.readlink()) == target:
-        return
-    temporary = link.with_name(f"{link.name}.new-link")
-    temporary.unlink(missing_ok=True)
-    temporary.symlink_to(target)
-    temporary.replace(link)
+    if not link.is_symlink() or str(link.readlink()) != target:
+        replace_symlink(link, target)
 
 
 def _digest(files: Mapping[str, VolumeFile]) -> str:

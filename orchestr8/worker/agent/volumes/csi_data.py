@@ -13,9 +13,9 @@ from pathlib import Path
 import trio
 
 from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
+from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.trees import remove_tree
-from orchestr8.worker.agent.host.volumes.durable import sync_file_system
 from orchestr8.worker.agent.host.volumes.isolation import run_isolated
 from orchestr8.worker.agent.plugins.manager import PluginManager
 

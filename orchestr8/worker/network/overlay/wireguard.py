@@ -9,7 +9,6 @@ itself, so a private key never appears in an argument, a log or a message.
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -17,6 +16,7 @@ from pathlib import Path
 import msgspec
 import trio
 
+from orchestr8.util.atomic_files import replace_file
 from orchestr8.worker.network.base import NetworkFailed, NodeRoute, PeerKey
 from orchestr8.worker.network.commands import CommandRunner
 from orchestr8.worker.network.overlay.model import WIREGUARD_LINKS, OwnKey
@@ -170,13 +170,6 @@ def _write(path: Path, text: str) -> None:
     """Write a key file atomically."""
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        new = path.with_suffix(".new")
-        new.unlink(missing_ok=True)
-        descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(descriptor, "w") as file:
-            file.write(text)
-            file.flush()
-            os.fsync(file.fileno())
-        new.rename(path)
+        replace_file(path, text.encode(), 0o600)
     except OSError as error:
         raise NetworkFailed(f"cannot save the WireGuard key: {error.strerror}: {path}") from error

@@ -19,6 +19,7 @@ from pathlib import Path
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.trash_entry import REPLACED, TrashOrigin
 from orchestr8.api.validation import syntax
+from orchestr8.util.atomic_files import replace_symlink, sync_directory, sync_file_system
 from orchestr8.worker.agent.host.volumes.base import PLAIN_DIRECTORY, VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks.disk import (
     DISK_PREFIX,
@@ -30,7 +31,6 @@ from orchestr8.worker.agent.host.volumes.disks.disk import (
     remove_generation,
 )
 from orchestr8.worker.agent.host.volumes.disks.snapshots import load_shared_markers, remove_leftovers
-from orchestr8.worker.agent.host.volumes.durable import sync_directory, sync_file_system
 from orchestr8.worker.agent.host.volumes.trash import TrashDirectory
 
 _DATA = "data"
@@ -192,10 +192,7 @@ class VolumeDirectories:
 
     def _switch_to(self, generation: Path, replaced: TrashOrigin) -> None:
         directory = generation.parent
-        link = directory / f"{_DATA}.new"
-        link.unlink(missing_ok=True)
-        link.symlink_to(files_in(generation).relative_to(directory))
-        link.replace(directory / _DATA)
+        replace_symlink(directory / _DATA, files_in(generation).relative_to(directory), f"{_DATA}.new")
         sync_directory(directory)
         sync_directory(self.root)
         with contextlib.suppress(OSError, VolumeFailed):  # the new files are in place; the next start tries again

@@ -24,11 +24,11 @@ import trio
 
 from orchestr8.api.storage.snapshot_messages import SnapshotInfo
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
+from orchestr8.util.atomic_files import replace_file, sync_directory
 from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.disks.disk import is_disk, remove_generation, unmount_below
 from orchestr8.worker.agent.host.volumes.drbd.copy import retire
-from orchestr8.worker.agent.host.volumes.durable import sync_directory
 
 T = TypeVar("T")
 _DESCRIPTION, _PURGING, _AGE = "entry.json", "purging-", "age"
@@ -54,11 +54,8 @@ class TrashDirectory:
         entry = TrashEntry(id=f"trash-{secrets.token_hex(4)}", origin=origin, trashed_at=dt.datetime.now(dt.UTC))
         directory = self.root / entry.id
         directory.mkdir(parents=True, mode=0o700)
-        with (directory / _DESCRIPTION).open("wb") as file:
-            file.write(msgspec.json.encode(entry))
-            file.flush()
-            os.fsync(file.fileno())
-        for each in (directory, self.root, self.root.parent):
+        replace_file(directory / _DESCRIPTION, msgspec.json.encode(entry))
+        for each in (self.root, self.root.parent):
             sync_directory(each)
         generation.rename(directory / generation.name)
         sync_directory(directory)
@@ -185,6 +182,7 @@ def _remove_entry(directory: Path) -> None:
 def _generation_in(directory: Path) -> Path | None:
     with contextlib.suppress(FileNotFoundError):
         return next(
-            (each for each in directory.iterdir() if not each.name.startswith((_DESCRIPTION, _PURGING, _AGE))), None
+            (each for each in directory.iterdir() if not each.name.startswith((".", _DESCRIPTION, _PURGING, _AGE))),
+            None,
         )
     return None

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import msgspec
 
+from orchestr8.util.atomic_files import replace_file, sync_directory
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.durable import sync_directory, write_durably
 from orchestr8.worker.agent.plugins.csi.mounts import sha256
 from orchestr8.worker.agent.plugins.csi.steps import CsiRecord
 from orchestr8.worker.agent.plugins.directory import OWN_FILES
@@ -45,7 +45,7 @@ class CsiFiles:
             path.unlink(missing_ok=True)
             sync_directory(self._records)
         else:
-            write_durably(path, msgspec.json.encode(record))
+            replace_file(path, msgspec.json.encode(record))
 
     def mount_points(self) -> set[str]:
         real_root = Path(self.root).resolve()
@@ -61,7 +61,7 @@ class CsiFiles:
         with self._parents_lock:
             parent.mkdir(mode=0o750, parents=True, exist_ok=True)
             if description:
-                write_durably(parent / _DESCRIPTION, msgspec.json.encode(description))
+                replace_file(parent / _DESCRIPTION, msgspec.json.encode(description))
         if is_staging:
             with contextlib.suppress(FileExistsError):
                 Path(path).mkdir(mode=0o750)

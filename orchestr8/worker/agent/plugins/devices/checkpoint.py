@@ -8,8 +8,8 @@ from typing import TypeVar
 import msgspec
 import trio
 
+from orchestr8.util.atomic_files import replace_file
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures
-from orchestr8.worker.agent.host.volumes.durable import write_durably
 from orchestr8.worker.agent.plugins.directory import OWN_FILES
 
 T = TypeVar("T")
@@ -33,4 +33,4 @@ class DeviceCheckpoint:
     async def save(self, value: object) -> None:
         async with self._writing:
             with volume_failures():
-                await trio.to_thread.run_sync(write_durably, self._path, msgspec.json.encode(value))
+                await trio.to_thread.run_sync(replace_file, self._path, msgspec.json.encode(value))

@@ -24,13 +24,13 @@ from pathlib import Path
 import msgspec
 
 from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, NOCOW_FEATURE, VolumeLayout
+from orchestr8.util.atomic_files import replace_file, sync_file_system
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import btrfs, loop
 from orchestr8.worker.agent.host.volumes.disks.backing import ImageFile, LogicalVolume
 from orchestr8.worker.agent.host.volumes.disks.programs import find_program, run_program
-from orchestr8.worker.agent.host.volumes.durable import sync_file_system, write_durably
 
 DISK_PREFIX = "disk-"
 FILES = "mnt/data/files"
@@ -119,7 +119,7 @@ class VolumeDisk:
         (generation / "mnt").mkdir()
         # The record comes first, so that the cleanup after a crash finds the logical volume.
         record = _Record(fs_type=layout.fs_type, id=uuid.uuid4().hex, volume_group=volume_group)
-        write_durably(generation / _RECORD, msgspec.json.encode(record))
+        replace_file(generation / _RECORD, msgspec.json.encode(record))
         disk = cls(generation)
         disk.backing.create(layout.reserved_bytes)
         return disk
@@ -175,7 +175,7 @@ class VolumeDisk:
             self.mount_device(device)
 
     def mark_incomplete(self) -> None:
-        write_durably(self.generation / _INCOMPLETE, b"")
+        replace_file(self.generation / _INCOMPLETE, b"")
 
     def mount_device(self, device: str) -> None:
         run_program("mount", "-t", self.fs_type, "-o", _MOUNT_OPTIONS[self.fs_type], "--", device, self.mount_point)

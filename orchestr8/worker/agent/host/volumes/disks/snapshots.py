@@ -26,6 +26,7 @@ from orchestr8.api.storage.layout import BTRFS
 from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotRequest, TrimmedSnapshot
 from orchestr8.api.validation import syntax
 from orchestr8.errors import says_disk_is_full
+from orchestr8.util.atomic_files import replace_file, sync_directory, sync_file_system
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -33,7 +34,6 @@ from orchestr8.worker.agent.host.volumes.disks import btrfs
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
 from orchestr8.worker.agent.host.volumes.disks.space import is_low_on_space
-from orchestr8.worker.agent.host.volumes.durable import sync_directory, sync_file_system, write_durably
 
 AUTOMATIC_SNAPSHOTS_MAX = 10
 _SNAPSHOTS_MAX = 250
@@ -69,8 +69,8 @@ def create_snapshot(disk: VolumeDisk, request: SnapshotRequest) -> SnapshotInfo:
     marker.parent.mkdir(exist_ok=True)
     sync_directory(disk.generation)
     if (shared := disk.mount_point / _MARKERS).is_dir():
-        write_durably(shared / request.id, msgspec.json.encode(info))
-    write_durably(marker, msgspec.json.encode(info))
+        replace_file(shared / request.id, msgspec.json.encode(info))
+    replace_file(marker, msgspec.json.encode(info))
     return info
 
 
@@ -112,7 +112,7 @@ def _copy_markers(source: Path, target: Path) -> None:
             marker.unlink()
     target.mkdir(exist_ok=True)
     for name in wanted.keys() - {marker.name for marker in target.iterdir()}:
-        write_durably(target / name, wanted[name])
+        replace_file(target / name, wanted[name])
 
 
 def roll_back(disk: VolumeDisk, snapshot_id: str) -> None:

@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from orchestr8.limits import MIB
+from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.worker.agent.host.volumes.disks import btrfs
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
-from orchestr8.worker.agent.host.volumes.durable import sync_file_system
 
 _EXTENT_BYTES = 128 * MIB  # the largest extent that a write creates
 _FILE_BYTES_MIN = 64 * 1024

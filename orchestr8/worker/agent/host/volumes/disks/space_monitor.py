@@ -7,10 +7,10 @@ from typing import NamedTuple
 
 import trio
 
+from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.worker.agent.host.volumes.disks import btrfs
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk
 from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace, compact, is_low_on_space
-from orchestr8.worker.agent.host.volumes.durable import sync_file_system
 
 CHECK_SECONDS_MAX = 5.0
 _BUSY_SECONDS_MIN, _IDLE_SECONDS_MIN = 0.05, 0.25

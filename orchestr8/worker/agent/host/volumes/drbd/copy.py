@@ -16,13 +16,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from orchestr8.api.storage.layout import VolumeLayout
+from orchestr8.util.atomic_files import sync_directory
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import snapshots
 from orchestr8.worker.agent.host.volumes.disks.disk import REPLICA_RECORD, VolumeDisk, is_replica
 from orchestr8.worker.agent.host.volumes.disks.programs import run_program
 from orchestr8.worker.agent.host.volumes.drbd import record_file, users
 from orchestr8.worker.agent.host.volumes.drbd.device import DrbdDevice, metadata_bytes
-from orchestr8.worker.agent.host.volumes.durable import sync_directory
 from orchestr8.worker.agent.host.volumes.replicas import LocalCopy
 
 _RELEASE_SECONDS, _RELEASE_POLL_SECONDS = 10.0, 0.2  # killed processes take a moment to release their mounts

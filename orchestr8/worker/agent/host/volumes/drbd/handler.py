@@ -15,10 +15,10 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
+from orchestr8.util.atomic_files import replace_file
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.drbd import status, users
 from orchestr8.worker.agent.host.volumes.drbd.device import RESOURCE_PREFIX, DrbdDevice
-from orchestr8.worker.agent.host.volumes.durable import write_durably
 from orchestr8.worker.agent.host.volumes.replicas import PAUSE_AFTER_SECONDS
 
 _PARAMETER = Path("/sys/module/drbd/parameters/usermode_helper")
@@ -90,7 +90,7 @@ class FenceHandler:
             seconds=PAUSE_AFTER_SECONDS,
         )
         if not self._script.exists() or self._script.read_text() != text:
-            write_durably(self._script, text.encode())
+            replace_file(self._script, text.encode(), 0o700)
         self._script.chmod(0o700)
 
     def uninstall(self) -> None:

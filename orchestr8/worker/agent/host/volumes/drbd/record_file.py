@@ -14,8 +14,8 @@ from pathlib import Path
 
 import msgspec
 
+from orchestr8.util.atomic_files import replace_file
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.host.volumes.durable import write_durably
 from orchestr8.worker.agent.host.volumes.replicas import LocalCopy
 
 _HALF_BYTES = 4096
@@ -23,7 +23,7 @@ _CHECKSUM, _SEQUENCE = struct.Struct(">I"), struct.Struct(">Q")
 
 
 def create(path: Path, copy: LocalCopy) -> None:
-    write_durably(path, _encode(0, copy) + bytes(_HALF_BYTES))
+    replace_file(path, _encode(0, copy) + bytes(_HALF_BYTES))
 
 
 def read(path: Path) -> LocalCopy:

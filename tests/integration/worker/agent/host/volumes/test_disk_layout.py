@@ -19,11 +19,11 @@ from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
 from orchestr8.doctor.facts import volume_store
 from orchestr8.doctor.volume_space import check_volume_space
 from orchestr8.limits import MIB
+from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks.backing import ImageFile
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
-from orchestr8.worker.agent.host.volumes.durable import sync_file_system
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from tests.support.disks import FullDatabase, ReleasedWorker, keeping, start
 from tests.support.units.restrictions import call_restricted
