@@ -23,10 +23,12 @@ import trio
 
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.util.retries import Backoff
 
 UNFORESEEN_ERROR = "UnforeseenError"  # event reason
 LOG_PREFIX = "unexpected error in "
-RETRY_SECONDS_FIRST, RETRY_SECONDS_MAX = 1.0, 60.0
+RETRY_SECONDS_MAX = 60.0
+_BACKOFF = Backoff(1.0, RETRY_SECONDS_MAX)
 
 Ts = TypeVarTuple("Ts")
 Report = Callable[[str], object]
@@ -120,7 +122,7 @@ class RetryBackoff:
             now = trio.current_time()
             self._retries = {each: retry for each, retry in self._retries.items() if now < retry.at + RETRY_SECONDS_MAX}
             before = self._retries.get(key)
-            seconds = min(2 * before.delay_seconds, RETRY_SECONDS_MAX) if before else RETRY_SECONDS_FIRST
+            seconds = _BACKOFF.following(before.delay_seconds if before else 0)
             self._retries[key] = _Retry(seconds, now + seconds)
             if report is not None:
                 report(message)

@@ -27,6 +27,7 @@ from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
 from orchestr8.pki.files import write_private_chunks
 from orchestr8.util.clock import Clock
+from orchestr8.util.retries import Backoff
 
 _CHUNK_BYTES = 1 << 20
 
@@ -101,8 +102,7 @@ def open_target(address: str, subdirectory: str, settings: BackupSection) -> Cop
 
 
 _CHECK_SECONDS = 3_600.0  # copies may have been deleted from the target
-_RETRY_SECONDS_FIRST = 30.0
-_RETRY_SECONDS_MAX = 1_800.0
+_BACKOFF = Backoff(30.0, 1_800.0)
 
 
 async def keep_copies(
@@ -118,7 +118,7 @@ async def keep_copies(
     ``subdirectory`` is the subdirectory of this cluster and master. ``next_backup()`` returns an event that is set
     when the next backup is created.
     """
-    retry_seconds = _RETRY_SECONDS_FIRST
+    retry_seconds = 0.0
     local_backups = BackupDirectory(location.directory)
     while True:
         new_backup, pause_seconds = next_backup(), _CHECK_SECONDS
@@ -129,10 +129,10 @@ async def keep_copies(
             reason = str(error)
             get_logger().warning("cannot copy backups", target=address, reason=reason)
             report(CopyStatus(target=address, problem=reason))
-            pause_seconds, retry_seconds = retry_seconds, min(2 * retry_seconds, _RETRY_SECONDS_MAX)
+            pause_seconds = retry_seconds = _BACKOFF.following(retry_seconds)
         else:
             report(CopyStatus(target=address, at=clock.now()))
-            retry_seconds = _RETRY_SECONDS_FIRST
+            retry_seconds = 0.0
         with trio.move_on_after(pause_seconds):
             await new_backup.wait()
 

@@ -46,6 +46,7 @@ from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put, Result, T
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.retries import Attempts
 
 EXPIRED_STILL_RENEWED = dt.timedelta(days=365)  # a node that was off for less than this recovers automatically
 _SPEND_ATTEMPTS = 5
@@ -214,7 +215,12 @@ class CertificateService:
             await trio.to_thread.run_sync(local.spend, request.token_id, request.secret, request.name, now)
             return self._roster.addresses()
         key = Key("Secret", join_tokens.NAMESPACE, join_tokens.object_name(request.token_id))
-        for _ in range(_SPEND_ATTEMPTS):
+        attempts = Attempts(
+            _SPEND_ATTEMPTS,
+            (Conflict, NotFound),
+            Unavailable("too many hosts are joining with this token at once: try again"),
+        )
+        while True:
             await self._store.read_barrier()
             if request.role == "worker" and self._store.view().get(Node, "", request.name) is not None:
                 raise Conflict(
@@ -225,12 +231,9 @@ class CertificateService:
             members = self._roster.addresses()
             if request.role == "master":  # admit first, so that a rejection does not use up the token
                 members = await self._roster.admit(request.name, request.address, held=request.held)
-            try:
+            with attempts:  # another host may use the token concurrently
                 await self._propose(transaction)
-            except (Conflict, NotFound):
-                continue  # another host used the token concurrently: check again
-            return members
-        raise Unavailable("too many hosts are joining with this token at once: try again")
+                return members
 
     def _spend_transaction(self, key: Key, request: JoinRequest) -> Txn:
         """Return the transaction that consumes one use of the token.

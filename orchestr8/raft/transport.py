@@ -43,10 +43,11 @@ from orchestr8.raft.peer_sender import PeerInbox, PeerSender
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer
+from orchestr8.util.retries import Backoff
 
 LEVEL = "raft.level"  # returns the feature level that a master supports; older versions lack this method
-_DIAL_SECONDS = (0.1, 0.2)  # initial backoff between dials, which doubles up to _DIAL_SECONDS_MAX
-_DIAL_SECONDS_MAX = 1.0
+_DIAL_SECONDS = (0.1, 0.2)  # the range of the first pause between dials
+_DIAL_BACKOFF = Backoff(_DIAL_SECONDS[0], 1.0)
 _REFUSED_SECONDS = 5.0  # a rejection lasts until an operator fixes a certificate or a setting
 _LINGER_SECONDS = 1.0
 
@@ -309,7 +310,7 @@ class PeerTransport:
                         pause = _REFUSED_SECONDS
                 attempt = (attempt + 1) % max(1, len(addresses))
                 await sender.pause(pause)
-                pause = min(2 * pause, _DIAL_SECONDS_MAX)
+                pause = _DIAL_BACKOFF.following(pause)
 
     def _record_superseded(self, peer: str, epoch: int) -> None:
         self.superseded_by.add(peer)

@@ -12,6 +12,7 @@ from orchestr8.compose.objects import API_VERSIONS
 from orchestr8.errors import Conflict, Forbidden, NotFound
 from orchestr8.manifests.application import Document
 from orchestr8.manifests.export import as_manifest
+from orchestr8.util.retries import Attempts
 
 _MAX_ATTEMPTS = 10
 
@@ -51,11 +52,14 @@ def ensure_namespace(cluster: Cluster, sender: ChangeSender) -> None:
 def write_objects(cluster: Cluster, sender: ChangeSender, names: Mapping[str, str], plan: Planner) -> list[Document]:
     """Write and print the planned objects, and return them. A concurrent change causes a new plan."""
     done: dict[str, Document] = {}
-    for _ in range(_MAX_ATTEMPTS):
+    attempts = Attempts(
+        _MAX_ATTEMPTS, exhausted=Conflict("the objects keep being modified by another client: try again")
+    )
+    while True:
         live = read_objects(cluster, names)
         remaining = [each for each in plan(live) if each["kind"] not in done]
         changed = [] if sender.is_local else [each for each in remaining if each != live.get(each["kind"])]
-        try:
+        with attempts:
             for each in changed:
                 _send(cluster, each, dry_run=True)
             for each in remaining:
@@ -63,10 +67,7 @@ def write_objects(cluster: Cluster, sender: ChangeSender, names: Mapping[str, st
                 done[kind] = _send(cluster, each, dry_run=False) if each in changed and not sender.is_dry else each
                 verb = "created" if kind not in live else "unchanged" if done[kind] == live[kind] else "configured"
                 sender.show(reference(cluster, kind, names[kind]), as_manifest(each), verb)
-        except Conflict:
-            continue
-        return list(done.values())
-    raise Conflict("the objects keep being modified by another client: try again")
+            return list(done.values())
 
 
 def _send(cluster: Cluster, document: Document, *, dry_run: bool) -> Document:

@@ -13,6 +13,7 @@ from orchestr8.cli.display.output_formats import OutputFormat, OutputFormatType
 from orchestr8.cli.transport.http import JSON, MERGE
 from orchestr8.client.resources import with_query
 from orchestr8.errors import Conflict
+from orchestr8.util.retries import Attempts
 
 Document = dict[str, Any]
 _MAX_ATTEMPTS = 5
@@ -85,17 +86,17 @@ def send_change(
     Concurrent changes to other fields are fine, because controllers make them all the time. Raises Conflict if a
     patched field has changed.
     """
-    for _ in range(_MAX_ATTEMPTS):
+    attempts = Attempts(
+        _MAX_ATTEMPTS, exhausted=Conflict(f"{item.text} keeps being modified by another client: try again")
+    )
+    while True:
         current = cluster.get(item)
         if field := conflicting_field(patch, before, current):
             raise Conflict(f"{field} of {item.text} was modified by another client in the meantime")
         metadata = {**(patch.get("metadata") or {}), "resourceVersion": current["metadata"]["resourceVersion"]}
         path, body = cluster.path(item, subresource), {**patch, "metadata": metadata}
-        try:
+        with attempts:
             return sender.send(cluster, "PATCH", path, body, content_type=MERGE, fieldValidation="Strict")
-        except Conflict:
-            continue
-    raise Conflict(f"{item.text} keeps being modified by another client: try again")
 
 
 def conflicting_field(patch: Document, before: Document, now: Document, path: str = "") -> str:

@@ -25,6 +25,7 @@ from orchestr8.client import manifests, server_side
 from orchestr8.client.manifests import Manifest, ManifestError
 from orchestr8.client.resources import with_query
 from orchestr8.errors import AlreadyExists, Cause, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
+from orchestr8.util.retries import Attempts
 
 _SERVED_SECONDS, _POLL_SECONDS = 10, 0.1
 _MAX_ATTEMPTS = 5
@@ -169,13 +170,13 @@ class ApplyResult:
 
 def apply_manifest(api: ApiClient, placed: PlacedManifest, *, dry_run: bool) -> ApplyResult:
     """Apply one manifest. The replica count is left alone if an autoscaler manages it."""
-    for _ in range(_MAX_ATTEMPTS):
-        try:
+    if placed.document["metadata"].get("resourceVersion"):  # if it is out of date, a retry cannot succeed
+        return _Attempt(api, placed, dry_run).run()
+    exhausted = Conflict(f"{placed.item.text} keeps being modified by another client: try again")
+    attempts = Attempts(_MAX_ATTEMPTS, (AlreadyExists, Conflict), exhausted)
+    while True:
+        with attempts:
             return _Attempt(api, placed, dry_run).run()
-        except (AlreadyExists, Conflict):
-            if placed.document["metadata"].get("resourceVersion"):
-                raise  # the manifest pins a resourceVersion that is out of date, so a retry cannot succeed
-    raise Conflict(f"{placed.item.text} keeps being modified by another client: try again")
 
 
 class _Attempt:

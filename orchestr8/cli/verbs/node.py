@@ -28,6 +28,7 @@ from orchestr8.cli.verbs.cert import revoke_name
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.data_loss import announce_node_data, hostname_of
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, OutcomeUnknown
+from orchestr8.util.retries import Attempts
 
 TAINT = {"key": OUT_OF_SERVICE_TAINT, "value": "nodeshutdown", "effect": "NoExecute"}
 _MAX_ATTEMPTS = 10
@@ -279,17 +280,14 @@ def unfence(cluster: Cluster, name: str) -> None:
 
 def _replace_taint(cluster: Cluster, item: ResourceRef, taints: list[dict[str, str]]) -> None:
     """Replace the node's out-of-service taint with ``taints``, retrying on conflicts."""
-    for attempt in range(_MAX_ATTEMPTS):
+    attempts = Attempts(_MAX_ATTEMPTS)
+    while True:
         document = cluster.get(item)
         others = [taint for taint in document["spec"].get("taints") or () if taint["key"] != TAINT["key"]]
         change: dict[str, Any] = {
             "metadata": {"resourceVersion": document["metadata"]["resourceVersion"]},
             "spec": {"taints": [*others, *taints]},
         }
-        try:
+        with attempts:
             cluster.api.request("PATCH", cluster.path(item), change, content_type=MERGE)
-        except Conflict:
-            if attempt == _MAX_ATTEMPTS - 1:
-                raise
-        else:
             return

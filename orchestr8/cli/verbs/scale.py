@@ -19,6 +19,7 @@ from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.data_loss import announce_scale_down
 from orchestr8.errors import BadRequest, Conflict
+from orchestr8.util.retries import Attempts
 
 _MAX_ATTEMPTS = 10
 _UNITS = {"cpu": "m", "memory": "Mi"}
@@ -82,18 +83,15 @@ def _scale(
     """
     path = cluster.path(item, "scale")
     body: dict[str, object] = {"spec": {"replicas": replicas}}
-    for attempt in range(_MAX_ATTEMPTS):
+    attempts = Attempts(1 if current is None else _MAX_ATTEMPTS)
+    while True:
         if current is not None:
             now = cluster.api.get(path)
             if now["spec"].get("replicas", 0) != current:
                 raise Conflict(f"{item.text} has {now['spec'].get('replicas', 0)} replicas, not {current}")
             body["metadata"] = {"resourceVersion": now["metadata"]["resourceVersion"]}
-        try:
+        with attempts:
             return sender.send(cluster, "PATCH", path, body, content_type=MERGE)
-        except Conflict:
-            if current is None or attempt == _MAX_ATTEMPTS - 1:
-                raise
-    raise AssertionError("unreachable: the last attempt returns or raises")
 
 
 @click.command(

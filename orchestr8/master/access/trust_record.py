@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Protocol
 
 import msgspec
 
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.errors import AlreadyExists, Conflict, NotFound
+from orchestr8.errors import Conflict
 from orchestr8.master.access.rotation_state import Rotation
 from orchestr8.master.state.batches import put, unchanged
 from orchestr8.rpc.service import PeerCertificate
@@ -23,6 +22,7 @@ from orchestr8.store.command import Key, Result, Txn
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock, to_seconds
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.retries import OUTDATED_VIEW, Attempts
 
 KEY = Key("Secret", "kube-system", "orchestr8-certificates")
 _TYPE = "orchestr8.io/certificates"
@@ -57,17 +57,19 @@ def read(view: View) -> Record:
 
 async def update(store: RecordStore, change: Callable[[Record], Record], clock: Clock, names: NameGenerator) -> Record:
     """Apply ``change`` to the latest record, store the result and return it. Retry on conflicts."""
-    for _ in range(_ATTEMPTS):
+    attempts = Attempts(
+        _ATTEMPTS, OUTDATED_VIEW, Conflict("the cluster's certificates are being changed concurrently: try again")
+    )
+    while True:
         await store.read_barrier()
         view = store.view()
         before = read(view)
         after = change(before)
         if after == before:
             return after
-        with suppress(AlreadyExists, Conflict, NotFound):
+        with attempts:
             await store.propose(_transaction(view, after, names.uid(), clock.now()))
             return after
-    raise Conflict("the cluster's certificates are being changed concurrently: try again")
 
 
 def _transaction(view: View, record: Record, uid: str, now: dt.datetime) -> Txn:

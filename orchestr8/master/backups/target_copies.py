@@ -25,12 +25,12 @@ from orchestr8.logs import get_logger
 from orchestr8.master.state.backup_target import TARGET_KEY, read_target, target_repository
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
+from orchestr8.util.retries import Backoff
 
 _POLL_SECONDS = 2.0
 _CHECK_SECONDS = 3_600.0
 _COPY_SECONDS = 1_800.0
-_RETRY_SECONDS_FIRST = 10.0
-_RETRY_SECONDS_MAX = 1_800.0
+_BACKOFF = Backoff(10.0, 1_800.0)
 
 
 def recovery_digest(view: View) -> str:
@@ -55,7 +55,7 @@ async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:
     def triggers() -> tuple[str, bool, object]:
         return recovery_digest(keeper.store.view()), keeper.store.leads, keeper.status.newest
 
-    retry_seconds = _RETRY_SECONDS_FIRST
+    retry_seconds = 0.0
     while True:
         handled, pause_seconds = triggers(), _CHECK_SECONDS
         digest, leads, _ = handled
@@ -65,10 +65,10 @@ async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:
         elif problem := await _try_copying(keeper, is_outdated=leads and digest != keeper.uploaded_digest):
             get_logger().warning("cannot copy backups", target=target.address, reason=problem)
             keeper.report_target(CopyStatus(target=target.address, problem=f"{target.address}: {problem}"))
-            pause_seconds, retry_seconds = retry_seconds, min(2 * retry_seconds, _RETRY_SECONDS_MAX)
+            pause_seconds = retry_seconds = _BACKOFF.following(retry_seconds)
         else:
             keeper.report_target(CopyStatus(target=target.address, at=clock.now()))
-            retry_seconds, keeper.uploaded_digest = _RETRY_SECONDS_FIRST, digest if leads else ""
+            retry_seconds, keeper.uploaded_digest = 0.0, digest if leads else ""
         with trio.move_on_after(pause_seconds):
             while True:
                 await trio.sleep(_POLL_SECONDS)

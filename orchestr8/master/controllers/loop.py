@@ -47,6 +47,7 @@ from orchestr8.store.plan import Plan, PlannedEvent
 from orchestr8.store.view import Change, View
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.retries import Backoff
 
 FULL_PASS_SECONDS = 300.0
 KEYS_AT_ONCE = 64
@@ -355,7 +356,7 @@ class _Worker:
         _log.debug(
             "plan failed; requeuing with backoff", controller=self._controller.name, key="/".join(key), code=error.code
         )
-        seconds = min(_BACKOFF_SECONDS_MAX, first_seconds * 2 ** min(failures - 1, 20))
+        seconds = Backoff(first_seconds, _BACKOFF_SECONDS_MAX).after(failures)
         self._queue.add_at(key, trio.current_time() + seconds)
         self._woken.set()
 

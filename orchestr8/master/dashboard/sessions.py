@@ -13,7 +13,6 @@ from __future__ import annotations
 import datetime as dt
 import random
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
@@ -37,6 +36,7 @@ from orchestr8.pki.ca import base64url
 from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
 from orchestr8.store.view import View
 from orchestr8.util.dashboard_urls import DASHBOARD_PATH
+from orchestr8.util.retries import Attempts
 
 if TYPE_CHECKING:
     from orchestr8.master.access.oidc.claims import OidcUser
@@ -193,15 +193,15 @@ class BrowserSessions:
 
     async def _log_out(self, login: BrowserLogin, user: str) -> None:
         deps = self._deps
-        for _ in range(_LOGOUT_ATTEMPTS):
+        attempts = Attempts(_LOGOUT_ATTEMPTS, exhausted=Conflict("too many logouts are in progress: try again"))
+        while True:
             await deps.store.read_barrier()
             view, now = deps.store.view(), self._now()
-            with suppress(Conflict):
+            with attempts:
                 plan = logins.plan_logout(login, user, view, now)
                 for txn in transactions(view, logins.LOGOUTS, plan, now, deps.names):
                     await deps.store.propose(txn)
                 return
-        raise Conflict("too many logouts are in progress: try again")
 
     async def _add_link(self, _peer: RpcPeer, params: Any) -> dict[str, str]:
         link = msgspec.convert(params, _NewLink)

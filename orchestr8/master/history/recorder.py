@@ -26,6 +26,7 @@ from orchestr8.raft.files.disk import Disk
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.store.view import Change
 from orchestr8.util.clock import Clock
+from orchestr8.util.retries import Backoff
 
 _FETCH = "history.entries"
 _GATHER_SECONDS = 0.25
@@ -34,7 +35,7 @@ _WRITE_SECONDS = 1.0  # minimum interval between writes; after a crash, unwritte
 _WRITE_RETRY_SECONDS = 30.0
 _EXPIRE_SECONDS = 6 * 3600
 _FETCH_SECONDS = 60.0
-_FETCH_BACKOFF_SECONDS_MAX = 60.0
+_FETCH_BACKOFF = Backoff(_WRITE_SECONDS, 60.0)
 _MAX_GAPS = 16
 _SLACK_BYTES = 4 * limits.MIB
 
@@ -247,7 +248,7 @@ class History:
                     self.gaps.remove(gap)
             if self.gaps:
                 await trio.sleep(pause_seconds)
-                pause_seconds = min(2 * pause_seconds, _FETCH_BACKOFF_SECONDS_MAX)
+                pause_seconds = _FETCH_BACKOFF.following(pause_seconds)
 
     async def _fetch(self, master: str, gap: Gap, others: MasterStreams) -> bool:
         """Fetch the master's entries for the gap, and return whether they cover it completely."""

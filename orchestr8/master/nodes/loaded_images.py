@@ -17,13 +17,14 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api.images.loaded_image import LOADED, LoadedImage, LoadedImageStatus, LoadedOn
-from orchestr8.errors import Conflict, Forbidden, NotFound, Unavailable
+from orchestr8.errors import Forbidden, NotFound, Unavailable
 from orchestr8.master.nodes.sessions import WorkerSessions, node_name
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.service import NODES, MessageStream, RpcPeer, RpcService
 from orchestr8.store.view import View
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.retries import Attempts
 
 _ATTEMPTS = 20  # many nodes may report the image concurrently
 
@@ -80,12 +81,10 @@ class LoadedImageService:
         report = msgspec.convert(params, LoadedParams)
         if report.on.node != node_name(peer):
             raise Forbidden(f"node {node_name(peer)} may not report on behalf of node {report.on.node}")
-        for _ in range(_ATTEMPTS - 1):
-            try:
+        attempts = Attempts(_ATTEMPTS)
+        while True:
+            with attempts:
                 return await self._record(report)
-            except Conflict:
-                continue
-        return await self._record(report)
 
     async def _record(self, params: LoadedParams) -> dict[str, Any]:
         image = self._store.view().get(LoadedImage, "", params.image)

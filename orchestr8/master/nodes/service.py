@@ -23,7 +23,7 @@ from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
 from orchestr8.api.storage import csi_messages, growth, replication
 from orchestr8.error_boundary import ErrorBoundary
-from orchestr8.errors import AlreadyExists, Conflict, Forbidden, Invalid, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import Forbidden, Invalid, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.nodes import csi_grants, csi_reports, registration, reports
 from orchestr8.master.nodes.feed import Feeds
 from orchestr8.master.nodes.heartbeats import Heartbeats
@@ -39,13 +39,13 @@ from orchestr8.store.command import ABSENT, Compare, Delete
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.retries import OUTDATED_VIEW, Attempts
 
 _ATTEMPTS = 5
 _BATCH_ATTEMPTS = 2
 _NO_MAJORITY = "this master cannot reach a majority of masters: connect to another one"
 
 StepDecider = Callable[[View], TransactionStep | RejectedReport | None]
-_CONFLICTS = (Conflict, NotFound, AlreadyExists)
 
 
 class RegisterParams(msgspec.Struct, frozen=True):
@@ -286,14 +286,14 @@ class NodeService:
             for batch in step_batches(steps):
                 try:
                     await self._store.propose(transaction(self._names.uid(), [step for _, step in batch]))
-                except _CONFLICTS:
+                except OUTDATED_VIEW:
                     remaining += [each for each, _ in batch]
             if not remaining:
                 return rejected
         for uid, decide in remaining:
             try:
                 rejection = await self._write(decide)
-            except _CONFLICTS as error:
+            except OUTDATED_VIEW as error:
                 rejection = RejectedReport(uid, error.code, error.message)
             if rejection is not None:
                 rejected.append(rejection)
@@ -301,12 +301,10 @@ class NodeService:
 
     async def _write(self, decide: StepDecider) -> RejectedReport | None:
         """Compute a step from the current view and write it, retrying on conflicts. Raises Conflict if all fail."""
-        for _ in range(_ATTEMPTS - 1):
-            try:
+        attempts = Attempts(_ATTEMPTS, OUTDATED_VIEW)
+        while True:
+            with attempts:
                 return await self._write_once(decide)
-            except _CONFLICTS:
-                continue
-        return await self._write_once(decide)
 
     async def _write_and_respond(self, decide: Callable[[View], tuple[object, TransactionStep | None]]) -> Any:
         """Write a step, and return the response that is decided on the state after it.

@@ -23,6 +23,7 @@ from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.state.protocols import PeerConnection
 from orchestr8.pki.signers import NODE
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
+from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import next_tick
 
 _WORKER_STREAMS = (
@@ -68,7 +69,7 @@ _WORKER_STREAMS = (
     "pki.certificate",
     "pki.trust",
 )
-_REDIAL_SECONDS_MAX = 5.0
+_REDIAL_BACKOFF = Backoff(limits.HEARTBEAT_SECONDS, 5.0)
 _CALL_TIMEOUT_SECONDS = 2.0
 _REPORT_TIMEOUT_SECONDS = limits.NODE_LEASE_SECONDS / 2
 
@@ -268,8 +269,7 @@ class WorkerSessions:
                 if not failures:
                     _log.info("no link to master", master=name, code=error.code, error=error.message)
             failures += 1
-            backoff = min(limits.HEARTBEAT_SECONDS * 2 ** min(failures - 1, 8), _REDIAL_SECONDS_MAX)
-            await trio.sleep(backoff * self._rng.uniform(0.5, 1.0))
+            await trio.sleep(_REDIAL_BACKOFF.after(failures) * self._rng.uniform(0.5, 1.0))
 
     async def _report(self, name: str, link: PeerConnection) -> None:
         """Exchange reports until the link breaks.

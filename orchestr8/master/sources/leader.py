@@ -26,6 +26,7 @@ from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
 from orchestr8.store.command import Compare, Delete, Key, Txn
 from orchestr8.util.clock import to_seconds
+from orchestr8.util.retries import Backoff
 
 _NAMESPACES = Key("Namespace", "", "")
 _SEE_LOG = "journalctl -u orchestr8-master  # on the leader"
@@ -106,7 +107,7 @@ class _Runner:
     def __init__(
         self, leadership: TransactionProposer, deps: ApiDeps, reader: SourceReader, readers: Mapping[str, SourceReader]
     ) -> None:
-        self.backoff_seconds = 0
+        self.backoff_seconds = 0.0
         self._leadership = leadership
         self._deps = deps
         self._source = reader.source
@@ -120,11 +121,11 @@ class _Runner:
         try:
             with raising(Orchestr8Error, "a sync", source=source.full_name):
                 await self._report(source, await self._sync(source, share_turn))
-            self.backoff_seconds = 0
+            self.backoff_seconds = 0.0
         except Orchestr8Error as error:
             get_logger().warning("source sync failed", source=source.full_name, why=error.message)
-            doubled = min(2 * self.backoff_seconds, limits.SOURCE_RETRY_SECONDS_MAX)
-            self.backoff_seconds = doubled or limits.SOURCE_RETRY_SECONDS
+            backoff = Backoff(limits.SOURCE_RETRY_SECONDS, limits.SOURCE_RETRY_SECONDS_MAX)
+            self.backoff_seconds = backoff.following(self.backoff_seconds)
             with ErrorBoundary("a source's status", None, source=source.full_name):  # the write may be what failed
                 await self._report(source, self._failed(SourceFailure(error.message, _SEE_LOG)))
 

@@ -13,7 +13,6 @@ import functools
 import hashlib
 import hmac
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -21,7 +20,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.access.rules import ALL, Attributes
-from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
+from orchestr8.errors import BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.apiserver.authentication import WAKE_PATH
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -33,6 +32,7 @@ from orchestr8.master.sources import record
 from orchestr8.master.sources.record import Source, SourceSpec, SourceStatus
 from orchestr8.master.sources.sealed_errors import with_unsealed_error
 from orchestr8.store.command import Delete, Txn
+from orchestr8.util.retries import OUTDATED_VIEW, Attempts
 
 _ATTEMPTS = 8
 _CATALOG = KindCatalog()
@@ -130,16 +130,18 @@ async def _request_run(deps: ApiDeps, namespace: str, name: str) -> Source:
 
 
 async def _change(deps: ApiDeps, namespace: str, name: str, change: Callable[[Source | None], Source]) -> Source:
-    for _ in range(_ATTEMPTS):
+    attempts = Attempts(
+        _ATTEMPTS, OUTDATED_VIEW, Conflict(f'source "{name}" is being modified concurrently: try again')
+    )
+    while True:
         await deps.store.read_barrier()
         before = record.read(deps.store.view(), record.key_of(namespace, name))
         source = change(before)
-        with suppress(AlreadyExists, Conflict, NotFound):
+        with attempts:
             if source != before:
                 await deps.store.propose(record.write(deps.store.view(), source, deps.names.uid()))
                 await deps.store.read_barrier()  # so that the caller's next list shows it
             return source
-    raise Conflict(f'source "{name}" is being modified concurrently: try again')
 
 
 def _existing(source: Source | None, namespace: str, name: str) -> Source:

@@ -34,6 +34,7 @@ from orchestr8.raft.store import ReplicatedStore
 from orchestr8.upgrade.messages import TRIAL_SECONDS_MAX, TRIAL_SECONDS_MIN, Version, WritePiece
 from orchestr8.util.clock import Clock, to_seconds
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.retries import Attempts
 
 _WORKERS_AT_ONCE = 3
 _TIMEOUT_SECONDS = 120
@@ -145,17 +146,17 @@ class UpgradeHandler:
         )
 
     async def _change_running(self, **changes: Any) -> dict[str, Any]:
-        for _ in range(_ATTEMPTS):
+        attempts = Attempts(
+            _ATTEMPTS, exhausted=Conflict("the upgrade is progressing too quickly to be changed: try again")
+        )
+        while True:
             last, revision = await self._last()
             if last is None or last.state != RUNNING:
                 raise Conflict("no upgrade is running")
             changed = replace(last, message="", **changes)
-            try:
+            with attempts:  # the leader updates the record too
                 await self._write(changed, revision)
-            except Conflict:
-                continue  # the leader updated the record concurrently
-            return _answer(changed)
-        raise Conflict("the upgrade is progressing too quickly to be changed: try again")
+                return _answer(changed)
 
     def _plan(self, upgrade: Upgrade, params: _Params, observation: Observation) -> Upgrade:
         upgrade = replace(

@@ -12,7 +12,7 @@ from typing import TypeVar
 import trio
 
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error
+from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiStore
 from orchestr8.master.state.batches import TransactionStep, transaction
@@ -20,6 +20,7 @@ from orchestr8.master.volumes import lock_steps
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.retries import OUTDATED_VIEW, Attempts
 
 T = TypeVar("T")
 _RENEW_SECONDS = lock_steps.HOLD_SECONDS / 3
@@ -93,16 +94,11 @@ class VolumeLocks:
 
     async def propose(self, step: Callable[[View], TransactionStep | None]) -> None:
         """Propose a step, recomputing it after each conflict. Raises Conflict if every attempt fails."""
-        for attempt in range(_ATTEMPTS):
-            decided = step(self._store.view())
-            if decided is None:
-                return
-            try:
+        attempts = Attempts(_ATTEMPTS, OUTDATED_VIEW)
+        while (decided := step(self._store.view())) is not None:
+            with attempts:
                 await self._store.propose(transaction(self._names.uid(), [decided]))
                 return
-            except (Conflict, NotFound, AlreadyExists):
-                if attempt == _ATTEMPTS - 1:
-                    raise
 
     async def _release(self, volumes: Sequence[PersistentVolume], mark: str) -> None:
         try:

@@ -27,12 +27,13 @@ from orchestr8.raft.membership.members import MemberChange, Members, ReplaceMemb
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
+from orchestr8.util.retries import Backoff
 
 FOUNDED = "raft.founded"
 REPLACE = "raft.replace"
 _REQUEST_TIMEOUT_SECONDS = 5.0
-_BACKOFF_SECONDS = (0.2, 0.5)
-_BACKOFF_SECONDS_MAX = 5.0
+_FIRST_PAUSE_SECONDS = (0.2, 0.5)
+_REPLACEMENT_BACKOFF, _POLL_BACKOFF = Backoff(0.2, 5.0), Backoff(0.2, 2.0)
 
 _log = structlog.get_logger("orchestr8.raft")
 
@@ -100,7 +101,7 @@ async def request_replacement(network: Network, address: str, own_address: str, 
 async def retry_replacement(network: Network, others: Mapping[str, str], own_address: str, random: Random) -> Founding:
     """Try each master in turn until one has replaced this master. Raises Forbidden if it is no longer a member."""
     id = new_id(random)
-    backoff = random.uniform(*_BACKOFF_SECONDS)
+    backoff = random.uniform(*_FIRST_PAUSE_SECONDS)
     last_reason = ""
     while True:
         for name, address in sorted(others.items()):
@@ -113,7 +114,7 @@ async def retry_replacement(network: Network, others: Mapping[str, str], own_add
                     _log.warning("cannot get a fresh copy yet", asked=name, reason=error.message)
                 last_reason = error.message
         await trio.sleep(backoff)
-        backoff = min(2 * backoff, _BACKOFF_SECONDS_MAX)
+        backoff = _REPLACEMENT_BACKOFF.following(backoff)
 
 
 async def has_lost_data(network: Network, others: Mapping[str, str], random: Random) -> bool:
@@ -122,7 +123,7 @@ async def has_lost_data(network: Network, others: Mapping[str, str], random: Ran
     This keeps polling the peers until their responses settle the question.
     """
     empty: set[str] = set()
-    backoff = random.uniform(*_BACKOFF_SECONDS)
+    backoff = random.uniform(*_FIRST_PAUSE_SECONDS)
     while True:
         for name, address in sorted(others.items()):
             founded = None if name in empty else await _is_founded(network, address)
@@ -133,7 +134,7 @@ async def has_lost_data(network: Network, others: Mapping[str, str], random: Ran
         if is_majority(len(empty) + 1, len(others) + 1):
             return False
         await trio.sleep(backoff)
-        backoff = min(2 * backoff, 2.0)
+        backoff = _POLL_BACKOFF.following(backoff)
 
 
 async def _is_founded(network: Network, address: str) -> bool | None:
@@ -154,4 +155,4 @@ async def _is_founded(network: Network, address: str) -> bool | None:
     return None
 
 
-assert _BACKOFF_SECONDS[1] < limits.ELECTION_SECONDS_MIN
+assert _FIRST_PAUSE_SECONDS[1] < limits.ELECTION_SECONDS_MIN

@@ -23,13 +23,13 @@ import trio
 from orchestr8.doctor.host_checks import INSTALL
 from orchestr8.logs import get_logger
 from orchestr8.util.async_programs import open_program
+from orchestr8.util.retries import Backoff
 from orchestr8.worker.runtime.base import RuntimeUnavailable
 from orchestr8.worker.runtime.client import ping
 
 START_SECONDS = 30
 _POLL_SECONDS = 0.02
-_BACKOFF_SECONDS_FIRST = 0.1
-_BACKOFF_SECONDS_MAX = 5.0  # kept short, because the node cannot start anything meanwhile
+_BACKOFF = Backoff(0.1, 5.0)  # kept short, because the node cannot start anything meanwhile
 _STABLE_SECONDS = 60
 _STOP_SECONDS = 5
 _CREDENTIALS = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid and gid of the listening process
@@ -121,7 +121,7 @@ async def _keep_running(socket_path: str) -> None:
     command = service_command(socket_path, systemd=await trio.Path("/run/systemd/system").is_dir())
     environment = {key: value for key, value in os.environ.items() if key not in ("INVOCATION_ID", "NOTIFY_SOCKET")}
     environment["PODMAN_IGNORE_CGROUPSV1_WARNING"] = "1"
-    backoff_seconds = _BACKOFF_SECONDS_FIRST
+    backoff_seconds = _BACKOFF.first_seconds
     if await is_service_answering(socket_path):  # left running by a worker that was killed
         await _wait_for_exit(socket_path)
         get_logger().warning("the podman service of a previous worker exited; starting a new one")
@@ -134,10 +134,10 @@ async def _keep_running(socket_path: str) -> None:
         except OSError as error:  # for example while its package is being replaced
             why = f"cannot start {command[0]}: {error.strerror}"
         if trio.current_time() - started > _STABLE_SECONDS:
-            backoff_seconds = _BACKOFF_SECONDS_FIRST
+            backoff_seconds = _BACKOFF.first_seconds
         get_logger().warning("podman's service is not running; restarting it", why=why, in_seconds=backoff_seconds)
         await trio.sleep(backoff_seconds)
-        backoff_seconds = min(_BACKOFF_SECONDS_MAX, 2 * backoff_seconds)
+        backoff_seconds = _BACKOFF.following(backoff_seconds)
 
 
 async def _run(command: list[str], environment: Mapping[str, str], directory: Path) -> int:

@@ -19,6 +19,7 @@ from orchestr8.api.meta import ObjectMeta, annotation_number, owner_reference, w
 from orchestr8.api.pods.pod import Container, EnvVar, EnvVarSource, ObjectFieldSelector, Pod
 from orchestr8.api.workloads.jobs import Job, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyRule
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.retries import Backoff
 
 TRACKING = "batch.kubernetes.io/job-tracking"
 INDEX = "batch.kubernetes.io/job-completion-index"  # a label and an annotation
@@ -26,8 +27,7 @@ _FAILURES = "batch.kubernetes.io/job-index-failure-count"
 _IGNORED = "batch.kubernetes.io/job-index-ignored-failure-count"
 _NAME_CHARS = 58  # with its suffix, a generated name fits the 63 characters of a DNS label
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_BACKOFF_SECONDS_FIRST = 10
-_BACKOFF_SECONDS_MAX = 360
+_BACKOFF = Backoff(10, 360)
 
 
 class IndexFailures(msgspec.Struct, frozen=True):
@@ -188,7 +188,7 @@ def retry_at(pods: Iterable[Pod], now: datetime) -> datetime | None:
 
 
 def retry_delay(failures: int) -> timedelta:
-    return timedelta(seconds=min(_BACKOFF_SECONDS_MAX, _BACKOFF_SECONDS_FIRST * 2 ** min(failures - 1, 10)))
+    return timedelta(seconds=_BACKOFF.after(failures))
 
 
 def _describe_match(rule: PodFailurePolicyRule, pod: Pod, name: str) -> str:

@@ -34,12 +34,13 @@ from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, Up
 from orchestr8.store.view import Change, View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import NameGenerator
+from orchestr8.util.retries import Backoff
 
 PodSet = ReplicaSet | ReplicationController
 _KINDS: dict[str, type[PodSet]] = {"ReplicaSet": ReplicaSet, "ReplicationController": ReplicationController}
 POD_DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 _FAILURE_WINDOW_SECONDS = 600
-_BACKOFF_SECONDS_MAX = 300
+_BACKOFF = Backoff(1, 300)
 _REJECTED_RETRY_SECONDS = 10
 _FAILURE = "ReplicaFailure"
 
@@ -198,5 +199,5 @@ def _backoff_until(pods: list[Pod], desired: int, now: datetime) -> datetime | N
     rounds = len(recent) // max(1, desired)
     if rounds == 0:
         return None
-    at = max(recent) + timedelta(seconds=min(_BACKOFF_SECONDS_MAX, 2 ** min(rounds - 1, 10)))
+    at = max(recent) + timedelta(seconds=_BACKOFF.after(rounds))
     return at if at > now else None

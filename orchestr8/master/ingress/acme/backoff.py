@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import msgspec
 
-_SECONDS_FIRST = 60.0
-_SECONDS_MAX = 6 * 3600.0
+from orchestr8.util.retries import Backoff
+
+_BACKOFF = Backoff(60.0, 6 * 3600.0)
 _RESTARTS_MAX = 5  # some names change their addresses constantly
 
 
@@ -27,7 +28,7 @@ class Failures(msgspec.Struct, frozen=True):
 
 
 def after_failure(before: Failures, now: float, retry_after_seconds: float) -> Failures:
-    seconds = max(retry_after_seconds, min(_SECONDS_MAX, _SECONDS_FIRST * 2 ** min(before.count, 20)))
+    seconds = max(retry_after_seconds, _BACKOFF.after(before.count + 1))
     return msgspec.structs.replace(
         before, count=before.count + 1, retry_at=now + seconds, not_before=now + retry_after_seconds
     )

@@ -23,15 +23,14 @@ from orchestr8.master.state.volume_backups import claim_of, next_backup_at, stat
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.serving_nodes import holds_volume, node_serving
 from orchestr8.store.view import View
+from orchestr8.util.retries import Backoff
 
 RUNS_MAX = 4  # in the whole cluster, because all nodes share the target and often one uplink
 _VERIFY_EVERY = dt.timedelta(days=30)
 # A trial restore downloads the whole backup, so the extra ones for changed databases are rationed by its size.
 _TRIAL_BYTES_PER_HOUR, _TRIAL_DELAY_MAX = 1 << 30, dt.timedelta(days=7)
 _KEEP_MANUAL_FOR = dt.timedelta(days=2)
-# The delay after the first failure, and the limit up to which it doubles.
-_BACKUP_RETRY = dt.timedelta(minutes=1), dt.timedelta(hours=1)
-_VERIFY_RETRY = dt.timedelta(minutes=15), dt.timedelta(days=1)
+_BACKUP_BACKOFF, _VERIFY_BACKOFF = Backoff(60, 3_600), Backoff(900, 86_400)
 
 
 class BackupPhase(enum.Enum):
@@ -151,7 +150,7 @@ def due_runs(view: View, now: dt.datetime) -> Iterator[Run]:
             continue
         status = status_in(target, volume)
         backup_at = (
-            _retry_at(status.failure, *_BACKUP_RETRY) if status.failure else next_backup_at(target, volume, claim)
+            _retry_at(status.failure, _BACKUP_BACKOFF) if status.failure else next_backup_at(target, volume, claim)
         )
         first_phase = BackupPhase.COMMAND if COMMAND in claim.metadata.annotations else BackupPhase.BACKUP
         for due, phase in ((backup_at, first_phase), (_next_verification_at(status), BackupPhase.VERIFICATION)):
@@ -174,8 +173,8 @@ def _next_verification_at(status: VolumeBackupStatus) -> dt.datetime | None:
     if awaits_trial(status.last, status.verified):
         delay = min(dt.timedelta(hours=status.last.size_bytes // _TRIAL_BYTES_PER_HOUR), _TRIAL_DELAY_MAX)
         return max(status.last.at, status.verified.at + delay)
-    return _retry_at(status.verified, *_VERIFY_RETRY) if status.verified.error else status.verified.at + _VERIFY_EVERY
+    return _retry_at(status.verified, _VERIFY_BACKOFF) if status.verified.error else status.verified.at + _VERIFY_EVERY
 
 
-def _retry_at(failure: Attempt, first: dt.timedelta, longest: dt.timedelta) -> dt.datetime:
-    return failure.at + min(first * (1 << min(max(failure.failures - 1, 0), 16)), longest)
+def _retry_at(failure: Attempt, backoff: Backoff) -> dt.datetime:
+    return failure.at + dt.timedelta(seconds=backoff.after(failure.failures))

@@ -50,6 +50,7 @@ from orchestr8.master.volumes.progress import Progress
 from orchestr8.master.volumes.streams import call_node
 from orchestr8.store.command import Result, Txn
 from orchestr8.store.plan import PlannedEvent
+from orchestr8.util.retries import OUTDATED_VIEW, Attempts
 
 _ATTEMPTS = 10
 
@@ -224,7 +225,8 @@ class BackupRunner:
 
     async def _record(self, update: Callable[[VolumeBackupStatus], VolumeBackupStatus]) -> None:
         """Update the volume's status, unless the volume or the target has been replaced in the meantime."""
-        for attempt in range(_ATTEMPTS):
+        attempts = Attempts(_ATTEMPTS, OUTDATED_VIEW)
+        while True:
             view, meta = self._deps.store.view(), self._bound.volume.metadata
             volume, target = view.get(PersistentVolume, "", meta.name), read_target(view)
             if not volume or volume.metadata.uid != meta.uid or not target or target.address != self._target.address:
@@ -232,12 +234,9 @@ class BackupRunner:
             text = msgspec.json.encode(update(status_in(target, volume))).decode()
             changed = with_metadata(volume, annotations={**volume.metadata.annotations, BACKUP_STATUS: text})
             step = TransactionStep((unchanged(volume),), (put(changed),))
-            try:
+            with attempts:
                 await self._propose(transaction(self._deps.names.uid(), [step]))
                 return
-            except (Conflict, NotFound):
-                if attempt == _ATTEMPTS - 1:
-                    raise
 
     async def _emit(self, type_: str, reason: str, message: str) -> None:
         event = PlannedEvent(regarding=self._bound.claim, type=type_, reason=reason, message=message)

@@ -22,9 +22,10 @@ from orchestr8.master.volumes.streams import call_node
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from orchestr8.store.view import View
+from orchestr8.util.retries import Attempts, Backoff
 from orchestr8.util.wakeup import Wakeup
 
-_FIRST_RETRY_SECONDS, _MAX_RETRY_SECONDS = 1.0, 30.0
+_BACKOFF = Backoff(1.0, 30.0)
 _REQUESTS_PER_METHOD = 2  # on each node; limited per method, so that long copies do not delay snapshots
 _WRITE_ATTEMPTS = 5
 
@@ -68,12 +69,12 @@ class _Runner:
             await trio.lowlevel.checkpoint()
 
     async def _complete(self, operation: Operation, scope: trio.CancelScope) -> None:
-        delay_seconds = _FIRST_RETRY_SECONDS
+        delay_seconds = _BACKOFF.first_seconds
         with scope:
             while operations.operation_for(self._deps.store.view(), operation.subject) == operation:
                 await self._attempt(operation)
                 await trio.sleep(delay_seconds)  # after a success, the resulting change cancels this wait
-                delay_seconds = min(2 * delay_seconds, _MAX_RETRY_SECONDS)
+                delay_seconds = _BACKOFF.following(delay_seconds)
         del self._running[operation.subject]
         self._changed.set()
 
@@ -94,18 +95,20 @@ class _Runner:
     async def _record(self, operation: Operation, decide: Callable[[View], Plan]) -> None:
         """Apply the plan, unless the operation became obsolete while the node worked on it."""
         deps = self._deps
-        for _ in range(_WRITE_ATTEMPTS):
-            view, now = deps.store.view(), deps.clock.now()
-            if operations.operation_for(view, operation.subject) != operation:
-                return
-            plan = decide(view)
-            txns = transactions(view, operation.subject, plan, now, deps.names)
-            events = record_events(view, ((NAME, each) for each in plan.events), now, deps.names)
-            # The events go first, because the write ends the operation and thereby cancels this task.
-            with suppress(Conflict):
-                if events.writes:
-                    await self._leadership.propose(events)
-            with suppress(Conflict):
-                for txn in txns:
-                    await self._leadership.propose(txn)
-                return
+        attempts = Attempts(_WRITE_ATTEMPTS)
+        with suppress(Conflict):  # the operation is still pending, so it is repeated
+            while True:
+                view, now = deps.store.view(), deps.clock.now()
+                if operations.operation_for(view, operation.subject) != operation:
+                    return
+                plan = decide(view)
+                txns = transactions(view, operation.subject, plan, now, deps.names)
+                events = record_events(view, ((NAME, each) for each in plan.events), now, deps.names)
+                # The events go first, because the write ends the operation and thereby cancels this task.
+                with suppress(Conflict):
+                    if events.writes:
+                        await self._leadership.propose(events)
+                with attempts:
+                    for txn in txns:
+                        await self._leadership.propose(txn)
+                    return

@@ -23,6 +23,7 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
+from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -31,8 +32,7 @@ from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink
 
 _CALL_SECONDS = 10.0
 _HEARTBEAT_TIMEOUT_SECONDS = 3.0
-_PAUSE_SECONDS_FIRST = 0.1
-_PAUSE_SECONDS_MAX = 2.0  # short enough to reach recovering masters well before they consider this node lost
+_BACKOFF = Backoff(0.1, 2.0)  # short enough to reach recovering masters well before they consider this node lost
 _STABLE_SESSION_SECONDS = 5.0
 _PROBE_SECONDS = 2.0
 
@@ -87,7 +87,7 @@ class Session:
 
     async def _cycle_masters(self) -> None:
         """Try the masters in turn. Back off only after all have failed, because the next one may be healthy."""
-        tried, pause_seconds = 0, _PAUSE_SECONDS_FIRST
+        tried, pause_seconds = 0, _BACKOFF.first_seconds
         context = self._context
         while True:
             address, started_at = self._book.current, context.clock.monotonic_seconds()
@@ -99,12 +99,12 @@ class Session:
                 self._book.move_current_last()
             tried += 1
             if lived_seconds > _STABLE_SESSION_SECONDS:
-                tried, pause_seconds = 0, _PAUSE_SECONDS_FIRST
+                tried, pause_seconds = 0, _BACKOFF.first_seconds
             elif tried % (len(self._book.others) + 1) == 0:
-                pause_seconds = min(2 * pause_seconds, _PAUSE_SECONDS_MAX)  # all were tried
+                pause_seconds = _BACKOFF.following(pause_seconds)  # all were tried
                 await trio.sleep(self._random.uniform(0.5, 1.0) * pause_seconds)
                 continue
-            await trio.sleep(self._random.uniform(0.5, 1.0) * _PAUSE_SECONDS_FIRST)
+            await trio.sleep(self._random.uniform(0.5, 1.0) * _BACKOFF.first_seconds)
 
     async def _run_session(self, address: str) -> str:
         """Run one session and return why it ended."""

@@ -17,6 +17,7 @@ import trio
 from orchestr8.error_boundary import raising
 from orchestr8.errors import Invalid, Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.util.retries import Backoff
 from orchestr8.util.trees import list_tree
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.grpc.client import ConnectFailed, call
@@ -26,7 +27,7 @@ from orchestr8.worker.grpc.protocol import GrpcError
 _SERVICE = "pluginregistration.Registration"
 _SCAN_SECONDS = 1.0
 _CALL_SECONDS = 10.0
-_RETRY_SECONDS_MIN, _RETRY_SECONDS_MAX = 0.5, 30.0
+_BACKOFF = Backoff(0.5, 30.0)
 _FAILURE_SECONDS = 360.0  # longer than the restart backoff of a container
 _SOCKETS_MAX = 64
 
@@ -90,7 +91,7 @@ class PluginRegistry:
                 await trio.sleep_until(next_tick(_SCAN_SECONDS))
 
     async def _serve(self, path: str, scope: trio.CancelScope) -> None:
-        delay = _RETRY_SECONDS_MIN
+        delay = _BACKOFF.first_seconds
         with scope:
             while True:
                 try:
@@ -102,7 +103,7 @@ class PluginRegistry:
                     get_logger().warning("failed to register a plugin", socket=path, why=error.message)
                     self._failures[path] = error.message, trio.current_time()
                 await trio.sleep(delay)
-                delay = min(2 * delay, _RETRY_SECONDS_MAX)
+                delay = _BACKOFF.following(delay)
 
     async def _keep_registered(self, path: str) -> None:
         plugin = await call(path, f"{_SERVICE}/GetInfo", Message(), PluginInfo, _CALL_SECONDS)

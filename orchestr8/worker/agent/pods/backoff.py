@@ -9,18 +9,18 @@ from __future__ import annotations
 
 from orchestr8 import limits
 from orchestr8.errors import says_disk_is_full
+from orchestr8.util.retries import Backoff
 from orchestr8.worker.agent.pods.observed import ObservedPod, PodProblem
 from orchestr8.worker.runtime.base import RuntimeContainer
 
 ERROR_SHOWN_SECONDS = 2.0  # how long ErrImagePull is shown before it becomes ImagePullBackOff
+_BACKOFF = Backoff(limits.RESTART_BACKOFF_SECONDS_FIRST, limits.RESTART_BACKOFF_SECONDS_MAX)
+_FULL_DISK_BACKOFF = Backoff(limits.RESTART_BACKOFF_SECONDS_FIRST, limits.FULL_DISK_RETRY_SECONDS)
 
 
 def backoff_after(observed: ObservedPod, state: RuntimeContainer) -> float:
     """Return the backoff for the following restart if ``state`` is restarted now: 10 s, 20 s ... 5 min."""
-    before = observed.backoff_seconds.get(state.name, 0.0)
-    if before == 0.0 or _ran_long(state):
-        return limits.RESTART_BACKOFF_SECONDS_FIRST
-    return min(2 * before, limits.RESTART_BACKOFF_SECONDS_MAX)
+    return _BACKOFF.following(0 if _ran_long(state) else observed.backoff_seconds.get(state.name, 0))
 
 
 def restart_at(observed: ObservedPod, state: RuntimeContainer) -> float:
@@ -32,8 +32,7 @@ def restart_at(observed: ObservedPod, state: RuntimeContainer) -> float:
 def retry(problem: PodProblem | None, reason: str, message: str, now: float) -> PodProblem:
     """Return the problem with the time of its next retry. Each consecutive failure doubles the delay."""
     tries = problem.tries + 1 if problem is not None else 1
-    longest = limits.FULL_DISK_RETRY_SECONDS if says_disk_is_full(message) else limits.RESTART_BACKOFF_SECONDS_MAX
-    seconds = min(limits.RESTART_BACKOFF_SECONDS_FIRST * 2 ** (tries - 1), longest)
+    seconds = (_FULL_DISK_BACKOFF if says_disk_is_full(message) else _BACKOFF).after(tries)
     return PodProblem(reason=reason, message=message, since=now, retry_at=now + seconds, tries=tries)
 
 

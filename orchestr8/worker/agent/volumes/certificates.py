@@ -23,6 +23,7 @@ from orchestr8.logs import get_logger
 from orchestr8.pki.pod_certificates import new_key_and_stub
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.util.clock import Clock
+from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.environment import ConfigMissing
 from orchestr8.worker.agent.host.base import Host
@@ -30,7 +31,7 @@ from orchestr8.worker.agent.volumes.content import pem_blocks
 from orchestr8.worker.agent.volumes.tokens import ConfiguredTask, ServiceAccountTokens
 
 _CALL_SECONDS = 5.0
-_FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 0.2, 10.0  # backoff when polling for the signer's decision
+_BACKOFF = Backoff(0.2, 10.0)  # when polling for the signer's decision
 _REJECTED_RETRY_SECONDS = 600.0  # delay before retrying after a signer's rejection
 _NOT_ISSUED = "has not been issued yet"
 
@@ -50,7 +51,7 @@ class _Certificate:
     files: dict[str, bytes]
     next_key: tuple[bytes, bytes] | None = None
     request_at: float = -math.inf
-    pause_seconds: float = _FIRST_PAUSE_SECONDS
+    pause_seconds: float = _BACKOFF.first_seconds
     state: str = _NOT_ISSUED
 
 
@@ -121,14 +122,14 @@ class PodCredentials:
         now = self._clock.monotonic_seconds()
         if state == PENDING:
             certificate.request_at = now + certificate.pause_seconds
-            certificate.pause_seconds = min(2 * certificate.pause_seconds, _LONGEST_PAUSE_SECONDS)
+            certificate.pause_seconds = _BACKOFF.following(certificate.pause_seconds)
             return False
-        certificate.next_key, certificate.pause_seconds = None, _FIRST_PAUSE_SECONDS
+        certificate.next_key, certificate.pause_seconds = None, _BACKOFF.first_seconds
         if state == ISSUED:
             blocks = "".join(pem_blocks(chain)).encode()
             contents = {"credentialBundlePath": key + blocks, "keyPath": key, "certificateChainPath": blocks}
             certificate.files = {path: contents[field] for field, path in projection.paths.items()}
-            certificate.request_at = now + max(refresh_seconds, _LONGEST_PAUSE_SECONDS)
+            certificate.request_at = now + max(refresh_seconds, _BACKOFF.longest_seconds)
         else:
             get_logger().warning("a signer rejected a pod certificate request", pod=pod_name, why=message)
             certificate.request_at = now + _REJECTED_RETRY_SECONDS

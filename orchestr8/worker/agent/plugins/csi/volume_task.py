@@ -15,6 +15,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
+from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumePending
 from orchestr8.worker.agent.outbox import pod_event_recorder
@@ -33,9 +34,8 @@ from orchestr8.worker.grpc.client import ConnectFailed
 from orchestr8.worker.grpc.protocol import GrpcError
 
 _REPUBLISH_SECONDS = 60.0
-_RETRY_SECONDS = 0.25
-_DRIVER_RETRY_SECONDS_MAX = 120.0  # as in Kubernetes, because a call can be expensive
-_OTHER_RETRY_SECONDS_MAX = 4.0
+_DRIVER_BACKOFF = Backoff(0.25, 120.0)  # as in Kubernetes, because a call can be expensive
+_OTHER_BACKOFF = Backoff(0.25, 4.0)
 _EVENT_SECONDS = 60.0  # how often an unchanged failure is reported again
 _EVENT_REASONS = {
     CsiMethod.PUBLISH: "FailedMount",
@@ -49,7 +49,7 @@ class _Failure(NamedTuple):
     message: str = ""
     is_normal_wait: bool = False
     is_from_driver: bool = False
-    delay: float = _RETRY_SECONDS / 2
+    delay: float = 0.0
     retry_at: float = -math.inf
     reported_at: float = -math.inf
 
@@ -202,7 +202,7 @@ class CsiVolumeTask:
         if isinstance(error, GrpcError):
             message = f"CSI driver {self.operations.source.driver} failed in {step.method}: {message}"
         reached_driver = isinstance(error, GrpcError) and not isinstance(error, ConnectFailed)
-        delay = min(2 * before.delay, _DRIVER_RETRY_SECONDS_MAX if reached_driver else _OTHER_RETRY_SECONDS_MAX)
+        delay = (_DRIVER_BACKOFF if reached_driver else _OTHER_BACKOFF).following(before.delay)
         is_news = message != before.message or now - before.reported_at >= _EVENT_SECONDS
         reported_at = now if is_news else before.reported_at
         self._failures[step] = _Failure(

@@ -22,6 +22,7 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.util.clock import to_seconds
+from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
@@ -33,7 +34,7 @@ from orchestr8.worker.network import families
 from orchestr8.worker.network.ipam import node_address
 
 _RESYNC_SECONDS = 5.0  # state changes wake the task at once; this only catches the progress of a rebuild
-_FIRST_RETRY_SECONDS, _MAX_RETRY_SECONDS = 0.25, 8.0
+_BACKOFF = Backoff(0.25, 8.0)
 # These steps can succeed and be needed again at once: the peer rejects the secret, or the disk fails again.
 _REPEAT_SECONDS = {
     CopyStep.CONNECT: 1.0,
@@ -166,7 +167,7 @@ class CopyTask:
                 await self._execute(step, volume, desired, observed, decision)
         except VolumeFailed as error:
             before = self._failures.get(step)
-            seconds = min(2 * before.retry_seconds, _MAX_RETRY_SECONDS) if before else _FIRST_RETRY_SECONDS
+            seconds = _BACKOFF.following(before.retry_seconds if before else 0)
             self._failures[step] = _Failure(f"cannot {step.value}: {error.message}", seconds)
             if before is None or before.message != self._failures[step].message:
                 get_logger().warning("a replication step failed", volume=self._name, step=step.name, why=error.message)
