@@ -29,7 +29,7 @@ from orchestr8.errors import Unauthenticated, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
 from orchestr8.master.access.service_accounts import verify_token
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import AdminRoute, ApiDeps, OwnRoute
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.kubelet_access import kubelet_access_service
 from orchestr8.master.apiserver.oidc_client import request_provider
@@ -53,7 +53,7 @@ from orchestr8.master.notifications import crash_logs
 from orchestr8.master.notifications.delivery import deliver
 from orchestr8.master.notifications.notifier import Notifier
 from orchestr8.master.notifications.route import NotificationRoute
-from orchestr8.master.route_table import ADMIN_ROUTES, route_table
+from orchestr8.master.route_table import route_table
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.sources import record as source_record
 from orchestr8.master.sources.git import read_commit
@@ -216,12 +216,18 @@ async def serve_master(
         others = MasterStreams(lambda: store.members().members.keys() - {me}, nodes.workers.open_master_stream)
         issuers = IssuerChecks(me, oidc, others)
         rpc_service.include(issuers.service())
+        routes: dict[str, OwnRoute] = {
+            "issuers": issuers.answer,
+            "certificates": AdminRoute(CertificateOperations(keeper, nodes.workers, context.names).answer),
+        }
+        if backups is not None:
+            routes["backups"] = AdminRoute(backups.answer)
         if context.instruments is not None:
             doctor = ClusterDoctor(
                 store, nodes.workers, context.clock, context.instruments, settings.master.api_port, issuers
             )
             rpc_service.include(doctor.service())
-            deps = replace(deps, doctor_fn=functools.partial(doctor.check_all, deps.status_fn))
+            routes["doctor"] = AdminRoute(doctor.answer)
         rpc_service.include(kubelet_access_service(deps))
         server = f"https://{host_port(settings.master.address, settings.master.api_port)}"
         sessions = BrowserSessions(deps, server, context.rng, nodes.workers.ask_masters)
@@ -231,15 +237,16 @@ async def serve_master(
         audit = AuditSearch(me, settings.master.audit, Path(settings.master.data_dir) / "audit", others)
         rpc_service.include(history.service())
         rpc_service.include(audit.service())
-        routes = route_table(sessions, history, audit, settings.network.cluster_cidr)
-        routes["issuers"] = issuers.answer
+        routes |= route_table(sessions, history, audit, settings.network.cluster_cidr)
         deps = replace(deps, routes=routes)
         async with trio.open_nursery() as nursery:
             if context.inbox is not None:
                 hosts = ClusterHosts(store, nodes.workers, context.inbox)
                 rpc_service.include(host_service(context.inbox))
                 manager = backups.keeper if backups is not None else None
-                deps = replace(deps, upgrades=UpgradeHandler(store, hosts, manager, context.names, context.clock))
+                routes["upgrade"] = AdminRoute(
+                    UpgradeHandler(store, hosts, manager, context.names, context.clock).answer
+                )
                 nursery.start_soon(drive_upgrades, store, hosts, context.names)
             if context.deliver is not None:
                 ranges = (settings.network.cluster_cidr, settings.network.service_cidr)
@@ -357,11 +364,12 @@ def _api_deps(
         clock=context.clock,
         verifier=verify,
         trust=keeper.trust,
-        store_metrics_fn=lambda: store_health.metrics(store.status()),
+        store_metrics_fn=lambda: (
+            store_health.metrics(store.status()) + (backups.metrics() if backups is not None else "")
+        ),
         masters=masters,
         is_master=lambda name: name in store.members().members,
         status_fn=cluster_status.report,
-        admin_routes=ADMIN_ROUTES,
         recent_status_fn=cluster_status.recent,
         cluster_cidr=settings.network.cluster_cidr,
         service_cidr=settings.network.service_cidr,
@@ -375,8 +383,6 @@ def _api_deps(
             store.node_id,
             report.state_age_seconds(store.last_contact_seconds, context.written_at, context.clock.now()),
         ),
-        backups=backups,
-        certificates=CertificateOperations(keeper, nodes.workers, context.names),
         audit=context.audit,
         before_update=snapshot_before_update,
         executor=FairExecutor(context.clock.processor_seconds),

@@ -26,40 +26,42 @@ from orchestr8.master.volumes.trash import route as trash
 from orchestr8.master.volumes.trash.survey import survey_trash
 from orchestr8.master.whatif.route import WhatIf
 
-# These act on the whole cluster, so the caller needs an RBAC rule for the path.
-ADMIN_ROUTES: Mapping[str, AdminRoute] = {
-    "images": images.answer,
-    "masters": lambda deps, request, rest, identity: masters_route.answer(deps, request, rest),
-    "nodes": control.control,
-    "trash": trash.answer,
-    "volumes": lambda deps, request, rest, identity: VolumeHandler(deps).answer(request, rest, identity),
+# The routes that have no state of their own.
+ROUTES: Mapping[str, OwnRoute] = {
+    "images": AdminRoute(images.answer),
+    "masters": AdminRoute(masters_route.answer),
+    "nodes": AdminRoute(control.control),
+    "status": AdminRoute(problems_route.answer_status),
+    "trash": AdminRoute(trash.answer),
+    "volumes": AdminRoute(lambda deps, call: VolumeHandler(deps).answer(call)),
+    "usage": usage_history.answer,
+    "live": live.answer,
+    "edit": edit.answer,
+    "deploy-plan": deploy_plan.answer,
+    "join-token": join_token.answer,
+    "sources": sources.answer,
+    "wake": sources.wake,
+    "why": explain.why,
+    "reach": explain.reach,
+    "rollback": rollback.answer,
+    "ingress-certificates": certificates_route.answer,
+    "gateway-certificates": certificates_route.answer_for_gateways,
+    "ingress-hosts": host_route.answer,
+    "dns01-check": dns01_check.answer,
+    "problems": problems_route.answer,
 }
 
 
 def route_table(
     sessions: BrowserSessions, history: History, audit: AuditSearch, cluster_cidr: str
 ) -> dict[str, OwnRoute]:
-    """Return the routes that check the permissions of the caller on the objects they show (apiserver/own_routes.py)."""
+    """Return the routes that every master serves."""
     return {
+        **ROUTES,
         "audit": audit.answer,
         "history": functools.partial(history_route.answer, history, survey_trash),
         "logs": LogsRoute().answer,
-        "usage": usage_history.answer,
-        "session": sessions.answer,
-        "live": live.answer,
-        "edit": edit.answer,
-        "deploy-plan": deploy_plan.answer,
-        "join-token": join_token.answer,
-        "sources": sources.answer,
-        "wake": sources.wake,
-        "whatif": WhatIf(cluster_cidr).answer,
-        "why": explain.why,
-        "reach": explain.reach,
         "revisions": functools.partial(workload_revisions.answer, history),
-        "rollback": rollback.answer,
-        "ingress-certificates": certificates_route.answer,
-        "gateway-certificates": certificates_route.answer_for_gateways,
-        "ingress-hosts": host_route.answer,
-        "dns01-check": dns01_check.answer,
-        "problems": problems_route.answer,
+        "session": sessions.answer,
+        "whatif": WhatIf(cluster_cidr).answer,
     }

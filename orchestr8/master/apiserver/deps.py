@@ -20,7 +20,7 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
-from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, StreamResponse
+from orchestr8.master.apiserver.messages import AnyResponse, Request, Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.nodes.usage import NodeUsage
@@ -75,25 +75,6 @@ class WorkerStream(Protocol):
     async def receive(self) -> Any: ...
 
 
-class BackupEndpoints(Protocol):
-    """Handler for /orchestr8/v1/backups and for the backup metrics in /metrics (backups/route.py)."""
-
-    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response | StreamResponse: ...
-    def metrics(self) -> str: ...
-
-
-class CertificateEndpoints(Protocol):
-    """Handler for /orchestr8/v1/certificates (master/trust/operations.py)."""
-
-    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response: ...
-
-
-class UpgradeEndpoints(Protocol):
-    """Handler for /orchestr8/v1/upgrade (master/upgrade/endpoints.py)."""
-
-    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response: ...
-
-
 class Sessions(Protocol):
     """Streams to workers. ``open_stream`` raises Unavailable if no master is connected to ``node``."""
 
@@ -127,26 +108,40 @@ class TokenVerifier(Protocol):
         """
 
 
-@dataclass(frozen=True, slots=True)
-class ApiDeps:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FeatureDeps:
+    """What a feature's routes and jobs need, unless they authenticate users or send API requests themselves.
+
+    - ``masters`` lists and changes the masters.
+    - ``recent_status_fn`` returns a cached status, which stays cheap however many clients poll it.
+    - ``audit`` is None if audit logging is disabled.
+    """
+
+    store: ApiStore
+    sessions: Sessions
+    names: NameGenerator
+    clock: Clock
+    masters: ClusterMasters
+    recent_status_fn: Callable[[], Awaitable[RecentStatus]] = field(default=_no_status)
+    audit: AuditRecorder | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ApiDeps(FeatureDeps):
     """All dependencies of the API server.
 
     - ``trust`` holds the CAs, which also sign tokens, and rejects revoked certificates.
-    - ``masters`` lists and changes the masters; ``is_master(name)`` returns whether a name belongs to one.
+    - ``is_master(name)`` returns whether a name belongs to a master.
     - ``status_fn`` returns the cluster status as JSON-compatible data.
-    - ``recent_status_fn`` returns a cached status, which stays cheap however many clients poll it.
-    - ``doctor_fn`` runs the checks on all hosts and returns the report as JSON-compatible data.
     - ``cluster_cidr`` and ``service_cidr`` look like "10.96.0.0/16", ``node_port_range`` like "30000-32767".
     - ``eviction_seconds`` is how long new pods tolerate an unreachable node.
     - ``ready_fn`` returns why this master is not ready, or "".
     - ``replaced_fn`` returns a message for clients if a recovery or restore has replaced this master, or "".
     - ``staleness_fn`` returns how stale this master's state may be, and ``quorum_fn`` whether writes are possible.
     - ``dashboard_fn`` serves /ui, without authentication.
-    - ``store_metrics_fn`` returns the store's Prometheus metrics, and ``usage_fn`` each node's resource usage.
+    - ``store_metrics_fn`` returns the metrics of the store and its backups, and ``usage_fn`` each node's usage.
     - ``quota_locks`` holds a lock for each namespace in which a write is charging quotas or disruption budgets.
-    - ``audit`` is None if audit logging is disabled.
-    - ``routes`` serve /orchestr8/v1/NAME and do their own authorization (own_routes.py).
-    - ``admin_routes`` also serve /orchestr8/v1/NAME, but only after RBAC has allowed the path (non_resource_paths.py).
+    - ``routes`` serve /orchestr8/v1/NAME (own_routes.py).
     - ``before_update`` runs between the admission of an update and its write. It returns warnings, or None if it had
       nothing to do.
     - ``executor`` queues the requests of clients and background jobs. Without it, each handler has its own.
@@ -154,13 +149,8 @@ class ApiDeps:
     - ``real`` is set if ``store`` is only a copy (master/whatif/). Webhooks are called through it, as dry runs.
     """
 
-    store: ApiStore
-    sessions: Sessions
-    names: NameGenerator
-    clock: Clock
     verifier: TokenVerifier
     trust: Trust
-    masters: ClusterMasters
     status_fn: Callable[[], Awaitable[Any]]
     cluster_cidr: str = "10.70.0.0/16"
     service_cidr: str = "10.96.0.0/16"
@@ -174,20 +164,23 @@ class ApiDeps:
     dashboard_fn: Callable[[Request], Awaitable[Response]] | None = None
     store_metrics_fn: Callable[[], str] = field(default=str)
     usage_fn: Callable[[], Awaitable[Mapping[str, NodeUsage]]] = field(default=_no_usage)
-    recent_status_fn: Callable[[], Awaitable[RecentStatus]] = field(default=_no_status)
-    doctor_fn: Callable[[], Awaitable[Any]] | None = None
-    backups: BackupEndpoints | None = None
-    upgrades: UpgradeEndpoints | None = None
-    certificates: CertificateEndpoints | None = None
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
-    audit: AuditRecorder | None = None
     before_update: Callable[[ApiDeps, Object, Object], Awaitable[list[str] | None]] | None = None
     executor: FairExecutor | None = None
     oidc: OidcAuthenticator | None = None
     real: ApiDeps | None = None
     routes: Mapping[str, OwnRoute] = field(default_factory=dict)
-    admin_routes: Mapping[str, AdminRoute] = field(default_factory=dict)
 
 
 OwnRoute = Callable[[ApiDeps, Call], Awaitable[AnyResponse]]
-AdminRoute = Callable[[ApiDeps, Request, list[str], Identity], Awaitable[AnyResponse]]
+
+
+@dataclass(frozen=True, slots=True)
+class AdminRoute:
+    """A route that acts on the whole cluster, so the caller needs an RBAC rule for its path."""
+
+    answer: OwnRoute
+
+    async def __call__(self, deps: ApiDeps, call: Call) -> AnyResponse:
+        call.require_path()
+        return await self.answer(deps, call)

@@ -36,7 +36,7 @@ from orchestr8.master.apiserver.authentication import (
     is_from_browser,
 )
 from orchestr8.master.apiserver.deadline import RequestDeadline
-from orchestr8.master.apiserver.deps import ApiDeps, AuditRecorder
+from orchestr8.master.apiserver.deps import AdminRoute, ApiDeps, AuditRecorder
 from orchestr8.master.apiserver.fairness.budget import account_of, current_budget, decoded_size
 from orchestr8.master.apiserver.fairness.classify import classify, is_stream
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
@@ -124,7 +124,8 @@ class ApiHandler:
                 if is_nested:
                     response = await self._dispatch(request, target, is_aggregated)
                 else:
-                    allowance = allowance_of(self._route_name(request))
+                    name = self._route_name(request)
+                    allowance = allowance_of("" if isinstance(self._deps.routes.get(name), AdminRoute) else name)
                     budget = deadline.open_budget(identity.user, allowance, self._executor.held_bytes)
                     budget.hold_memory(decoded_size(request.body))
                     # When another master stops, all its watches reconnect here at once, and none may be rejected.

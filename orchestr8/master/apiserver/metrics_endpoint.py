@@ -48,8 +48,6 @@ class MetricsEndpoint:
         write_problems(series, list(recent.problems.values()))
         self._write_master(series, watches, leads=leads, has_quorum=bool(recent.status.get("quorum")))
         parts = [series.text(), deps.store_metrics_fn().encode()]
-        if deps.backups is not None:
-            parts.append(deps.backups.metrics().encode())
         if request.query.flag("objects", leads):
             async with self._writing_objects:
                 parts += await self._object_series(request.identity)

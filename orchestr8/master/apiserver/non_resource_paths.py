@@ -1,17 +1,16 @@
-"""Serve non-resource paths: health, metrics, discovery, OpenID documents and orchestr8's own API."""
+"""Serve non-resource paths: health, metrics, discovery and OpenID documents."""
 
 from __future__ import annotations
 
-from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import NotFound, Unavailable
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.authentication import ANONYMOUS
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import discover
-from orchestr8.master.apiserver.fairness.classify import BACKUPS_PATH
 from orchestr8.master.apiserver.messages import TEXT, AnyResponse, Request, Response, json_response
 from orchestr8.master.apiserver.metrics_endpoint import MetricsEndpoint
+from orchestr8.master.apiserver.own_routes import path_attributes
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.verbs.tokens import TokenHandler
 from orchestr8.master.apiserver.verbs.watch import WatchHandler
@@ -49,25 +48,11 @@ class PathHandler:
 
     async def answer(self, request: Request, identity: Identity) -> AnyResponse:
         """Handle the request. Raises Forbidden, NotFound, or the errors of the individual path handlers."""
-        attributes = Attributes(
-            verb="get" if request.method in ("GET", "HEAD") else request.method.lower(), path=request.path
-        )
+        attributes = path_attributes(request)
         authorization.check(identity, attributes, self._deps.store.view())
-        if request.path.startswith(BACKUPS_PATH) and self._deps.backups is not None:
-            rest = [part for part in request.path.removeprefix(BACKUPS_PATH).split("/") if part]
-            return await self._deps.backups.answer(request, rest, identity)
-        parts = [part for part in request.path.split("/") if part]
-        if parts[:2] == ["orchestr8", "v1"] and len(parts) > 2 and (route := self._deps.admin_routes.get(parts[2])):
-            return await route(self._deps, request, parts[3:], identity)
-        if parts[:3] == ["orchestr8", "v1", "upgrade"] and self._deps.upgrades is not None:
-            return await self._deps.upgrades.answer(request, parts[3:], identity)
-        if parts == ["orchestr8", "v1", "doctor"] and request.method == "POST" and self._deps.doctor_fn is not None:
-            return json_response(await self._deps.doctor_fn())  # POST only, because viewers may GET every path here
-        if parts[:3] == ["orchestr8", "v1", "certificates"] and self._deps.certificates is not None:
-            return await self._deps.certificates.answer(request, parts[3:], identity)
         if attributes.verb != "get":
             raise NotFound(NO_SUCH_RESOURCE)
-        match parts:
+        match [part for part in request.path.split("/") if part]:
             case ["healthz" | "livez", *_]:
                 return Response(body=b"ok", content_type=TEXT)
             case ["readyz", *_]:
@@ -80,8 +65,6 @@ class PathHandler:
                 return self._tokens.keys()
             case ["metrics"]:
                 return await self.metrics.answer(request, self._watches.count)
-            case ["orchestr8", "v1", "status"]:
-                return json_response(await self._deps.status_fn())
             case []:
                 return json_response({"paths": list(_PATHS)})
         discovery = await discover(request, self._catalog.served(self._deps.store.view()))

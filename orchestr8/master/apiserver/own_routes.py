@@ -1,8 +1,8 @@
-"""Support for routes under /orchestr8/v1 that run with exactly the caller's permissions.
+"""Support for the routes under /orchestr8/v1, which run with exactly the caller's permissions.
 
 Routes that expose data about objects, such as their logs or history, are open to every authenticated user, because a
 path rule cannot be limited to a namespace. Each route must therefore check the normal permissions on the objects that
-it returns.
+it returns. The others are wrapped in AdminRoute (deps.py).
 
 A route cannot read the body before a permission check has passed, and it runs in the fair queues with the allowance
 defined here, like any other request.
@@ -39,6 +39,10 @@ _ALLOWANCES = {
 def allowance_of(route: str) -> Allowance:
     """Return the allowance of the route with this name. "" stands for the Kubernetes API and the admin routes."""
     return _ALLOWANCES.get(route, _DEFAULT_ALLOWANCE)
+
+
+def path_attributes(request: Request) -> Attributes:
+    return Attributes(verb="get" if request.method in ("GET", "HEAD") else request.method.lower(), path=request.path)
 
 
 class _WithheldBody:
@@ -78,6 +82,7 @@ class Call:
         self.stream = stream
         self._view = view
         self._handle = handle
+        self._whole_request = request
 
     @property
     def identity(self) -> Identity:
@@ -90,6 +95,11 @@ class Call:
         """Raise Forbidden unless the caller has this permission."""
         authorization.check(self.identity, attributes, self._view())
         self._body.is_authorized = True
+
+    def require_path(self) -> None:
+        """Raise Forbidden unless a rule allows the request's path. The route may then read a body of any size."""
+        authorization.check(self.identity, path_attributes(self.request), self._view())
+        self.request, self.rest = self._whole_request, list(filter(None, self.rest))
 
     def require_any(self, *verbs: str) -> None:
         """Raise Forbidden unless the caller may use one of the verbs on some object.

@@ -20,7 +20,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.settings import GROUP
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.audit import AuditEntry
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import ThreadPool
 from orchestr8.master.apiserver.messages import HttpError, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -136,7 +136,7 @@ class AuditSearch:
         self._directory = directory
         self._others = others
 
-    async def answer(self, _deps: ApiDeps, call: Call) -> Response:
+    async def answer(self, _deps: FeatureDeps, call: Call) -> Response:
         if call.rest:
             raise NotFound("the audit log has no subpaths: filter it with query parameters")
         if call.request.method not in ("GET", "HEAD"):

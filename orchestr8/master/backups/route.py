@@ -32,9 +32,10 @@ from orchestr8.backup.peers import BackupPeers
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restore import ReportStep, RestoreStep, restore
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
-from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Request, Response, Send, StreamResponse, json_response
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.backups import target
@@ -66,16 +67,16 @@ class BackupHandler:
             nursery.start_soon(self.keeper.run)
             nursery.start_soon(keep_target_copies, self.keeper, self._clock)
 
-    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response | StreamResponse:
-        """Handle a request. ``rest`` holds the path segments after /orchestr8/v1/backups.
-
-        Raises Forbidden, NotFound, BadRequest or Conflict.
-        """
-        if not is_admin(identity, self.keeper.store.view()):
-            raise Forbidden(f'User "{identity.user}" may not access backups: they contain all secrets of the cluster')
-        if rest[:1] == ["target"]:
-            return await self._answer_target(request, rest[1:])
-        match request.method, rest:
+    async def answer(self, _deps: FeatureDeps, call: Call) -> Response | StreamResponse:
+        """Raises Forbidden, NotFound, BadRequest or Conflict."""
+        request = call.request
+        if not is_admin(call.identity, self.keeper.store.view()):
+            raise Forbidden(
+                f'User "{call.identity.user}" may not access backups: they contain all secrets of the cluster'
+            )
+        if call.rest[:1] == ["target"]:
+            return await self._answer_target(request, call.rest[1:])
+        match request.method, call.rest:
             case "GET", []:
                 return json_response({"masters": await self._peers.list()})
             case "POST", []:

@@ -16,7 +16,7 @@ from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, NotFound
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -40,7 +40,7 @@ _LEADS_TO = {"Ingress": ("", "services"), "CronJob": ("batch", "jobs")}
 _APPLICATION_KINDS = {kind.plural: kind for kind in kinds.KINDS if kind.name in applications.KINDS}
 
 
-async def why(deps: ApiDeps, call: Call) -> Response:
+async def why(deps: FeatureDeps, call: Call) -> Response:
     """Explain a pod's state. Details about nodes and other pods require permission to list them.
 
     Permission to get the path itself, which the viewer role has, also gives the full response.
@@ -69,7 +69,7 @@ async def why(deps: ApiDeps, call: Call) -> Response:
     return json_response({"text": text, "explanation": explanation, "problem": problem_data})
 
 
-async def _why_claim(deps: ApiDeps, call: Call) -> Response:
+async def _why_claim(deps: FeatureDeps, call: Call) -> Response:
     namespace, _, name = call.rest
     await _prepare_read(deps, call)
     if not call.may(Attributes("get", path=call.request.path)):
@@ -79,7 +79,7 @@ async def _why_claim(deps: ApiDeps, call: Call) -> Response:
     return json_response(explain_claim(deps.store.view(), namespace, name, deps.clock.now(), warnings))
 
 
-async def _why_application(deps: ApiDeps, call: Call) -> Response:
+async def _why_application(deps: FeatureDeps, call: Call) -> Response:
     """Explain a workload, Service or Ingress to a caller who may read it and the objects that it leads to."""
     namespace, plural, name = call.rest
     if (kind := _APPLICATION_KINDS.get(plural)) is None:
@@ -101,7 +101,7 @@ async def _why_application(deps: ApiDeps, call: Call) -> Response:
     return json_response(applications.explain_application(view, stored.obj, known, deps.clock.now()))
 
 
-async def reach(deps: ApiDeps, call: Call) -> Response:
+async def reach(deps: FeatureDeps, call: Call) -> Response:
     """List a pod's peers in the namespaces where the caller may list pods and network policies."""
     namespace, name = await _requested_pod(deps, call)
     for permission in _peer_permissions(namespace):
@@ -124,14 +124,14 @@ def _peer_permissions(namespace: str) -> tuple[Attributes, ...]:
     )
 
 
-async def _requested_pod(deps: ApiDeps, call: Call) -> tuple[str, str]:
+async def _requested_pod(deps: FeatureDeps, call: Call) -> tuple[str, str]:
     if len(call.rest) != 2:
         raise NotFound(NO_SUCH_RESOURCE)
     await _prepare_read(deps, call)
     return call.rest[0], call.rest[1]
 
 
-async def _prepare_read(deps: ApiDeps, call: Call) -> None:
+async def _prepare_read(deps: FeatureDeps, call: Call) -> None:
     if call.request.method not in ("GET", "HEAD"):
         raise NotFound(NO_SUCH_RESOURCE)
     if not accepts_stale(call.request):

@@ -17,7 +17,7 @@ from orchestr8 import limits
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashSurvey
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.manifests import diff as differences
-from orchestr8.master.apiserver.deps import ApiDeps, Sessions
+from orchestr8.master.apiserver.deps import FeatureDeps, Sessions
 from orchestr8.master.apiserver.fairness.budget import hold_memory
 from orchestr8.master.apiserver.fairness.executor import TimeSlice
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
@@ -51,7 +51,7 @@ _MEMORY_PER_BYTE = 4  # of JSON, once it is decoded
 _CLAIM = "PersistentVolumeClaim"
 
 
-async def answer(history: History, survey_trash: SurveyTrash, deps: ApiDeps, call: Call) -> Response:
+async def answer(history: History, survey_trash: SurveyTrash, deps: FeatureDeps, call: Call) -> Response:
     method = "GET" if call.request.method == "HEAD" else call.request.method
     if call.rest not in (["timeline"], ["revisions"], ["diff"], ["object"], ["revert"]):
         raise NotFound("unknown history endpoint: use timeline, revisions, diff, object or revert")
@@ -77,7 +77,7 @@ async def answer(history: History, survey_trash: SurveyTrash, deps: ApiDeps, cal
 
 
 class _HistoryRequest:
-    def __init__(self, history: History, survey_trash: SurveyTrash, deps: ApiDeps, call: Call) -> None:
+    def __init__(self, history: History, survey_trash: SurveyTrash, deps: FeatureDeps, call: Call) -> None:
         """Resolve the object that the query selects, if any. Raises BadRequest, NotFound and Forbidden."""
         self._history, self._deps, self._call, self._query = history, deps, call, call.request.query
         self._survey_trash = survey_trash

@@ -25,7 +25,7 @@ from orchestr8.api.workloads.revision_list import Document, Revision
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import NotFound
 from orchestr8.manifests import yaml_values
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -58,7 +58,7 @@ class RevisionRow(msgspec.Struct, frozen=True, rename="camel"):
     is_older: bool
 
 
-async def answer(history: History, deps: ApiDeps, call: Call) -> Response:
+async def answer(history: History, deps: FeatureDeps, call: Call) -> Response:
     """Handle a request from a user who may read the workload and its revisions. Raises Forbidden or NotFound."""
     if call.request.method != "GET" or len(call.rest) not in (3, 4) or call.rest[1] not in _KINDS:
         raise NotFound(NO_SUCH_RESOURCE)

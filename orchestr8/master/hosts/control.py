@@ -16,30 +16,32 @@ import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.errors import Conflict, Forbidden, NotFound, OutcomeUnknown, Unavailable
-from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import Request, Response
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.messages import Response
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 
 _ACTIONS = ("reboot", "start-master", "stop-master", "stop-worker")
 _STOPS_THE_WORKER = ("reboot", "stop-worker")
 
 
-async def control(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> Response:
-    """Forward an action to a node. ``rest`` holds the path segments after /orchestr8/v1/nodes.
+async def control(deps: FeatureDeps, call: Call) -> Response:
+    """Forward an action to a node.
 
     Raises Forbidden, NotFound, Conflict, Unavailable, OutcomeUnknown, or the worker's error.
     """
-    if request.method != "POST" or len(rest) != 2 or rest[1] not in _ACTIONS:
+    if call.request.method != "POST" or len(call.rest) != 2 or call.rest[1] not in _ACTIONS:
         raise NotFound(NO_SUCH_RESOURCE)
-    name, action = rest
+    name, action = call.rest
     view = deps.store.view()
-    if not is_admin(identity, view):
-        raise Forbidden(f'User "{identity.user}" may not reboot hosts or change their roles: only administrators may')
+    if not is_admin(call.identity, view):
+        raise Forbidden(
+            f'User "{call.identity.user}" may not reboot hosts or change their roles: only administrators may'
+        )
     if view.get(Node, "", name) is None:
         raise NotFound(f'nodes "{name}" not found')
-    params: dict[str, Any] = {**request.json(dict[str, str]), "action": action}
+    params: dict[str, Any] = {**call.request.json(dict[str, str]), "action": action}
     if action == "stop-master":
         await deps.store.read_barrier()  # another master may have only just acknowledged the removal
         params["members"] = [each["name"] for each in (await deps.masters.describe())["masters"]]

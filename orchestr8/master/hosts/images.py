@@ -19,35 +19,32 @@ from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.builds import BuildEvent, BuildParams
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
-from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, Send, StreamResponse, json_response
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 
 _MESSAGE_BYTES = 256 * 1024
 
 
-async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> AnyResponse:
-    """Handle a request. ``rest`` holds the path segments after /orchestr8/v1/images.
-
-    Raises Forbidden, NotFound, BadRequest, Conflict or Unavailable.
-    """
-    if not is_admin(identity, deps.store.view()):
-        raise Forbidden(f'User "{identity.user}" may not load images: they are distributed to every node')
-    match request.method, rest:
+async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
+    """Raises Forbidden, NotFound, BadRequest, Conflict or Unavailable."""
+    if not is_admin(call.identity, deps.store.view()):
+        raise Forbidden(f'User "{call.identity.user}" may not load images: they are distributed to every node')
+    match call.request.method, call.rest:
         case "GET", ["nodes"]:
             return json_response({"nodes": _ready_nodes(deps)})
         case "PUT", ["blobs", digest]:
-            return await _put(deps, request, digest)
+            return await _put(deps, call.request, digest)
         case "POST", ["builds"]:
-            if not (node := request.query.text("node")):
+            if not (node := call.request.query.text("node")):
                 raise BadRequest("node is missing: pass node=NAME")
-            return StreamResponse(functools.partial(_relay_build, deps, node, request.json(BuildParams)))
+            return StreamResponse(functools.partial(_relay_build, deps, node, call.request.json(BuildParams)))
     raise NotFound(NO_SUCH_RESOURCE)
 
 
-async def _relay_build(deps: ApiDeps, node: str, params: BuildParams, send: Send) -> None:
+async def _relay_build(deps: FeatureDeps, node: str, params: BuildParams, send: Send) -> None:
     try:
         async with deps.sessions.open_stream(node, "image.build", msgspec.to_builtins(params)) as stream:
             while True:
@@ -66,7 +63,7 @@ async def _relay_build(deps: ApiDeps, node: str, params: BuildParams, send: Send
     await send(msgspec.json.encode(event) + b"\n")
 
 
-async def _put(deps: ApiDeps, request: Request, digest: str) -> Response:
+async def _put(deps: FeatureDeps, request: Request, digest: str) -> Response:
     node, size, offset = request.query.text("node"), request.query.number("size"), request.query.number("offset") or 0
     if not node or not size:
         raise BadRequest("node or size is missing: pass node=NAME&size=BYTES, with the size of the whole blob")
@@ -87,5 +84,5 @@ async def _put(deps: ApiDeps, request: Request, digest: str) -> Response:
     return json_response(progress)
 
 
-def _ready_nodes(deps: ApiDeps) -> list[str]:
+def _ready_nodes(deps: FeatureDeps) -> list[str]:
     return [node.metadata.name for node in deps.store.view().list(Node) if node.is_ready]

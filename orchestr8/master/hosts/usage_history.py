@@ -18,7 +18,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound, Orchestr8Error
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import HttpError, Query, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.worker_queries import query_worker
@@ -38,7 +38,7 @@ class _History(msgspec.Struct, frozen=True):
     series: tuple[tuple[int | float | None, ...], ...]
 
 
-async def answer(deps: ApiDeps, call: Call) -> Response:
+async def answer(deps: FeatureDeps, call: Call) -> Response:
     if call.request.method != "GET":
         raise HttpError(405, "MethodNotAllowed", "usage is read-only: use GET")
     resource, namespace, name = _parse_path(call.rest)
@@ -88,7 +88,7 @@ def _resolution(query: Query) -> tuple[int, int]:
     return math.ceil(given["minutes"] / given["step"]), given["step"]
 
 
-def _objects(deps: ApiDeps, query: Query, resource: str, namespace: str, name: str) -> list[StoredObject]:
+def _objects(deps: FeatureDeps, query: Query, resource: str, namespace: str, name: str) -> list[StoredObject]:
     view, kind = deps.store.view(), "Pod" if resource == "pods" else "Node"
     selector = selectors.parse_labels(query.text("labelSelector"))
     if not name:
@@ -100,7 +100,7 @@ def _objects(deps: ApiDeps, query: Query, resource: str, namespace: str, name: s
     return [stored for stored in listed if selector.matches(stored.obj.metadata.labels)]
 
 
-async def _fill(deps: ApiDeps, node: str, items: dict[str, Item], points: int, step: int) -> None:
+async def _fill(deps: FeatureDeps, node: str, items: dict[str, Item], points: int, step: int) -> None:
     """Add a node's series to ``items`` (keyed by uid), or the reason why they are unavailable."""
     params, reason = (
         {"uids": list(items), "points": points, "step_minutes": step},

@@ -15,7 +15,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.errors import CorruptState, NotFound
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -23,7 +23,7 @@ from orchestr8.master.ingress.gateway import GROUP, objects, references
 from orchestr8.pki.acme import validity
 
 
-async def answer(deps: ApiDeps, call: Call) -> Response:
+async def answer(deps: FeatureDeps, call: Call) -> Response:
     """Return ``validFrom`` and ``validUntil`` for each namespace/secret, or null if it has no certificate."""
     namespace = _allowed_namespace(call, "networking.k8s.io", "ingresses")
     view = deps.store.view()
@@ -37,7 +37,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     return json_response(dates)
 
 
-async def answer_for_gateways(deps: ApiDeps, call: Call) -> Response:
+async def answer_for_gateways(deps: FeatureDeps, call: Call) -> Response:
     """Return the same for Gateway listeners. A Secret that a Gateway may not reference is reported as null."""
     namespace = _allowed_namespace(call, GROUP, "gateways")
     view = deps.store.view()

@@ -19,7 +19,7 @@ from orchestr8.api.network.ingress import GROUP
 from orchestr8.errors import NotFound
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.admission.host_names import may_write_ingresses
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -51,7 +51,7 @@ class IngressHostReport(msgspec.Struct, kw_only=True, rename="camel"):
     ca_hosts: tuple[str, ...] = ()  # the names for which that CA can sign
 
 
-async def answer(deps: ApiDeps, call: Call) -> Response:
+async def answer(deps: FeatureDeps, call: Call) -> Response:
     if call.request.method != "GET" or len(call.rest) != 2 or not all(call.rest):
         raise NotFound(NO_SUCH_RESOURCE)
     namespace, host = call.rest

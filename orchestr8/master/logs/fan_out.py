@@ -23,7 +23,7 @@ from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.log_lines import LogLine, LogMessage, LogNote, LogSearch, LogSource
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
-from orchestr8.master.apiserver.deps import ApiDeps, WorkerStream
+from orchestr8.master.apiserver.deps import FeatureDeps, WorkerStream
 from orchestr8.master.apiserver.messages import ClientGone, Send
 from orchestr8.master.apiserver.worker_queries import WorkerResponse, query_worker
 from orchestr8.rpc.log_merge import LogMerger, MergeSource
@@ -108,7 +108,7 @@ class FanOut:
 
     def __init__(
         self,
-        deps: ApiDeps,
+        deps: FeatureDeps,
         search: LogSearch,
         workload: StoredObject | None,
         worker_streams: StreamShare,

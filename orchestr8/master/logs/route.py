@@ -20,7 +20,7 @@ from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.pods.log_lines import LogSearch
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, HttpError, Query, SocketResponse, StreamResponse
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
@@ -41,7 +41,7 @@ class LogsRoute:
     def __init__(self) -> None:
         self._worker_streams = Counter[str]()
 
-    async def answer(self, deps: ApiDeps, call: Call) -> AnyResponse:
+    async def answer(self, deps: FeatureDeps, call: Call) -> AnyResponse:
         request, query = call.request, call.request.query
         if len(call.rest) != 2 or call.rest[0] != "namespaces" or not call.rest[1]:
             raise NotFound("logs are at /orchestr8/v1/logs/namespaces/NAMESPACE")
@@ -118,7 +118,7 @@ def _since(query: Query, now: dt.datetime) -> float | None:
     raise BadRequest(f"sinceTime {text[:80]!r} is not a time such as 2024-01-31T12:00:00Z")
 
 
-async def _workload(call: Call, deps: ApiDeps, namespace: str) -> StoredObject:
+async def _workload(call: Call, deps: FeatureDeps, namespace: str) -> StoredObject:
     text = call.request.query.text("workload")
     given, _, name = text.partition("/")
     kind = next((kinds.by_name(each) for each in WORKLOAD_KINDS if each.lower() == given.lower()), None)
@@ -138,7 +138,7 @@ def _restrict_to_workload(search: LogSearch, workload: StoredObject) -> LogSearc
     return msgspec.structs.replace(search, selector=str(selector))
 
 
-async def _find(call: Call, deps: ApiDeps, kind: str, namespace: str, name: str) -> StoredObject:
+async def _find(call: Call, deps: FeatureDeps, kind: str, namespace: str, name: str) -> StoredObject:
     """Return an object, after a read barrier if this master does not have it. Raises NotFound."""
     if deps.store.view().stored(kind, namespace, name) is None and not accepts_stale(call.request):
         await deps.store.read_barrier()

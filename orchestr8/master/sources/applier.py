@@ -16,7 +16,7 @@ from orchestr8.api.apply.layout import fields_of_value
 from orchestr8.errors import BadRequest
 from orchestr8.manifests.user_fields import authored_part
 from orchestr8.master.apiserver.admission.managed_fields import layout_for
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.apiserver.object_client import Document, RequestRejected, is_autoscaled
 from orchestr8.master.apiserver.routes import ResourceTarget
@@ -52,7 +52,7 @@ class Resolved:
 class Applier:
     """Applies objects as the source's owner. Methods raise BadRequest and RequestRejected."""
 
-    def __init__(self, deps: ApiDeps, reader: SourceReader) -> None:
+    def __init__(self, deps: FeatureDeps, reader: SourceReader) -> None:
         self._deps = deps
         self._client = reader.client
         self._full_name = reader.source.full_name

@@ -13,7 +13,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import BadRequest, Orchestr8Error
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.sources import record
 from orchestr8.master.sources.reader import SourceReader
@@ -24,7 +24,7 @@ from orchestr8.store.command import Key
 class Claims:
     """The claims of the other sources during one sync. ``readers`` has every source, by ID."""
 
-    def __init__(self, deps: ApiDeps, source: Source, readers: Mapping[str, SourceReader]) -> None:
+    def __init__(self, deps: FeatureDeps, source: Source, readers: Mapping[str, SourceReader]) -> None:
         self._deps = deps
         self._source = source
         self._readers = readers

@@ -23,7 +23,7 @@ from orchestr8.api.access.rules import ALL, Attributes
 from orchestr8.errors import BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.apiserver.authentication import WAKE_PATH
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -38,7 +38,7 @@ _ATTEMPTS = 8
 _CATALOG = KindCatalog()
 
 
-async def answer(deps: ApiDeps, call: Call) -> Response:
+async def answer(deps: FeatureDeps, call: Call) -> Response:
     """Handle a request. Raises BadRequest, Conflict, Forbidden, LimitExceeded and NotFound."""
     match call.request.method, call.rest:
         case "GET", [] | [_]:
@@ -59,7 +59,7 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     raise NotFound(NO_SUCH_RESOURCE)
 
 
-async def wake(deps: ApiDeps, call: Call) -> Response:
+async def wake(deps: FeatureDeps, call: Call) -> Response:
     """Request a sync, ignoring the webhook's body. Raises Forbidden for every kind of error."""
     source = record.read(deps.store.view(), record.key_of(*call.rest)) if len(call.rest) == 2 else None
     digest = _digest(call.request.query.text("token"))
@@ -69,7 +69,7 @@ async def wake(deps: ApiDeps, call: Call) -> Response:
     return Response(202, b"{}")
 
 
-async def _visible_sources(deps: ApiDeps, call: Call) -> list[msgspec.Raw]:
+async def _visible_sources(deps: FeatureDeps, call: Call) -> list[msgspec.Raw]:
     for namespace in call.rest:
         call.require(_permission("list", namespace))
     items = []
@@ -80,7 +80,7 @@ async def _visible_sources(deps: ApiDeps, call: Call) -> list[msgspec.Raw]:
     return items
 
 
-async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str, Any]:
+async def _add(deps: FeatureDeps, call: Call, namespace: str, name: str) -> dict[str, Any]:
     spec = record.checked(name, call.request.json(SourceSpec))
     if unknown := sorted(call.request.json(dict[str, Any]).keys() - set(SourceSpec.__struct_encode_fields__)):
         raise BadRequest(
@@ -119,7 +119,7 @@ async def _add(deps: ApiDeps, call: Call, namespace: str, name: str) -> dict[str
     return _to_json(deps, call, source) | {"webhook": f"{WAKE_PATH}{source.full_name}?token={token}"}
 
 
-async def _request_run(deps: ApiDeps, namespace: str, name: str) -> Source:
+async def _request_run(deps: FeatureDeps, namespace: str, name: str) -> Source:
     """Record a sync request. One sync can be running and one queued; the queued sync covers further requests."""
 
     def requested(before: Source | None) -> Source:
@@ -129,7 +129,7 @@ async def _request_run(deps: ApiDeps, namespace: str, name: str) -> Source:
     return await _change(deps, namespace, name, requested)
 
 
-async def _change(deps: ApiDeps, namespace: str, name: str, change: Callable[[Source | None], Source]) -> Source:
+async def _change(deps: FeatureDeps, namespace: str, name: str, change: Callable[[Source | None], Source]) -> Source:
     attempts = Attempts(
         _ATTEMPTS, OUTDATED_VIEW, Conflict(f'source "{name}" is being modified concurrently: try again')
     )
@@ -150,7 +150,7 @@ def _existing(source: Source | None, namespace: str, name: str) -> Source:
     return source
 
 
-def _to_json(deps: ApiDeps, call: Call, source: Source) -> dict[str, Any]:
+def _to_json(deps: FeatureDeps, call: Call, source: Source) -> dict[str, Any]:
     """Return a source without the objects outside its namespace that the caller may not list.
 
     The owner may have more permissions than the caller. Errors that could describe such objects are hidden too.

@@ -17,7 +17,11 @@ from orchestr8.doctor.api_address import check_api_address
 from orchestr8.doctor.exchange import METHOD, Instruments
 from orchestr8.doctor.model import Examination, PortOfHost
 from orchestr8.doctor.report import DoctorReport, HostAnswer, doctor_report
-from orchestr8.errors import TooManyRequests
+from orchestr8.errors import NotFound, TooManyRequests
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import Response, json_response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.status.issuer_checks import IssuerChecks
@@ -53,6 +57,12 @@ class ClusterDoctor:
 
     def service(self) -> RpcService:
         return exchange.check_service(self._clock, self._examine)
+
+    async def answer(self, deps: ApiDeps, call: Call) -> Response:
+        """Serve /orchestr8/v1/doctor. It needs POST, because viewers may GET every path."""
+        if call.request.method != "POST" or call.rest:
+            raise NotFound(NO_SUCH_RESOURCE)
+        return json_response(await self.check_all(deps.status_fn))
 
     async def check_all(self, status: Callable[[], Awaitable[Any]]) -> DoctorReport:
         """Return the report, including the problems in ``status``. Raises TooManyRequests if a check is in progress."""

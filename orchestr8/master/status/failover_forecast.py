@@ -23,7 +23,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.replication import Replication, read_replication
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread
 from orchestr8.master.controllers.node.host_loss import MasterRows
 from orchestr8.master.scheduler.cache import SchedulerCache
@@ -96,7 +96,7 @@ def _all_protected(view: View) -> list[ClaimedVolume]:
 
 
 async def failover_warnings(
-    deps: ApiDeps, claims: Sequence[ClaimedVolume], assumed: Iterable[PersistentVolume] = ()
+    deps: FeatureDeps, claims: Sequence[ClaimedVolume], assumed: Iterable[PersistentVolume] = ()
 ) -> list[Problem]:
     """Return the present warnings of a few claims."""
     if not claims:

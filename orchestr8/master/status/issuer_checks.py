@@ -19,7 +19,7 @@ from orchestr8.doctor.sign_on import sign_on_check
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.access.oidc.authenticator import OidcAuthenticator
 from orchestr8.master.access.oidc.provider import NO_USABLE_KEY, KeySource, fetch_documents
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -58,7 +58,7 @@ class IssuerChecks:
             secret_error = error.message
         return (sign_on_check(self._me, await self._find_errors(each.issuer for each in settings.jwt), secret_error),)
 
-    async def answer(self, _deps: ApiDeps, call: Call) -> Response:
+    async def answer(self, _deps: FeatureDeps, call: Call) -> Response:
         """Return each master's ``errors``, and the masters that are ``older`` or ``unreachable``."""
         if call.request.method != "POST" or call.rest:
             raise NotFound(NO_SUCH_RESOURCE)

@@ -19,8 +19,9 @@ from collections.abc import Sequence
 import msgspec
 
 from orchestr8.errors import NotFound
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Request, Response, json_response
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.raft.membership.members import (
     AddMember,
@@ -50,18 +51,15 @@ class _TransferParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     to: str = ""
 
 
-async def answer(deps: ApiDeps, request: Request, rest: Sequence[str]) -> Response:
-    """Handle a request. ``rest`` holds the path segments after ``masters``.
-
-    Raises BadRequest, NotFound, or the store's errors.
-    """
-    match request.method, *rest:
+async def answer(deps: FeatureDeps, call: Call) -> Response:
+    """Raises BadRequest, NotFound, or the store's errors."""
+    match call.request.method, *call.rest:
         case "GET" | "HEAD", *more if not more:
             pass
         case "POST", "transfer-leadership":
-            await deps.masters.hand_over(request.json(_TransferParams).to)
+            await deps.masters.hand_over(call.request.json(_TransferParams).to)
         case "POST", *path:
-            await deps.masters.change(_change(request, path))
+            await deps.masters.change(_change(call.request, path))
         case _:
             raise NotFound(NO_SUCH_RESOURCE)
     return json_response(await deps.masters.describe())

@@ -63,3 +63,9 @@ def is_visible(problem: Problem, may: Callable[[Attributes], bool]) -> bool:
         or may(Attributes("list", kind.group, kind.plural, namespace=namespace))
         or may(Attributes("get", kind.group, kind.plural, namespace=namespace, name=name))
     )
+
+
+async def answer_status(deps: ApiDeps, call: Call) -> Response:
+    if call.request.method not in ("GET", "HEAD") or call.rest:
+        raise NotFound(NO_SUCH_RESOURCE)
+    return json_response(await deps.status_fn())

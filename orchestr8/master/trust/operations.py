@@ -24,8 +24,9 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.rotation_state import Participant, Rotation
 from orchestr8.master.access.trust_record import Record
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.deps import Sessions
-from orchestr8.master.apiserver.messages import Request, Response, json_response
+from orchestr8.master.apiserver.deps import FeatureDeps, Sessions
+from orchestr8.master.apiserver.messages import Response, json_response
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.state.batches import step_batches, transaction
 from orchestr8.master.state.cluster_settings import cluster_settings
@@ -73,22 +74,19 @@ class CertificateOperations:
         self._sessions = sessions
         self._names = names
 
-    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response:
-        """Handle a request. ``rest`` is the path after ``certificates``.
-
-        Raises Forbidden, NotFound, BadRequest, Conflict and the store's errors.
-        """
-        if not is_admin(identity, self._keeper.store.view()):
-            raise Forbidden(f'User "{identity.user}" may not see or change certificates: only administrators may')
-        match request.method, rest:
+    async def answer(self, _deps: FeatureDeps, call: Call) -> Response:
+        """Raises Forbidden, NotFound, BadRequest, Conflict and the store's errors."""
+        if not is_admin(call.identity, self._keeper.store.view()):
+            raise Forbidden(f'User "{call.identity.user}" may not see or change certificates: only administrators may')
+        match call.request.method, call.rest:
             case "GET", []:
                 result = await self._report()
             case "POST", ["rotate"]:
-                result = await self._rotate(request.json(_RotateParams))
+                result = await self._rotate(call.request.json(_RotateParams))
             case "POST", ["revoke"]:
-                result = await self._revoke(request.json(_RevokeParams), identity)
+                result = await self._revoke(call.request.json(_RevokeParams), call.identity)
             case "POST", ["issued"]:
-                result = await self._record_issued(request.json(_IssuedParams))
+                result = await self._record_issued(call.request.json(_IssuedParams))
             case _:
                 raise NotFound(NO_SUCH_RESOURCE)
         return json_response(result)

@@ -22,9 +22,10 @@ from msgspec.structs import replace
 from orchestr8.api import kinds
 from orchestr8.backup.manager import BackupManager
 from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound
-from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Request, Response, json_response
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.upgrade import checks, record
 from orchestr8.master.upgrade.decide import Observation
@@ -67,11 +68,10 @@ class UpgradeHandler:
         self._names = names
         self._clock = clock
 
-    async def answer(self, request: Request, rest: list[str], identity: Identity) -> Response:
-        """Handle a request. ``rest`` is the path after /orchestr8/v1/upgrade."""
-        if not is_admin(identity, self._store.view()):
-            raise Forbidden(f'User "{identity.user}" may not upgrade the cluster: only its administrators may')
-        return json_response(await self._answer(request, rest))
+    async def answer(self, _deps: FeatureDeps, call: Call) -> Response:
+        if not is_admin(call.identity, self._store.view()):
+            raise Forbidden(f'User "{call.identity.user}" may not upgrade the cluster: only its administrators may')
+        return json_response(await self._answer(call.request, call.rest))
 
     async def _answer(self, request: Request, rest: list[str]) -> dict[str, Any]:
         match request.method, rest:

@@ -24,7 +24,7 @@ from orchestr8.api.pods.volumes import PersistentVolumeClaimVolumeSource
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.csi_volume import CSI_FEATURE
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.batches import TransactionStep, key_of, unchanged
 from orchestr8.master.state.csi_volumes import may_start_containers
 from orchestr8.master.volumes.backups.catalog import check_has_restic
@@ -56,7 +56,7 @@ def _live_users(view: View, claim: PersistentVolumeClaim) -> list[Pod]:
     ]
 
 
-async def _fail_on_new_user(deps: ApiDeps, claim: PersistentVolumeClaim) -> None:
+async def _fail_on_new_user(deps: FeatureDeps, claim: PersistentVolumeClaim) -> None:
     waiting = {pod.metadata.uid for pod in _live_users(deps.store.view(), claim) if not pod.spec.node_name}
     while True:
         await trio.sleep(_GIVE_WAY_SECONDS)
@@ -66,7 +66,7 @@ async def _fail_on_new_user(deps: ApiDeps, claim: PersistentVolumeClaim) -> None
 
 
 async def with_mount_pod(
-    deps: ApiDeps, claim: PersistentVolumeClaim, work: Callable[[Pod], Awaitable[T]], *, gives_way: bool = False
+    deps: FeatureDeps, claim: PersistentVolumeClaim, work: Callable[[Pod], Awaitable[T]], *, gives_way: bool = False
 ) -> T:
     """Call ``work`` with a scheduled mount pod. Raises its error, or why the pod cannot be scheduled.
 
@@ -110,7 +110,7 @@ async def with_mount_pod(
     return result
 
 
-def _new_pod(deps: ApiDeps, claim: PersistentVolumeClaim) -> Pod:
+def _new_pod(deps: FeatureDeps, claim: PersistentVolumeClaim) -> Pod:
     metadata = ObjectMeta(
         name=f"{MOUNT_ONLY_CONTAINER}-{deps.names.suffix()}",
         namespace=claim.metadata.namespace,
@@ -136,7 +136,7 @@ def _new_pod(deps: ApiDeps, claim: PersistentVolumeClaim) -> Pod:
     return apply_defaults(Pod(metadata=metadata, spec=spec, status=PodStatus(phase="Pending")))
 
 
-async def _wait_scheduled(deps: ApiDeps, pod: Pod) -> Pod:
+async def _wait_scheduled(deps: FeatureDeps, pod: Pod) -> Pod:
     with trio.move_on_after(_SCHEDULE_SECONDS):
         while (node := deps.store.view().get(Node, "", pod.spec.node_name or "")) is None:
             await trio.sleep(_POLL_SECONDS)

@@ -24,7 +24,7 @@ from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume
 from orchestr8.error_boundary import RetryBackoff
 from orchestr8.errors import BadRequest, Expired, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.state.events import record_events
 from orchestr8.master.state.volume_backups import claim_of
@@ -39,7 +39,7 @@ _RETRY_SECONDS, _BATCH_SECONDS = 10.0, 0.2
 _TOPIC = Key("PersistentVolume", "", "")
 
 
-async def run_nfs_volumes(deps: ApiDeps) -> None:
+async def run_nfs_volumes(deps: FeatureDeps) -> None:
     """Run until cancelled."""
     busy: set[str] = set()
     expire_at: dict[str, float] = {}
@@ -70,7 +70,7 @@ async def run_nfs_volumes(deps: ApiDeps) -> None:
             await trio.sleep(_BATCH_SECONDS)
 
 
-async def check_export(deps: ApiDeps, export: NfsExport) -> dict[str, Any]:
+async def check_export(deps: FeatureDeps, export: NfsExport) -> dict[str, Any]:
     """Have every capable node write to the export. Return ``{failures, squashesRoot}``, or raise if all fail."""
     nodes = [node for node in deps.store.view().list(Node) if node_for_export(export, (node,)) is not None]
     failures, has_root = dict[str, str](), list[bool]()
@@ -105,7 +105,7 @@ def _next_call(volume: PersistentVolume) -> str:
     return "volume.remove" if is_due else ""
 
 
-async def _settle(deps: ApiDeps, volume: PersistentVolume, backoff: RetryBackoff) -> bool:
+async def _settle(deps: FeatureDeps, volume: PersistentVolume, backoff: RetryBackoff) -> bool:
     """Create or remove a volume's directory and record that. Return whether it succeeded."""
     meta, method = volume.metadata, _next_call(volume)
 
@@ -135,7 +135,7 @@ async def _settle(deps: ApiDeps, volume: PersistentVolume, backoff: RetryBackoff
     return False
 
 
-async def _call(deps: ApiDeps, node: Node | None, method: str, request: msgspec.Struct) -> Mapping[str, Any]:
+async def _call(deps: FeatureDeps, node: Node | None, method: str, request: msgspec.Struct) -> Mapping[str, Any]:
     if node is None:
         raise Unavailable(NO_NFS_NODE)
     return await call_node(deps.sessions, node.metadata.name, method, request)

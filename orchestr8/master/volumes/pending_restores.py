@@ -20,7 +20,7 @@ from orchestr8.backup.restic.address import volume_repository
 from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, Expired, NotFound, Orchestr8Error
 from orchestr8.logs import get_logger
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.scheduler.volume_space import is_stored_on
 from orchestr8.master.state.backup_target import target_repository
 from orchestr8.master.state.batches import TransactionStep
@@ -41,7 +41,7 @@ _POLL_SECONDS, _RETRY_SECONDS = 1.0, 30.0
 _TOPIC = Key("PersistentVolume", "", "")
 
 
-async def run_pending_restores(deps: ApiDeps) -> None:
+async def run_pending_restores(deps: FeatureDeps) -> None:
     """Restore marked volumes, one at a time, until cancelled."""
     retry_at: dict[tuple[str, ...], float] = {}
     ready_since: float | None = None
@@ -88,7 +88,7 @@ def _may_return(node: Node) -> bool:
     return not node.is_ready and all(each.key != OUT_OF_SERVICE_TAINT for each in node.spec.taints)
 
 
-async def _restore(deps: ApiDeps, volume: PersistentVolume, holders: list[str]) -> str:
+async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[str]) -> str:
     """Restore one volume, or just remove its mark if there is nothing to restore. Return what was done.
 
     ``holders`` names the ready nodes that should have a copy of the volume.
@@ -133,7 +133,7 @@ async def _restore(deps: ApiDeps, volume: PersistentVolume, holders: list[str]) 
     return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}{notes}"
 
 
-async def _record(deps: ApiDeps, volume: PersistentVolume, kind: str, reason: str, message: str) -> None:
+async def _record(deps: FeatureDeps, volume: PersistentVolume, kind: str, reason: str, message: str) -> None:
     get_logger().info("pending restore of a volume", volume=volume.metadata.name, outcome=reason, detail=message)
     note = ("volume-restore", PlannedEvent(volume, kind, reason, message))
     with suppress(Orchestr8Error):

@@ -26,7 +26,7 @@ from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, RefillRequest
 from orchestr8.errors import BadRequest, NotFound
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.controllers.storage.volume_growth import choose_class
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.state.backup_target import target_repository
@@ -109,7 +109,7 @@ def _describe_corrupt_latest(backups: Sequence[BackupRecord]) -> str:
 class ClaimRestore:
     """One restore of one claim."""
 
-    def __init__(self, deps: ApiDeps, namespace: str, claim: str) -> None:
+    def __init__(self, deps: FeatureDeps, namespace: str, claim: str) -> None:
         self._deps = deps
         self._namespace = namespace
         self._claim = claim

@@ -32,7 +32,7 @@ from orchestr8.api.storage.transfer_messages import ArchiveNotes
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import (
     AnyResponse,
     ClientGone,
@@ -42,6 +42,7 @@ from orchestr8.master.apiserver.messages import (
     SocketResponse,
     StreamResponse,
 )
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.volumes import listing, placement
@@ -70,25 +71,23 @@ class _MoveParams(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fi
 
 
 class VolumeHandler:
-    def __init__(self, deps: ApiDeps) -> None:
+    def __init__(self, deps: FeatureDeps) -> None:
         self._deps = deps
         self._store = deps.store
         self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
 
-    async def answer(self, request: Request, rest: list[str], identity: Identity) -> AnyResponse:
-        """Handle a request. ``rest`` holds the path segments after /orchestr8/v1/volumes.
-
-        Raises Forbidden, NotFound, BadRequest or Conflict.
-        """
-        match request.method, rest:
+    async def answer(self, call: Call) -> AnyResponse:
+        """Raises Forbidden, NotFound, BadRequest or Conflict."""
+        request = call.request
+        match request.method, call.rest:
             case "GET", []:
                 return StreamResponse(self._list)
             case "POST", ["check-export"]:
-                self._require_admin(identity)
+                self._require_admin(call.identity)
                 export = request.json(NfsExport)
                 return progress_response(lambda progress: check_export(self._deps, export))
             case _, [namespace, claim, verb]:
-                self._require_admin(identity)
+                self._require_admin(call.identity)
                 await self._store.read_barrier()
                 if verb in ("backups", "repository"):
                     return answer_backups(self._deps, request.method, namespace, claim, verb)

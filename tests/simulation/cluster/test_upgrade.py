@@ -64,7 +64,8 @@ class Upgrading:
     async def ask(self, method: str, path: str, body: Any = None, *, query: str = "", who: Identity = ADMIN) -> Any:
         data = body if isinstance(body, bytes) else json.dumps(body or {}).encode()
         request = Request(method, path, Query(parse_qsl(query)), body=data)
-        return json.loads((await self.world.api()[-1].upgrades.answer(request, path.split(), who)).body)
+        deps, call = self.world.api()[-1], SimpleNamespace(request=request, rest=path.split(), identity=who)
+        return json.loads((await deps.routes["upgrade"].answer(deps, call)).body)
 
     async def start(self, **params: Any) -> Any:
         for offset, piece in ((0, CONTENT), (len(CONTENT), b"")):

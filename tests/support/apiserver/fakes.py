@@ -15,7 +15,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps, WatchStream
 from orchestr8.master.apiserver.messages import ClientGone, Query, Request
-from orchestr8.master.route_table import ADMIN_ROUTES
+from orchestr8.master.route_table import ROUTES
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
@@ -179,5 +179,5 @@ def deps(state: State, worker: FakeWorker) -> ApiDeps:
         trust=Trust(Authorities(AUTHORITY)),
         masters=FakeMasters(),
         status_fn=_nothing,
-        admin_routes=ADMIN_ROUTES,
+        routes=ROUTES,
     )

@@ -21,7 +21,7 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import AnyResponse, ClientCertificate, Query, Request, Response, StreamResponse
-from orchestr8.master.route_table import ADMIN_ROUTES
+from orchestr8.master.route_table import ROUTES
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key, Put, Result, Txn, encode_batch
@@ -156,7 +156,7 @@ class Api:
             masters=self.masters,
             is_master=lambda name: name in ("m1", "m2", "m3"),
             status_fn=_status,
-            admin_routes=ADMIN_ROUTES,
+            routes=ROUTES,
             ready_fn=lambda: self.ready,
         )
         self.handler = ApiHandler(self.deps)

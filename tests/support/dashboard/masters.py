@@ -54,7 +54,9 @@ def masters(count: int = 2, **further_deps) -> list[Api]:
         deps = dataclasses.replace(first.deps, verifier=verify, **further_deps)
         sessions = BrowserSessions(deps, f"https://m{number + 1}:6443", random.Random(number), ask_others)
         routes = {"session": sessions.answer, "live": live.answer}
-        api.deps = dataclasses.replace(deps, verifier=sessions.verify, dashboard_fn=sessions.answer_page, routes=routes)
+        api.deps = dataclasses.replace(
+            deps, verifier=sessions.verify, dashboard_fn=sessions.answer_page, routes=deps.routes | routes
+        )
         api.handler = ApiHandler(api.deps)
         all_sessions.append(sessions)
         apis.append(api)

@@ -44,7 +44,9 @@ class Site:
         self.api = Api()
         self.clock = worlds["w1"].clock
         routes = {"logs": LogsRoute().answer, "usage": usage_history.answer}
-        self.api.deps = dataclasses.replace(self.api.deps, sessions=self, clock=self.clock, routes=routes)
+        self.api.deps = dataclasses.replace(
+            self.api.deps, sessions=self, clock=self.clock, routes=self.api.deps.routes | routes
+        )
         self.api.handler = ApiHandler(self.api.deps)
         for name in worlds:
             self.api.store.put(Node(metadata=ObjectMeta(name=name)))

@@ -34,7 +34,7 @@ VIEWER = ClientCertificate("vera", ("orchestr8:viewers",))
 class Live(Api):
     def __init__(self):
         super().__init__()
-        self.deps = dataclasses.replace(self.deps, routes={"whatif": WhatIf("10.70.0.0/16").answer})
+        self.deps = dataclasses.replace(self.deps, routes={**self.deps.routes, "whatif": WhatIf("10.70.0.0/16").answer})
         self.handler = ApiHandler(self.deps)
         self.dead_since = {"": -math.inf}
 

@@ -14,6 +14,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.deps import AdminRoute
 from orchestr8.master.apiserver.fairness.budget import current_budget
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.formats import bodies
@@ -47,12 +48,13 @@ async def master() -> AsyncIterator[SimpleNamespace]:
         await trio.sleep(5)
         deps = dataclasses.replace(world.masters["m1"].deps, audit=SimpleNamespace(record=lambda entry: None))
         assert {"edit", "notifications", "whatif"} <= deps.routes.keys()
-        own = [f"{OWN_API}{name}" for name in (*deps.routes, *deps.admin_routes, "upgrade", "doctor")]
+        own = [f"{OWN_API}{name}" for name in (*deps.routes, "upgrade", "doctor")]
         requests = [
             Request(method, root + rest, body=b'{"text": [')
             for root, rest, method in itertools.product({*own, *_PATHS, *RESOURCES}, SUBPATHS, METHODS)
         ]
-        yield SimpleNamespace(deps=deps, handler=ApiHandler(deps), requests=requests, own=deps.routes)
+        checking = {name for name, route in deps.routes.items() if not isinstance(route, AdminRoute)}
+        yield SimpleNamespace(deps=deps, handler=ApiHandler(deps), requests=requests, own=checking)
 
 
 def sent_by(request: Request, who: object, **changes: object) -> Request:

@@ -15,7 +15,7 @@ from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, BackupPolicy
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.master.apiserver.audit import AuditEntry
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.own_routes import OWN_API
 from orchestr8.store.view import View
 
@@ -54,7 +54,7 @@ def choose_container(view: View, claim: PersistentVolumeClaim, wanted: str) -> t
 
 
 async def run_command(
-    deps: ApiDeps, claim: PersistentVolumeClaim, pod: Pod, container: str, policy: BackupPolicy
+    deps: FeatureDeps, claim: PersistentVolumeClaim, pod: Pod, container: str, policy: BackupPolicy
 ) -> None:
     """Run the command to its end. Raises BadRequest or Unavailable unless it exits with code 0."""
     channels = dict.fromkeys(("stdin", "stdout", "stderr", "tty"), False)
@@ -78,7 +78,7 @@ async def run_command(
         )
 
 
-def _audit_entry(deps: ApiDeps, claim: PersistentVolumeClaim, pod: Pod) -> AuditEntry:
+def _audit_entry(deps: FeatureDeps, claim: PersistentVolumeClaim, pod: Pod) -> AuditEntry:
     """Describe the run like the start of an exec through the API. The path names the claim."""
     return AuditEntry(
         time=deps.clock.now(),

@@ -10,7 +10,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.master.volumes.backups.plan import Activity, BackupPhase, Run, due_runs, runs_to_start
 from orchestr8.master.volumes.backups.runner import BackupRunner
@@ -21,7 +21,7 @@ _POLL_SECONDS = 5.0
 _PAUSE_SECONDS = 60.0
 
 
-async def run_volume_backups(leadership: TransactionProposer, deps: ApiDeps) -> None:
+async def run_volume_backups(leadership: TransactionProposer, deps: FeatureDeps) -> None:
     """Run until cancelled. Cancellation closes the streams, which stops the work on the nodes."""
     activity, command_finished, turns = Activity(), Wakeup(), itertools.count(1)
 

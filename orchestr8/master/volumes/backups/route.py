@@ -17,7 +17,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.validation import syntax
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.errors import BadRequest, NotFound
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Send, StreamResponse
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.state.backup_target import target_repository
@@ -28,7 +28,7 @@ from orchestr8.master.volumes.backups.runner import BackupRunner, doubt_backups
 from orchestr8.master.volumes.progress import Progress, progress_response
 
 
-def answer_backups(deps: ApiDeps, method: str, namespace: str, claim: str, verb: str) -> StreamResponse:
+def answer_backups(deps: FeatureDeps, method: str, namespace: str, claim: str, verb: str) -> StreamResponse:
     """Handle a request. Raises NotFound or BadRequest."""
     # The claim need not exist, and its name becomes part of a path in the target.
     if problem := syntax.label(namespace) or syntax.subdomain(claim):

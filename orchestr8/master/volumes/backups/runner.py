@@ -36,7 +36,7 @@ from orchestr8.backup.restic.messages import (
 )
 from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.backup_target import BackupTarget, read_target, target_repository
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.events import record_events
@@ -58,7 +58,7 @@ _ATTEMPTS = 10
 class BackupRunner:
     """Works on one claim and the target that is set when it is created. Raises BadRequest if there is no target."""
 
-    def __init__(self, deps: ApiDeps, propose: Callable[[Txn], Awaitable[Result]], bound: BoundClaim) -> None:
+    def __init__(self, deps: FeatureDeps, propose: Callable[[Txn], Awaitable[Result]], bound: BoundClaim) -> None:
         target = read_target(deps.store.view())
         if target is None:
             raise BadRequest("the cluster has no backup target: set one with `orchestr8 backup target set`")
@@ -247,7 +247,7 @@ class BackupRunner:
                 await self._propose(txn)
 
 
-async def doubt_backups(deps: ApiDeps, namespace: str, claim: str, listed: Sequence[BackupRecord] = ()) -> None:
+async def doubt_backups(deps: FeatureDeps, namespace: str, claim: str, listed: Sequence[BackupRecord] = ()) -> None:
     """Request a trial restore after a failed restore, or if a listing of the target lacks the claim's last backup.
 
     Either may be the first sign of a damaged target, which must not stay green until the next scheduled run.

@@ -15,7 +15,7 @@ import trio
 from orchestr8.api.storage.replication import Replication, ReplicationStatus, read_replication, read_status
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, DeadlineExceeded
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.status.failover_forecast import failover_warnings
 from orchestr8.master.volume_health.backups import ClaimedVolume
@@ -62,7 +62,7 @@ class RecoveryPreview(RecoveryPlan, frozen=True, kw_only=True, rename="camel"):
 class ClaimReplication:
     """The operations on one claim. They raise NotFound, BadRequest or Conflict before they change anything."""
 
-    def __init__(self, deps: ApiDeps, namespace: str, claim: str) -> None:
+    def __init__(self, deps: FeatureDeps, namespace: str, claim: str) -> None:
         self._deps = deps
         self._store = deps.store
         self._namespace = namespace

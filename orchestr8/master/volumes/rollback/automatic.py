@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from orchestr8.api.meta import Object
 from orchestr8.master.apiserver.deadline import extend_deadline
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.data_rollback import unfinished_rollback
 from orchestr8.master.volumes.rollback import notes
 from orchestr8.master.volumes.rollback.claims import (
@@ -24,7 +24,7 @@ _LIST_SECONDS = 5.0
 _CREATE_SECONDS = 15.0
 
 
-async def snapshot_before_update(deps: ApiDeps, old: Object, new: Object) -> list[str] | None:
+async def snapshot_before_update(deps: FeatureDeps, old: Object, new: Object) -> list[str] | None:
     """Take the snapshots and return warnings for the client, or return None if the update needs no snapshots.
 
     A failure does not reject the update, because the new image may be the fix for an outage.

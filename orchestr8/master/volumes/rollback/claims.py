@@ -14,7 +14,7 @@ from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotQuery,
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.events import record_events
 from orchestr8.master.volumes import listing
 from orchestr8.master.volumes.listing import BoundClaim
@@ -46,7 +46,11 @@ def snapshot_claims(view: View, namespace: str) -> tuple[list[BoundClaim], Failu
 
 
 async def call_nodes(
-    deps: ApiDeps, claims: Sequence[BoundClaim], method: str, request: Callable[[str], msgspec.Struct], seconds: float
+    deps: FeatureDeps,
+    claims: Sequence[BoundClaim],
+    method: str,
+    request: Callable[[str], msgspec.Struct],
+    seconds: float,
 ) -> tuple[dict[str, Mapping[str, Any]], Failures]:
     """Send ``request(volume name)`` to the node of each claim. Return the responses and failures by claim name."""
     responses: dict[str, Mapping[str, Any]] = {}
@@ -74,7 +78,7 @@ async def call_nodes(
 
 
 async def list_snapshots(
-    deps: ApiDeps, claims: Sequence[BoundClaim], seconds: float
+    deps: FeatureDeps, claims: Sequence[BoundClaim], seconds: float
 ) -> tuple[dict[str, list[SnapshotInfo]], Failures]:
     responses, failures = await call_nodes(
         deps, claims, "snapshot.list", lambda volume: SnapshotQuery(volume=volume), seconds
@@ -83,7 +87,7 @@ async def list_snapshots(
 
 
 async def create_snapshots(
-    deps: ApiDeps, claims: Sequence[BoundClaim], note: dict[str, str], seconds: float
+    deps: FeatureDeps, claims: Sequence[BoundClaim], note: dict[str, str], seconds: float
 ) -> tuple[str, Failures]:
     """Take an automatic snapshot of each claim, and return their common ID and the failures."""
     snapshot = f"auto-{deps.clock.now():%Y%m%d-%H%M%S}-{deps.names.suffix()}"
@@ -99,7 +103,7 @@ def describe_failures(failures: Failures) -> str:
     return "; ".join(f'claim "{name}": {reason}' for name, reason in sorted(failures.items()))
 
 
-async def record_event(deps: ApiDeps, event: PlannedEvent) -> None:
+async def record_event(deps: FeatureDeps, event: PlannedEvent) -> None:
     """Record an event if possible. The operation that it describes does not depend on it."""
     txn = record_events(deps.store.view(), [("volume-rollback", event)], deps.clock.now(), deps.names)
     with trio.move_on_after(_EVENT_SECONDS):

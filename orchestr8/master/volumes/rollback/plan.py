@@ -15,7 +15,7 @@ from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.revision_list import Revision, revision_by_number
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import BadRequest, Conflict, NotFound, Unavailable
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.data_rollback import RollbackRecord, unfinished_rollback
 from orchestr8.master.volumes import lock_steps
 from orchestr8.master.volumes.listing import BoundClaim
@@ -55,7 +55,7 @@ class RollbackPlan:
         return " ".join([str(self.revision.number), self.snapshot.id, *sorted(v.metadata.uid for v in self.volumes)])
 
 
-async def plan_rollback(deps: ApiDeps, workload: Workload, number: int) -> RollbackPlan:
+async def plan_rollback(deps: FeatureDeps, workload: Workload, number: int) -> RollbackPlan:
     """Plan the rollback to a revision. ``number`` 0 means the last revision with other images. Changes nothing."""
     view, name, namespace = deps.store.view(), notes.name_of(workload), workload.metadata.namespace
     claims, skipped = snapshot_claims(view, namespace)
@@ -92,7 +92,7 @@ async def plan_rollback(deps: ApiDeps, workload: Workload, number: int) -> Rollb
     return plan
 
 
-async def describe_plan(deps: ApiDeps, plan: RollbackPlan) -> dict[str, Any]:
+async def describe_plan(deps: FeatureDeps, plan: RollbackPlan) -> dict[str, Any]:
     """Return the plan for the client, with a summary of the files that have changed since the snapshot."""
     changes, failures = await call_nodes(
         deps,

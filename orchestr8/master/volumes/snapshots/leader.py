@@ -10,7 +10,7 @@ import trio
 
 from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, Expired, Orchestr8Error
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.controllers.storage.snapshots.binding import NAME
 from orchestr8.master.controllers.storage.snapshots.objects import CONTENT_KIND, SNAPSHOT_KIND
 from orchestr8.master.controllers.transactions import transactions
@@ -30,13 +30,13 @@ _REQUESTS_PER_METHOD = 2  # on each node; limited per method, so that long copie
 _WRITE_ATTEMPTS = 5
 
 
-async def run_volume_operations(leadership: TransactionProposer, deps: ApiDeps) -> None:
+async def run_volume_operations(leadership: TransactionProposer, deps: FeatureDeps) -> None:
     """Run for one leadership term, until cancelled."""
     await _Runner(leadership, deps).run()
 
 
 class _Runner:
-    def __init__(self, leadership: TransactionProposer, deps: ApiDeps) -> None:
+    def __init__(self, leadership: TransactionProposer, deps: FeatureDeps) -> None:
         self._leadership = leadership
         self._deps = deps
         self._changed = Wakeup()

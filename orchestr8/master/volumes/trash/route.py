@@ -11,27 +11,27 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashPurgeRequest, has_trash
 from orchestr8.errors import BadRequest, Forbidden, NotFound
-from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import AnyResponse, Request, Send, StreamResponse, json_response
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.messages import AnyResponse, Send, StreamResponse, json_response
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.volumes.serving_nodes import known_exports
 from orchestr8.master.volumes.streams import call_node
 from orchestr8.master.volumes.trash.survey import survey_trash
 
 
-async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Identity) -> AnyResponse:
+async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
     view = deps.store.view()
-    if not is_admin(identity, view):
-        raise Forbidden(f'User "{identity.user}" may not access deleted volume data: only administrators may')
+    if not is_admin(call.identity, view):
+        raise Forbidden(f'User "{call.identity.user}" may not access deleted volume data: only administrators may')
 
     async def send_list(send: Send) -> None:
         survey = await survey_trash(view, deps.sessions, TrashListRequest(measure=True))
         too_old = [node.metadata.name for node in view.list(Node) if not has_trash(node)]
         await send(msgspec.json.encode(msgspec.structs.asdict(survey) | {"nodesWithoutTrash": too_old}))
 
-    match request.method, rest:
+    match call.request.method, call.rest:
         case "GET", []:
             return StreamResponse(send_list)
         case "DELETE", [name, entry]:
@@ -41,7 +41,7 @@ async def answer(deps: ApiDeps, request: Request, rest: list[str], identity: Ide
             if not has_trash(node):
                 raise BadRequest(f"node {name} has no trash because its version is too old: upgrade it")
             exports = {export.address: export for export, _ in known_exports(view)}
-            purge = TrashPurgeRequest(entry=entry, export=exports.get(request.query.text("export")))
+            purge = TrashPurgeRequest(entry=entry, export=exports.get(call.request.query.text("export")))
             await call_node(deps.sessions, name, "trash.purge", purge)
             return json_response({})
     raise NotFound(NO_SUCH_RESOURCE)

@@ -35,7 +35,7 @@ from orchestr8.api.storage.trash_messages import (
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, Orchestr8Error
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.controllers.storage.new_volumes import provision_local_volume, provision_nfs_volume
 from orchestr8.master.controllers.storage.volume_binding import bound_volume
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
@@ -100,7 +100,7 @@ def recreated_volume(view: View, claim: PersistentVolumeClaim, item: TrashItem, 
 
 
 class Undeleter:
-    def __init__(self, deps: ApiDeps) -> None:
+    def __init__(self, deps: FeatureDeps) -> None:
         self._deps = deps
         self._reported: dict[str, str] = {}  # the last warning about each waiting object, by UID
 

@@ -16,6 +16,7 @@ import trio
 from orchestr8.backup import archive, recovery_keys
 from orchestr8.backup import directory as backup_directory
 from orchestr8.backup.peers import BackupPeers
+from orchestr8.master.apiserver.deps import AdminRoute
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
 from orchestr8.master.backups.route import BackupHandler
@@ -71,9 +72,16 @@ async def serving(root: Path) -> AsyncIterator[Client]:
         raise AssertionError(f"there is no other master: {address}")
 
     backups = BackupHandler(mine, BackupPeers(mine, dial), NameGenerator(random.Random(3)), FixedClock(build.NOW))
+    routes = {"backups": AdminRoute(backups.answer)}
     async with trio.open_nursery() as nursery:
         nursery.start_soon(mine.key_sync.run)
-        yield Client(ApiHandler(dataclasses.replace(deps(store.state, FakeWorker()), backups=backups)), store, root)
+        yield Client(
+            ApiHandler(
+                dataclasses.replace(deps(store.state, FakeWorker()), routes=routes, store_metrics_fn=backups.metrics)
+            ),
+            store,
+            root,
+        )
         nursery.cancel_scope.cancel()
 
 

@@ -23,6 +23,7 @@ from orchestr8.master.notifications.channels import channels
 from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.notifications.notifier import POLL_SECONDS, Notifier
 from orchestr8.master.notifications.route import NotificationRoute
+from orchestr8.master.route_table import ROUTES
 from orchestr8.problems import CrashLog, RecentStatus, by_id
 from tests.cluster.faults import previous
 from tests.support.apiserver.local_api import Api
@@ -51,7 +52,7 @@ class Master:
         self.oidc = OidcAuthenticator(api.store, api.deps.trust, api.deps.clock, self._request, directory)
         self.notifier = Notifier(dataclasses.replace(api.deps, recent_status_fn=self._status), None, "m1", "", ())
         routes = {"notifications": NotificationRoute(self.notifier).answer}
-        api.handler = ApiHandler(with_oidc(dataclasses.replace(api.deps, routes=routes), self.oidc))
+        api.handler = ApiHandler(with_oidc(dataclasses.replace(api.deps, routes=ROUTES | routes), self.oidc))
         nursery.start_soon(self.oidc.run)
         nursery.start_soon(follow_owner_groups, api.deps, self.oidc.logins, OWNER_RECORDS)
         return self

@@ -19,6 +19,7 @@ from orchestr8.master.notifications import decide, record
 from orchestr8.master.notifications.notifier import POLL_SECONDS, Notifier
 from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.notifications.route import NotificationRoute
+from orchestr8.master.route_table import ROUTES
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.problems import FAILURE, PROBLEMS_SHOWN, RecentStatus, by_id
 from orchestr8.store.command import Key, Put, Txn
@@ -64,7 +65,7 @@ class Leader:
         deps = dataclasses.replace(self.api.deps, recent_status_fn=self._recent)
         self.notifier = Notifier(deps, self.outside, "m1", "https://m1:6443", ["10.70.0.0/16"])
         routes = {"notifications": NotificationRoute(self.notifier).answer}
-        self.api.handler = ApiHandler(dataclasses.replace(deps, routes=routes))
+        self.api.handler = ApiHandler(dataclasses.replace(deps, routes=ROUTES | routes))
         self.api.store.put(codec.from_builtins("Namespace", {"metadata": {"name": "kube-system"}}))
 
     async def _recent(self):

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
+import msgspec
 import pytest
 import trio
 from trio.testing import MockClock
 
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.doctor.model import CheckResult
+from orchestr8.doctor.report import DoctorReport
 from orchestr8.errors import TooManyRequests
+from orchestr8.master.apiserver.messages import Request
 from tests.simulation.cluster.world import world_of
 
 
@@ -31,8 +36,12 @@ async def test_all_hosts_are_checked_and_old_silent_or_skewed_ones_are_reported(
         await world.workers["w4"].kill()
         world.masters["m2"].clock.step_seconds = 3600.0
         deps = world.masters["m1"].deps
-        assert deps is not None and deps.doctor_fn is not None
-        report = await deps.doctor_fn()
+
+        async def check_all():
+            response = await deps.routes["doctor"].answer(deps, SimpleNamespace(request=Request("POST", ""), rest=[]))
+            return msgspec.json.decode(response.body, type=DoctorReport)
+
+        report = await check_all()
         checked = {host.name: [each.value for each in host.checks if each.name == "kernel"] for host in report.hosts}
         assert checked == {"m3": [], "w3": [], "w4": []} | {name: [f"of {name}"] for name in ("m1", "m2", "w1", "w2")}
         left_out = {each.hurts: each.cause for each in report.problems if each.reason == "NotChecked"}
@@ -46,7 +55,7 @@ async def test_all_hosts_are_checked_and_old_silent_or_skewed_ones_are_reported(
         assert {address for address, _ in knocked} == {"m1", "m2", "m3"}
 
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(deps.doctor_fn)
+            nursery.start_soon(check_all)
             await trio.testing.wait_all_tasks_blocked()
             with pytest.raises(TooManyRequests):
-                await deps.doctor_fn()
+                await check_all()

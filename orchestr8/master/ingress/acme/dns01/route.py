@@ -16,7 +16,7 @@ from orchestr8.api.cluster.settings import NAME
 from orchestr8.api.fields import change
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.errors import BadRequest, NotFound, TooManyRequests
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -36,7 +36,7 @@ class _SolverCheck(msgspec.Struct):
     credential: str | None = None  # replaces the solver's Secret, which need not exist yet
 
 
-async def answer(deps: ApiDeps, call: Call) -> Response:
+async def answer(deps: FeatureDeps, call: Call) -> Response:
     """Return ``record``, the name of the test record, or ``error``."""
     if call.request.method != "POST" or call.rest:
         raise NotFound(NO_SUCH_RESOURCE)

@@ -16,7 +16,6 @@ from orchestr8.api.meta import ObjectReference, with_metadata
 from orchestr8.api.storage.volume import BUSY, DISK_PROVISIONER, PROVISIONED_BY, LocalVolumeSource, PersistentVolume
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.volumes.rollback import route
 from orchestr8.master.volumes.rollback.automatic import snapshot_before_update
 from tests.support.apiserver.read_access import ANN, RBAC
 from tests.support.history.cluster import MERGE, deployment
@@ -67,9 +66,7 @@ class FakeNode:
 async def node(live):
     """Run the Deployment db on the disk claims a and b. The claim plain has no snapshots."""
     fake = FakeNode()
-    live.deps = dataclasses.replace(
-        live.deps, sessions=fake, routes={"rollback": route.answer}, before_update=snapshot_before_update
-    )
+    live.deps = dataclasses.replace(live.deps, sessions=fake, before_update=snapshot_before_update)
     live.handler = ApiHandler(live.deps)
     live.add_nodes("n1")
     for name in ("a", "b", "plain"):
