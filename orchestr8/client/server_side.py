@@ -9,22 +9,41 @@ A list may also contain a duplicate key, such as an environment variable. The se
 
 from __future__ import annotations
 
+import importlib
 from functools import reduce
 from typing import Any
 
-from orchestr8.api import kinds
 from orchestr8.api.apply.field_sets import Fields, difference, union, without_below
 from orchestr8.api.apply.last_applied import KUBECTL, last_applied, with_last_applied
-from orchestr8.api.apply.layout import FREE, Layout, fields_of_value, layout_of
+from orchestr8.api.apply.layout import FREE, SERVER_METADATA, Layout, fields_of_value, layout_of
 from orchestr8.api.apply.merge import prune_dropped
-from orchestr8.api.apply.updates import SERVER_METADATA
 from orchestr8.api.meta import Object as Head
 
 Object = dict[str, Any]
 
+# Importing all kinds would take a third of the time of `orchestr8 apply`, so the common ones are found directly.
+_MODEL_MODULES = {
+    "v1 ConfigMap": "core.configuration",
+    "v1 Namespace": "core.namespace",
+    "v1 PersistentVolumeClaim": "storage.claim",
+    "v1 Pod": "pods.pod",
+    "v1 Secret": "core.configuration",
+    "v1 Service": "network.service",
+    "v1 ServiceAccount": "core.service_account",
+    "apps/v1 Deployment": "workloads.replicas",
+    "apps/v1 StatefulSet": "workloads.stateful",
+    "batch/v1 CronJob": "workloads.jobs",
+    "batch/v1 Job": "workloads.jobs",
+    "networking.k8s.io/v1 Ingress": "network.ingress",
+}
+
 
 def layout_for(document: Object) -> Layout:
     """Return the layout of an object's fields. The client has no schema for a custom kind, so it allows any field."""
+    if module := _MODEL_MODULES.get(f"{document.get('apiVersion')} {document.get('kind')}"):
+        return layout_of(getattr(importlib.import_module(f"orchestr8.api.{module}"), document["kind"]))
+    from orchestr8.api import kinds
+
     return layout_of(kinds.model_of(document) or Head)
 
 

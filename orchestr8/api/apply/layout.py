@@ -17,6 +17,8 @@ from orchestr8.api.fields import ApiStruct
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.shape import FieldInfo, Shape, is_atomic, members
 
+IDENTITY = ("name", "namespace", "uid", "resourceVersion")
+SERVER_METADATA = {*IDENTITY, "creationTimestamp", "generation", "managedFields", "selfLink"}
 _encode = msgspec.json.Encoder(order="sorted").encode
 
 

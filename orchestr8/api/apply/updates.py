@@ -6,14 +6,11 @@ from collections.abc import Iterator
 from typing import Any
 
 from orchestr8.api.apply import managers
-from orchestr8.api.apply.layout import Layout
+from orchestr8.api.apply.layout import SERVER_METADATA, Layout
 from orchestr8.api.apply.managers import Entries, FieldManager
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.meta import with_metadata
-
-IDENTITY = ("name", "namespace", "uid", "resourceVersion")
-SERVER_METADATA = {*IDENTITY, "creationTimestamp", "generation", "managedFields", "selfLink"}
 
 
 def after_update(kind: Kind, layout: Layout, old: Any, new: Any, entries: Entries, writer: FieldManager) -> Entries:

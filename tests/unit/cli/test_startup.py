@@ -4,6 +4,12 @@ import json
 import subprocess
 import sys
 
+import pytest
+
+from orchestr8.api import kinds
+from orchestr8.api.apply.layout import layout_of
+from orchestr8.client import server_side
+
 HEAVY = [
     "email",
     "yaml",
@@ -49,6 +55,16 @@ def loaded(*words: str, kubeconfig: object = "", home: object = "/nowhere") -> l
 def test_get_imports_no_heavy_modules(cli, api):
     api.put("/api/v1/namespaces/default/pods/a", {"kind": "Pod", "metadata": {"name": "a", "namespace": "default"}})
     assert loaded("get", "pods", kubeconfig=cli.kubeconfig, home=cli.home) == []
+
+
+@pytest.mark.parametrize("name", server_side._MODEL_MODULES)
+def test_apply_finds_the_model_of_a_common_kind_without_the_registry(name):
+    document = dict(zip(("apiVersion", "kind"), name.split(), strict=True))
+    assert server_side.layout_for(document) is layout_of(kinds.model_of(document))
+
+
+def test_apply_does_not_import_all_kinds():
+    assert loaded("apply", "--help") == ["msgspec", "orchestr8.client.manifests", "yaml"]
 
 
 def test_help_imports_no_heavy_modules():

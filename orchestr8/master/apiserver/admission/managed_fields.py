@@ -16,9 +16,9 @@ import msgspec
 from orchestr8.api import kinds
 from orchestr8.api.apply import managers
 from orchestr8.api.apply.last_applied import KUBECTL, with_updated_annotation
-from orchestr8.api.apply.layout import Layout, layout_of
+from orchestr8.api.apply.layout import IDENTITY, Layout, layout_of
 from orchestr8.api.apply.managers import Entries, FieldManager
-from orchestr8.api.apply.updates import IDENTITY, after_update, manageable_part
+from orchestr8.api.apply.updates import after_update, manageable_part
 from orchestr8.api.custom.kind import CustomKind, kind_in_version
 from orchestr8.api.custom.shape import shape_of
 from orchestr8.api.encoding import codec
