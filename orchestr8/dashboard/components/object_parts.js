@@ -1,19 +1,6 @@
 // Columns and sections shared by the workload, pod, network and storage pages.
-import {
-  action,
-  age,
-  facts,
-  h,
-  href,
-  notice,
-  objectLink,
-  path,
-  problemList,
-  quote,
-  requireKind,
-  status,
-  table,
-} from "../lib/ui.js";
+import { action, age, facts, h, href, notice, objectLink, path, quote, requireKind, status, table } from "../lib/ui.js";
+import { problemList } from "./problem_list.js";
 import { imagesOf, podState, restartsOf } from "./workload_state.js";
 
 /** Returns the command-line option that selects the page's namespace. */

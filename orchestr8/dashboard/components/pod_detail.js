@@ -14,7 +14,6 @@ import {
   notice,
   objectLink,
   path,
-  problemList,
   quote,
   section,
   status,
@@ -36,6 +35,7 @@ import {
   textColumn,
   timelineOf,
 } from "./object_parts.js";
+import { problemList } from "./problem_list.js";
 import { controllerOf, exitReason, podState, restartsOf } from "./workload_state.js";
 
 const WHY_SECONDS = 10; // other pods change the answer too

@@ -1,9 +1,9 @@
 // Shows how to reach a workload: its URLs and ports.
 
-import { severityTone } from "../lib/problem_list.js";
 import { api, facts, fill, h, may, objectLink, path, status } from "../lib/ui.js";
 import { servedKinds } from "./gateways.js";
 import { keyOf, lines, muted } from "./object_parts.js";
+import { severityTone } from "./problem_list.js";
 import { selects, templateOf } from "./workload_state.js";
 import { ingressUrls, routeUrls, serviceUrls } from "./workload_urls.js";
 

@@ -7,7 +7,6 @@ export { isPaused } from "./connection.js";
 export { dialog } from "./dialog.js";
 export { clean, fill, h, svg } from "./dom.js";
 export { may, missingPermission } from "./permissions.js";
-export { backUpButton, problemList } from "./problem_list.js";
 export { table } from "./table.js";
 export { age, bytes, duration, now } from "./time.js";
 export {

@@ -4,21 +4,9 @@ import { composeForm, imageForm } from "../components/deploy/forms.js";
 import { Rollout, workloadsOf } from "../components/deploy/rollout.js";
 import { changesExisting, planView, siteView, workloadLinks } from "../components/deploy/views.js";
 import { clearFieldErrors, showFieldErrors } from "../components/inputs.js";
+import { problemList } from "../components/problem_list.js";
 import { followProblems } from "../lib/live.js";
-import {
-  action,
-  announce,
-  api,
-  empty,
-  failure,
-  fill,
-  h,
-  missingPermission,
-  notice,
-  problemList,
-  status,
-  tabs,
-} from "../lib/ui.js";
+import { action, announce, api, empty, failure, fill, h, missingPermission, notice, status, tabs } from "../lib/ui.js";
 
 const RETRY_ADVICE = "The cluster keeps trying. If the form has a mistake, correct it and click Preview again.";
 const SETTLE_MS = 2_000; // a container without a probe is ready at once, even if it is about to crash

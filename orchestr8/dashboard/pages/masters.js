@@ -1,11 +1,11 @@
 // The Masters page: the masters, their store, backups, certificates and versions.
 
 import { problemsOf } from "../components/object_parts.js";
+import { backUpButton } from "../components/problem_list.js";
 import {
   action,
   age,
   api,
-  backUpButton,
   bytes,
   duration,
   empty,

@@ -1,7 +1,7 @@
 // The Problems page, which is also the start page.
 
-import { hasFailingPods } from "../lib/problem_list.js";
-import { duration, fill, h, href, problemList, requireKind, status } from "../lib/ui.js";
+import { hasFailingPods, problemList } from "../components/problem_list.js";
+import { duration, fill, h, href, requireKind, status } from "../lib/ui.js";
 
 const MAX_CARDS = 50;
 

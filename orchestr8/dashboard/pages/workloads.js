@@ -9,6 +9,7 @@ import {
   stateColumn,
   textColumn,
 } from "../components/object_parts.js";
+import { hasFailingPods, severityTone } from "../components/problem_list.js";
 import { restartButton, rollBackButton } from "../components/workload_actions.js";
 import {
   controllerOf,
@@ -17,7 +18,6 @@ import {
   WORKLOAD_KINDS,
   workloadState,
 } from "../components/workload_state.js";
-import { hasFailingPods, severityTone } from "../lib/problem_list.js";
 import { action, fill, go, h, href, notice, path, table } from "../lib/ui.js";
 
 /** Returns whether another workload owns this one, as a Deployment owns its ReplicaSets. */

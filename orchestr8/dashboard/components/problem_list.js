@@ -1,11 +1,6 @@
 // Renders problems, each with a one-line cause that expands to the details and the fix.
 
-import { action } from "./action.js";
-import { href, kindOf, objectLink } from "./addresses.js";
-import { api } from "./api.js";
-import { fill, h } from "./dom.js";
-import { age } from "./time.js";
-import { command, status } from "./widgets.js";
+import { action, age, api, command, fill, h, href, kindOf, objectLink, status } from "../lib/ui.js";
 
 const BACKUPS = "/orchestr8/v1/backups";
 // Remedies that do not match are sentences, which must not be offered for pasting into a shell.
@@ -66,7 +61,7 @@ function problemCard(buttonsOf) {
     const problem = shown;
     if (!problem.log || !entries.some((each) => each.isIntersecting)) return;
     visibility.disconnect();
-    const content = await import("../components/crash_log.js").then(
+    const content = await import("./crash_log.js").then(
       ({ readCrashLog }) => readCrashLog(problem.subject.namespace, problem.log),
       () => null, // the master is unreachable, which the header reports
     );
