@@ -64,7 +64,6 @@ def test_problems_are_live_escaped_and_filtered_by_permissions(cluster, shop, vi
     expect(card(member, "frame-foreign")).to_have_count(0)
     expect(member.page.locator(".tiles")).to_be_hidden()
     admin.check_accessibility()
-    admin.screenshot("problems")
 
     admin.page.get_by_role("button", name="Pause").click()
     default.delete("Pod", "frame-foreign", gracePeriodSeconds=0)

@@ -45,7 +45,6 @@ def test_masters_page_for_admin_viewer_and_member(cluster, shop, visit):
     expect(page.get_by_role("status")).to_contain_text("Backup created.")
     expect(page.get_by_role("table", name="Backups")).to_contain_text("by hand", timeout=_RELOAD_MS)
     tab.check_accessibility()
-    tab.screenshot("masters")
     follower = next(name for name in ("m1", "m2") if name != cluster.leader())
     page.get_by_role("button", name=f"Make {follower} leader").click()
     page.get_by_role("dialog").get_by_role("button", name=f"Make {follower} leader").click()
@@ -97,7 +96,6 @@ def test_header_reports_lost_master_and_quorum_and_session_survives(cluster, sho
     tab.check_accessibility()
     alone = visit("viewer", master="m2")
     expect(alone.page.locator(".problem", has_text="quorum").first).to_be_visible()
-    alone.screenshot("no-quorum")
     tab.go("audit")
     expect(page.locator("main .notice", has_text="are missing")).to_have_count(2)
     everybody = [tab, visit("member", master="m2"), alone]

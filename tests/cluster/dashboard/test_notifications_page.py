@@ -79,7 +79,6 @@ def _as_admin(cluster, tab, hook):
     ).to_be_visible()
     expect(tab.page.get_by_role("row").filter(has_text="shop/team")).to_contain_text(f"webhook at {hook.place}")
     tab.check_accessibility()
-    tab.screenshot("notifications")
     button(row, "Remove").click()
     button(tab.page.get_by_role("dialog"), "Remove").click()
     expect(row).to_have_count(0)

@@ -53,7 +53,6 @@ def test_custom_objects_are_found_created_edited_and_deleted(gadget, visit):
     dialog.get_by_role("option", name="Gadget").click()
     expect(row(tab, "Objects", "first")).to_contain_text(HOSTILE_SHOWN)
     tab.check_accessibility()
-    tab.screenshot("objects")
 
     button(page, "Create").click()
     expect(dialog.get_by_role("textbox")).to_have_value(re.compile("example.com/v1\nkind: Gadget"))

@@ -84,12 +84,10 @@ def test_volume_is_protected_shows_its_copies_and_is_unprotected(api, visit):
     _set_state(api, "Rebuilding", percent=41, message=HOSTILE)
     expect(volume).to_contain_text(f"Rebuilding41 %copies-a (primary), copies-b (not current){HOSTILE_SHOWN}")
     tab.check_accessibility()
-    tab.screenshot("workload-replicated")
 
     tab.go("storage?namespace=shop")
     expect(row(tab, "Claims", "copies-a")).to_contain_text("Rebuilding41 %")
     tab.check_accessibility()
-    tab.screenshot("storage-replicated")
     _set_state(api, "Protected")
     expect(row(tab, "Volumes", "shop/copies")).to_contain_text("Protectedcopies-a (primary), copies-b/volumes")
 
@@ -121,7 +119,6 @@ def test_drain_waits_until_the_volume_is_protected(api, shop, visit, is_skipped)
         assert len(shop.pods("copies")) == 1
         if is_skipped:
             tab.check_accessibility()
-            tab.screenshot("drain-replicated")
             button(main, "Drain without waiting").click()
         else:
             _set_state(api, "Protected")

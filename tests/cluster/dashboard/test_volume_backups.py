@@ -47,7 +47,6 @@ def _back_up_and_restore(cluster, here, tab):
     button(dialog, "Replace data").click()
     expect(dialog.get_by_role("alert")).to_have_text('Nothing was changed. Type "books" to confirm.')
     tab.check_accessibility()
-    tab.screenshot("restore")
     assert _run_in_books(cluster, here, "cat /data/total") == "damaged"
     _confirm_restore(dialog)
     assert _run_in_books(cluster, here, "cat /data/total") == "balanced"
@@ -67,7 +66,6 @@ def test_volume_is_backed_up_restored_and_recovered_from_the_trash(cluster, visi
         tab = visit("admin", "problems")
         tiles = tab.page.locator(".tiles")
         expect(tiles).to_contain_text(re.compile("Cluster state backup.*Volume backupsnot set up"))
-        tab.screenshot("problems-without-target")
 
         cluster.cli("backup", "target", "set", garage.address, "--secret=keys", "-n", here.name)
         try:
@@ -92,7 +90,6 @@ def test_volume_is_backed_up_restored_and_recovered_from_the_trash(cluster, visi
             )
             check_commands(tab, "storage?namespace=ledger")
             tab.check_accessibility()
-            tab.screenshot("storage-backups")
             _confirm_restore(_open_restore_dialog(tab, row(tab, "Trash", "ledger/books")))
             assert _run_in_books(cluster, here, "cat /data/total") == "damaged"
         finally:
