@@ -42,14 +42,14 @@ demo-down: venv
 	$(BIN)/python -m tests.demo down
 
 # A test that hangs prints its stack and fails, instead of blocking the run.
-UNIT_TESTS := $(PYTEST) --numprocesses=auto --dist=loadfile tests/unit \
+UNIT_TESTS := $(PYTEST) --numprocesses=auto --dist=loadfile --cpu-report=.tmp/results/unit.cpu.json tests/unit \
               -o faulthandler_timeout=300 -o faulthandler_exit_on_timeout=true
 test-unit: venv
 	$(UNIT_TESTS) -m 'not slow'
 
 test: venv packages
 	$(UNIT_TESTS)
-	$(PYTEST) tests/demo
+	$(PYTEST) --cpu-report=.tmp/results/demo.cpu.json tests/demo
 
 test-system: venv packages test-packages
 	@.ci/tests $(ONLY)

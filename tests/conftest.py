@@ -23,6 +23,7 @@ from tests.support.errors import UnexpectedErrors, recording_errors
 from tests.support.go import QUICK_START
 
 pytest.register_assert_rewrite("tests.support.volumes.swapping")
+pytest_plugins = ["tests.support.cpu_report"]
 collect_ignore = ["vm"]  # these run only when selected explicitly: make test-vm
 
 settings.register_profile(
