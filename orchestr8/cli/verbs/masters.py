@@ -163,7 +163,7 @@ COMMANDS = (list_, add, remove, promote, demote, move, transfer_leadership)
 
 def print_masters(masters: Any) -> None:
     """Print the table of masters, for `master list` and `status`."""
-    output.TextTable(["Master", "Address", "Role", "Behind", "Heard", "Seen", "Version"]).show(
+    output.TextTable(["Master", "Address", "Role", "Lag", "Last Contact", "Connected", "Version"]).show(
         [
             *(each["name"], each["address"], each["role"], _format_lag(each), _last_contact(each)),
             "yes" if each["connected"] else "no",

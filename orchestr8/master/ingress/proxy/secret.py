@@ -52,7 +52,7 @@ class FittedConfiguration(msgspec.Struct, frozen=True):
 
 
 class Fitting:
-    """Fits routes into a Secret on first use."""
+    """Computes and caches the Secret data for ``routes``, omitting the hosts that exceed the size limit."""
 
     def __init__(self, routes: Routes) -> None:
         self._routes = routes

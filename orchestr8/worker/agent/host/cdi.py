@@ -68,7 +68,10 @@ def read_cdi_file(content: bytes, podman_version: str) -> CdiFile:
 
 
 def adapt_devices(devices: Sequence[str], files: Mapping[str, bytes], podman_version: str) -> AdaptedDevices:
-    """Replace the CDI names from files that are too new. Later files win. Raises ValueError for an unknown name."""
+    """Point each device whose CDI file is too new for this Podman to a copy of that file in an older version.
+
+    If several files define a device, the last one is used. Raises ValueError if none does.
+    """
     known: dict[str, tuple[str, CdiFile, CdiDevice]] = {}
     for path, content in files.items():
         with contextlib.suppress(ValueError):  # the node's status reports it

@@ -41,7 +41,7 @@ def posted(api):
 def test_list_shows_role_lag_and_last_contact(cli):
     result = cli("master list")
     assert [line.split() for line in result.stdout.splitlines()] == [
-        ["MASTER", "ADDRESS", "ROLE", "BEHIND", "HEARD", "SEEN", "VERSION"],
+        ["MASTER", "ADDRESS", "ROLE", "LAG", "LAST", "CONTACT", "CONNECTED", "VERSION"],
         ["m1", "10.0.0.1:7443", "leader", "0", "now", "yes", "-"],
         ["m2", "10.0.0.2:7443", "voter", "120", "entries", "90s", "ago", "no", "-"],
         ["m4", "10.0.0.4:7443", "learner", "?", "?", "yes", "-"],

@@ -128,8 +128,7 @@ async def test_expired_continue_token_gets_410_with_a_fresh_token(
     " compacted away"
 )
 @pytest.mark.xfail(
-    reason="fails only if nothing is written in between: the remaining pages then have the resourceVersion "
-    "of the first page",
+    reason="in an idle cluster, a list that continues after its token has expired keeps its resourceVersion",
     strict=True,
 )
 async def test_expired_list_continues_at_a_newer_version_in_an_idle_cluster(autojump_clock: object, api: Api) -> None:
