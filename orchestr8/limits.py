@@ -1,7 +1,7 @@
-"""All limits of the system, with their units and reasons. Relations between limits are asserted on import.
+"""The central limits, with their units and reasons. Relations between limits are asserted on import.
 
-Anything that has no limit here is bounded indirectly by one of these. Limits that an operator may change are defaults
-in config.py.
+Most limits of a single feature are constants beside its code. Limits that an operator may change are defaults in
+config.py.
 """
 
 from __future__ import annotations
