@@ -9,6 +9,7 @@ from playwright.sync_api import expect
 
 from tests.cluster.api import until
 from tests.cluster.cluster import API_PORT, Cluster
+from tests.cluster.conftest import FAILED
 from tests.cluster.dashboard.browser import Tab, chromium, new_profile
 from tests.cluster.dashboard.people import login_link
 from tests.cluster.dashboard.workload_pages import button, row, submit
@@ -66,6 +67,13 @@ def tab(fresh):
         assert not tab.errors
 
 
+@pytest.fixture(autouse=True)
+def screenshot_on_failure(tab, request):
+    yield
+    if request.node.stash.get(FAILED, False):
+        tab.screenshot(f"failed-{request.node.name}")
+
+
 def _create_join_command(tab):
     button(tab.page, "Create join command").click()
     line = tab.page.locator(".instructions code").inner_text()
@@ -101,7 +109,6 @@ def test_join_token_can_be_revoked(fresh, tab):
     assert "--master --worker" in _create_join_command(tab)
     assert "master" in fresh.cli("token", "list")
     tab.check_accessibility()
-    tab.screenshot("add-node")
     button(tab.page, "Revoke").click()
     button(tab.page.get_by_role("dialog"), "Revoke").click()
     expect(tab.page.locator("main")).to_contain_text("There are no unused tokens")
@@ -123,11 +130,9 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     expect(panel.locator(".yaml-key", has_text="mountPath")).to_be_visible()
     assert not default.objects("Deployment")
     tab.check_accessibility()
-    tab.screenshot("deploy-preview")
 
     button(panel, "Deploy").click()
     expect(panel.locator(".notice.bad")).to_contain_text(re.compile("web cannot start.*typo"), timeout=ROLLOUT_MS)
-    tab.screenshot("deploy-failing")
 
     _preview(tab, {"Image": WEB})
     expect(panel).to_contain_text("web already exists")
@@ -138,7 +143,6 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     button(panel, "Update").click()
     _expect_site(fresh, panel, "shop.test", "web:1")
     assert fresh.cli("exec", "deploy/web", "--", "sh", "-c", "ls /data && echo $MODE") == "a=b c\n"
-    tab.screenshot("deploy-done")
 
     tab.go("images")
     expect(row(tab, "Images", WEB)).to_contain_text("1 of 1 nodes", timeout=ROLLOUT_MS)
@@ -153,7 +157,6 @@ def test_compose_file_starts_in_order_and_the_command_line_can_update_it(fresh, 
     expect(panel).to_contain_text("Namespace blog")
     expect(tab.page.locator(".yaml-editor .yaml-comment")).to_be_visible()
     tab.check_accessibility()
-    tab.screenshot("deploy-compose")
     button(panel, "Deploy").click()
     expect(panel.get_by_role("alert")).to_contain_text(re.compile("pull.*stateful:typo"), timeout=ROLLOUT_MS)
     assert not blog.objects("Job")
@@ -181,7 +184,6 @@ def test_loaded_image_is_listed_deployed_and_removed(fresh, tab):
     tool = row(tab, "Images", "localhost/tool:latest")
     expect(tool).to_contain_text(re.compile("Loaded.*1 of 1 nodes.*no pod"))
     tab.check_accessibility()
-    tab.screenshot("images")
     tool.get_by_role("link", name="Deploy").click()
     panel = _preview(tab, {})
     button(panel, "Deploy").click()

@@ -139,7 +139,10 @@ class TrashKeeper:
         await stream.send({})
 
     async def _expire_export(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        """Any node may be asked, so an entry's first second of age records that an earlier pass has seen it."""
+        """Age the entries that an earlier pass has seen, and delete the expired ones.
+
+        Each pass may run on a different node, so a new entry is marked as seen on the export, with an age of 1 s.
+        """
         async with self._keeper_of(msgspec.convert(params, TrashListRequest).export) as keeper:
             trash = keeper._trash
             seen = {each.id for each in await trash.entries() if await trash.age_seconds(each.id)}
