@@ -183,7 +183,7 @@ class Superseded(Forbidden):
 
 
 class RemoteProtocolError(Orchestr8Error):
-    """The peer violated the wire protocol. Its connection is closed."""
+    """The peer violated the wire protocol, or sent a message that does not have the declared type."""
 
     code = "RemoteProtocolError"
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
-from typing import Any
 
 import msgspec
 import trio
@@ -19,10 +18,9 @@ from orchestr8.backup.directory import BackupEntry
 from orchestr8.backup.manager import BackupManager
 from orchestr8.errors import Conflict, DeadlineExceeded, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.methods import Empty, Response, RpcCall
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 
-_FEATURES = "backup.features"
-_LIST = "backup.list"
 _RESPONSE_TIMEOUT_SECONDS = 3.0
 Dial = Callable[[str], AbstractAsyncContextManager[RpcConnection]]
 
@@ -40,6 +38,10 @@ class MasterBackups(msgspec.Struct, frozen=True, kw_only=True):
     problem: str = ""
 
 
+FEATURES = RpcCall[Empty, MasterFeatures]("backup.features", MASTERS)
+LIST = RpcCall[Empty, MasterBackups]("backup.list", MASTERS)
+
+
 class BackupPeers:
     """Client and server for the backup RPCs between masters. ``dial(address)`` opens a connection."""
 
@@ -48,11 +50,11 @@ class BackupPeers:
         self._dial = dial
 
     def service(self) -> RpcService:
-        return RpcService({_FEATURES: self._serve_features, _LIST: self._serve_list}, roles=(MASTERS,))
+        return RpcService(FEATURES.handled_by(self._serve_features), LIST.handled_by(self._serve_list))
 
     async def check_restore(self) -> None:
         """Raise Conflict unless every master can take part in a restore."""
-        responses = await self._call_all(_FEATURES)
+        responses = await self._call_all(FEATURES)
         answered = {name: _features(response) for name, response in responses.items()}
         view = self._manager.store.view()
         recorded = {name: recovery_keys.master_features(view, name) for name in responses}
@@ -63,23 +65,23 @@ class BackupPeers:
     async def list(self) -> list[MasterBackups]:
         """Return the backups of every master, this one first."""
         backups = [MasterBackups(master=self._manager.me, entries=tuple(await self._manager.entries()))]
-        for name, response in sorted((await self._call_all(_LIST)).items()):
+        for name, response in sorted((await self._call_all(LIST)).items()):
             if isinstance(response, Orchestr8Error):
                 backups.append(MasterBackups(master=name, problem=response.message))
             else:
-                backups.append(msgspec.convert(response, MasterBackups))
+                backups.append(response)
         return backups
 
-    async def _call_all(self, method: str) -> dict[str, Any]:
+    async def _call_all(self, method: RpcCall[None, Response]) -> dict[str, Response | Orchestr8Error]:
         """Call every other master, and return the response or error of each."""
-        responses: dict[str, Any] = {}
+        responses: dict[str, Response | Orchestr8Error] = {}
 
         async def call_master(name: str, address: str) -> None:
             responses[name] = Unavailable(f"{name} is not responding")
             with trio.move_on_after(_RESPONSE_TIMEOUT_SECONDS):
                 try:
                     async with self._dial(address) as connection:
-                        responses[name] = await connection.call(method, {})
+                        responses[name] = await method.call(connection, None)
                 except Orchestr8Error as error:
                     responses[name] = error
 
@@ -89,11 +91,11 @@ class BackupPeers:
                     nursery.start_soon(call_master, name, address)
         return responses
 
-    async def _serve_features(self, peer: RpcPeer, params: Any) -> Any:
-        return msgspec.to_builtins(MasterFeatures(__version__, frozenset(recovery_keys.FEATURES)))
+    async def _serve_features(self, peer: RpcPeer, params: None) -> MasterFeatures:
+        return MasterFeatures(__version__, frozenset(recovery_keys.FEATURES))
 
-    async def _serve_list(self, peer: RpcPeer, params: Any) -> Any:
-        return msgspec.to_builtins(MasterBackups(master=self._manager.me, entries=tuple(await self._manager.entries())))
+    async def _serve_list(self, peer: RpcPeer, params: None) -> MasterBackups:
+        return MasterBackups(master=self._manager.me, entries=tuple(await self._manager.entries()))
 
 
 def restore_obstacles(
@@ -120,9 +122,7 @@ def restore_obstacles(
     return problems
 
 
-def _features(response: Any) -> MasterFeatures | bool | None:
+def _features(response: MasterFeatures | Orchestr8Error) -> MasterFeatures | bool | None:
     if isinstance(response, Unavailable | OutcomeUnknown | DeadlineExceeded):
         return None
-    if isinstance(response, Orchestr8Error):
-        return False
-    return msgspec.convert(response, MasterFeatures)
+    return False if isinstance(response, Orchestr8Error) else response

@@ -1,4 +1,4 @@
-"""Both ends of the ``host.check`` stream, which asks a master or worker to check its host.
+"""The ``host.check`` stream, which asks a master or worker to check its host.
 
 The host immediately sends ``{at}``, which is used to measure clock skew, and then an Examination. The request has no
 parameters. Each host probes only the members that it already knows, so a caller cannot aim it at another address.
@@ -8,30 +8,28 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Any
+from typing import TypedDict
 
-import msgspec
 import trio
 
 from orchestr8.config import MasterSection, WorkerSection
 from orchestr8.doctor import ports
 from orchestr8.doctor.host import check_host
-from orchestr8.doctor.model import CheckResult, Examination
-from orchestr8.doctor.pairs import ahead_seconds
-from orchestr8.doctor.report import HostAnswer
-from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.doctor.model import CheckResult, Examination, OverlaySurvey, ProbedPort
+from orchestr8.rpc.methods import Empty, ReplyStream, RpcStream
+from orchestr8.rpc.service import MASTERS, RpcService
 from orchestr8.util.clock import Clock
 
-METHOD = "host.check"
-_FIRST_MESSAGE_SECONDS = 8.0
-_RESPONSE_SECONDS = 45.0  # an API request times out after 60 s
 
-
-class _ClockReading(msgspec.Struct, frozen=True):
+class HostCheckMessage(TypedDict, total=False):
     at: float
+    checks: tuple[CheckResult, ...]
+    ports: tuple[ProbedPort, ...]
+    overlay: OverlaySurvey | None
+
+
+HOST_CHECK = RpcStream[Empty, None, HostCheckMessage]("host.check", MASTERS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,28 +56,10 @@ def check_service(clock: Clock, examine: Callable[[], Awaitable[Examination]]) -
     """Return the RPC service that masters call. It runs one examination at a time."""
     lock = trio.Lock()
 
-    async def check(_peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
-        await stream.send({"at": clock.now().timestamp()})
+    async def check(_params: None, stream: ReplyStream[HostCheckMessage]) -> None:
+        await stream.send(HostCheckMessage(at=clock.now().timestamp()))
         async with lock:
             found = await examine()
-        await stream.send(msgspec.to_builtins(found))
+        await stream.send(HostCheckMessage(checks=found.checks, ports=found.ports, overlay=found.overlay))
 
-    return RpcService(streams={METHOD: check}, roles=(MASTERS,))
-
-
-async def ask(role: str, name: str, opened: AbstractAsyncContextManager[MessageStream], clock: Clock) -> HostAnswer:
-    """Return the host's response on the stream, or the reason why there is none."""
-    sent_at = clock.now().timestamp()
-    try:
-        with trio.move_on_after(_FIRST_MESSAGE_SECONDS) as timeout:
-            async with opened as stream:
-                reading = msgspec.convert(await stream.receive(), _ClockReading)
-                ahead = ahead_seconds(reading.at, sent_at, clock.now().timestamp())
-                timeout.relative_deadline = _RESPONSE_SECONDS
-                found = msgspec.convert(await stream.receive(), Examination)
-                return HostAnswer(role=role, name=name, found=found, ahead_seconds=ahead)
-    except (NotFound, Forbidden, msgspec.ValidationError):
-        return HostAnswer(role=role, name=name, is_older=True)
-    except (Orchestr8Error, trio.EndOfChannel):
-        return HostAnswer(role=role, name=name)
-    return HostAnswer(role=role, name=name)
+    return RpcService(HOST_CHECK.streamed_by(check))

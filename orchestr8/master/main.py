@@ -46,9 +46,9 @@ from orchestr8.master.history.recorder import History
 from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
-from orchestr8.master.nodes.pod_certificates import PodCertificateService
+from orchestr8.master.nodes.pod_certificates import pod_certificate_service
 from orchestr8.master.nodes.service import NodeService
-from orchestr8.master.nodes.tokens import NodeTokenService
+from orchestr8.master.nodes.tokens import node_token_service
 from orchestr8.master.notifications import crash_logs
 from orchestr8.master.notifications.delivery import deliver
 from orchestr8.master.notifications.notifier import Notifier
@@ -203,8 +203,8 @@ async def serve_master(
         rpc_service.include(clocks.service())
         if context.encryption is not None:
             rpc_service.include(context.encryption.service(me))
-        rpc_service.include(NodeTokenService(store, trust, context.clock, context.names).service)
-        rpc_service.include(PodCertificateService(store, context.clock, context.names).service)
+        rpc_service.include(node_token_service(store, trust, context.clock, context.names))
+        rpc_service.include(pod_certificate_service(store, context.clock, context.names))
         rpc_service.include(mirror_pod_service(store, context.clock, context.names))
         keeper = TrustKeeper(trust, store, nodes.workers, context.trust_storage, context.clock, context.names)
         rpc_service.include(keeper.service())

@@ -19,9 +19,8 @@ import datetime as dt
 import re
 from collections import deque
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol
+from typing import Protocol
 
-import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
@@ -39,8 +38,10 @@ from orchestr8.errors import (
 )
 from orchestr8.logs import get_logger
 from orchestr8.pki import ca, certificates, join_tokens
+from orchestr8.pki.join import NODE_JOIN, PKI_CA, PKI_RENEW, CaResponse, JoinRequest, JoinResponse, RenewRequest
 from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.pki.trust import Trust
+from orchestr8.rpc.methods.nodes import SignedCertificate
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put, Result, Txn
 from orchestr8.store.view import View
@@ -76,26 +77,6 @@ class MasterDirectory(Protocol):
         ...
 
 
-class JoinRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Request to join the cluster and receive a certificate.
-
-    ``address`` is where a joining master will listen, or "" from an older version. With ``held``, it stays a learner.
-    """
-
-    token_id: str
-    secret: str
-    name: str
-    role: str
-    csr_pem: bytes
-    address: str = ""
-    held: bool = False
-
-
-class RenewRequest(msgspec.Struct, frozen=True, kw_only=True):
-    certificate_pem: bytes
-    csr_pem: bytes
-
-
 class CertificateService:
     """Serves joining and renewing hosts. ``bootstrap`` is None if this master has no local tokens."""
 
@@ -120,16 +101,16 @@ class CertificateService:
         self._log = get_logger()
 
     def service(self) -> RpcService:
-        methods = {"pki.ca": self.hand_out_ca, "node.join": self.join, "pki.renew": self.renew}
-        return RpcService(methods, public=methods)
+        return RpcService(
+            PKI_CA.handled_by(self.hand_out_ca), NODE_JOIN.handled_by(self.join), PKI_RENEW.handled_by(self.renew)
+        )
 
-    async def hand_out_ca(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        return {"ca_pem": self._trust.authorities.server.certificate_pem}
+    async def hand_out_ca(self, peer: RpcPeer, params: None) -> CaResponse:
+        return CaResponse(self._trust.authorities.server.certificate_pem)
 
-    async def join(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def join(self, peer: RpcPeer, request: JoinRequest) -> JoinResponse:
         host = peer.address.rpartition(":")[0] or peer.address
         self._attempts.begin(host, self._clock.monotonic_seconds())
-        request = msgspec.convert(params, JoinRequest)
         try:
             subject, key = self._validate_request(request)
             members = await self._spend(request)
@@ -144,25 +125,19 @@ class CertificateService:
             issuer, key, subject, self._trust.issue_time(subject.name, self._clock.now())
         )
         self._log.info("joined", address=host, name=request.name, role=request.role)
-        answer: dict[str, Any] = {
-            "certificate_pem": certificate_pem,
-            "ca_pem": own.bundle_pem,
-            "masters": list(members.values()),
-        }
+        response = JoinResponse(certificate_pem, own.bundle_pem, tuple(members.values()))
         if request.role == "master":
-            answer["ca_key_pem"] = issuer.key_pem
-            answer["members"] = dict(members)
-            answer["recovery_key"] = self._recovery_key()
-        return answer
+            response.ca_key_pem, response.members = issuer.key_pem, dict(members)
+            response.recovery_key = self._recovery_key()
+        return response
 
-    async def renew(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def renew(self, peer: RpcPeer, request: RenewRequest) -> SignedCertificate:
         """Renew a node's certificate. Masters renew their own certificates locally.
 
         The certificate may have expired, but the node must still exist.
         """
         host = peer.address.rpartition(":")[0] or peer.address
         self._attempts.begin(host, self._clock.monotonic_seconds())
-        request = msgspec.convert(params, RenewRequest)
         now = self._clock.now()
         try:
             old_certificate = ca.certificate_from_pem(request.certificate_pem)
@@ -187,7 +162,7 @@ class CertificateService:
         self._attempts.forgive(host)
         own, issued_at = self._trust.authorities, self._trust.issue_time(old_info.name, now)
         certificate_pem = certificates.issue(own.signer, csr.public_key, certificates.node(name), issued_at)
-        return {"certificate_pem": certificate_pem, "ca_pem": own.bundle_pem}
+        return SignedCertificate(certificate_pem, own.bundle_pem)
 
     def _validate_request(self, request: JoinRequest) -> tuple[certificates.CertificateSubject, ca.PublicKey]:
         if request.role not in join_tokens.ROLES:
@@ -230,7 +205,7 @@ class CertificateService:
             transaction = self._spend_transaction(key, request)
             members = self._roster.addresses()
             if request.role == "master":  # admit first, so that a rejection does not use up the token
-                members = await self._roster.admit(request.name, request.address, held=request.held)
+                members = await self._roster.admit(request.name, request.address or "", held=bool(request.held))
             with attempts:  # another host may use the token concurrently
                 await self._propose(transaction)
                 return members

@@ -13,10 +13,9 @@ from __future__ import annotations
 import datetime as dt
 import hmac
 import random
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, TypeVar
 
 import msgspec
 import trio
@@ -36,7 +35,10 @@ from orchestr8.pki.certificates import key_pair_problem
 from orchestr8.pki.files import TlsIdentity, load_identity, save_identity
 from orchestr8.pki.join_tokens import JoinToken
 from orchestr8.rpc.connection import RpcConnection, connect
+from orchestr8.rpc.methods import Params, Response, RpcCall
+from orchestr8.rpc.methods.nodes import SignedCertificate
 from orchestr8.rpc.network import TlsNetwork
+from orchestr8.rpc.service import PUBLIC
 from orchestr8.util.clock import Clock
 
 
@@ -53,6 +55,39 @@ class JoinResult:
     members: dict[str, str]
     authority: ca.Authority | None = field(default=None, repr=False)
     recovery_key: str = field(default="", repr=False)
+
+
+class JoinRequest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    token_id: str
+    secret: str
+    name: str
+    role: str
+    csr_pem: bytes
+    address: str | None = None  # where a joining master will listen; older versions do not send it
+    held: bool | None = None  # the master stays a learner until an operator promotes it
+
+
+class RenewRequest(msgspec.Struct, frozen=True, kw_only=True):
+    certificate_pem: bytes
+    csr_pem: bytes
+
+
+class CaResponse(msgspec.Struct, frozen=True):
+    ca_pem: bytes
+
+
+class JoinResponse(msgspec.Struct, omit_defaults=True):
+    certificate_pem: bytes
+    ca_pem: bytes
+    masters: tuple[str, ...]
+    ca_key_pem: bytes | None = None
+    members: dict[str, str] = {}
+    recovery_key: str | None = None
+
+
+PKI_CA = RpcCall[None, CaResponse]("pki.ca", PUBLIC)
+NODE_JOIN = RpcCall[JoinRequest, JoinResponse]("node.join", PUBLIC)
+PKI_RENEW = RpcCall[RenewRequest, SignedCertificate]("pki.renew", PUBLIC)
 
 
 async def join_as_worker(addresses: Sequence[str], token: JoinToken, name: str) -> JoinResult:
@@ -72,12 +107,12 @@ async def join_as_master(
     ``held``, it stays a learner until an operator promotes it.
     """
     subject = certificates.master(name, own)
-    return await _join(addresses, token, "master", name, subject, {"address": address, "held": held})
+    return await _join(addresses, token, "master", name, subject, address, held)
 
 
 async def renew(connection: RpcConnection, identity: TlsIdentity) -> TlsIdentity:
     """Return a node's identity with a new certificate for the same key."""
-    return _apply_renewal(identity, await connection.call("pki.renew", _renewal(identity)))
+    return _apply_renewal(identity, await PKI_RENEW.call(connection, _renewal(identity)))
 
 
 async def renew_expired(addresses: Sequence[str], identity: TlsIdentity) -> TlsIdentity:
@@ -86,25 +121,7 @@ async def renew_expired(addresses: Sequence[str], identity: TlsIdentity) -> TlsI
     The connection uses no client certificate. The request itself proves that the node has the key.
     """
     network = TlsNetwork(client=tls_contexts.rpc_client(identity.ca_pem))
-    return _apply_renewal(identity, await _call_any(addresses, network, "pki.renew", _renewal(identity)))
-
-
-class _CaResponse(msgspec.Struct, frozen=True):
-    ca_pem: bytes
-
-
-class _JoinResponse(msgspec.Struct, frozen=True, kw_only=True):
-    certificate_pem: bytes
-    ca_pem: bytes
-    masters: tuple[str, ...]
-    ca_key_pem: bytes | None = None
-    members: dict[str, str] = {}
-    recovery_key: str = ""
-
-
-class _RenewResponse(msgspec.Struct, frozen=True, kw_only=True):
-    certificate_pem: bytes
-    ca_pem: bytes
+    return _apply_renewal(identity, await _call_any(addresses, network, PKI_RENEW, _renewal(identity)))
 
 
 async def _join(
@@ -113,12 +130,11 @@ async def _join(
     role: str,
     name: str,
     subject: certificates.CertificateSubject,
-    extra_params: Mapping[str, Any] | None = None,
+    address: str | None = None,
+    held: bool | None = None,
 ) -> JoinResult:
     unverified = TlsNetwork(client=tls_contexts.rpc_client_unverified())
-    offered = ca.split_bundle(
-        _parse_response(await _call_any(addresses, unverified, "pki.ca", None), _CaResponse).ca_pem
-    )
+    offered = ca.split_bundle((await _call_any(addresses, unverified, PKI_CA, None)).ca_pem)
     # Trust only the pinned CA, regardless of what else the unverified server sent.
     pinned = next((each for each in offered if hmac.compare_digest(ca.spki_sha256(each), token.ca_sha256)), None)
     if pinned is None:
@@ -127,42 +143,39 @@ async def _join(
             "Check the address, or request a new token for that cluster"
         )
     key = ca.new_key()
-    params = {
-        "token_id": token.id,
-        "secret": token.secret,
-        "name": name,
-        "role": role,
-        "csr_pem": certificates.signing_request(key, subject),
-        **(extra_params or {}),
-    }
+    csr_pem = certificates.signing_request(key, subject)
+    params = JoinRequest(
+        token_id=token.id, secret=token.secret, name=name, role=role, csr_pem=csr_pem, address=address, held=held
+    )
     network = TlsNetwork(client=tls_contexts.rpc_client(pinned))
-    response = _parse_response(await _call_any(addresses, network, "node.join", params), _JoinResponse)
+    response = await _call_any(addresses, network, NODE_JOIN, params)
     identity = TlsIdentity(response.ca_pem, _check_certificate_key(response.certificate_pem, key), ca.key_to_pem(key))
     authority = ca.load(response.ca_pem, response.ca_key_pem) if response.ca_key_pem is not None else None
-    return JoinResult(identity, response.masters, response.members, authority, response.recovery_key)
+    return JoinResult(identity, response.masters, response.members, authority, response.recovery_key or "")
 
 
-async def _call_any(addresses: Sequence[str], network: TlsNetwork, method: str, params: Any) -> Any:
+async def _call_any(
+    addresses: Sequence[str], network: TlsNetwork, method: RpcCall[Params, Response], params: Params
+) -> Response:
     """Call the first reachable address and return its response."""
     problems = []
     for address in addresses:
         try:
             async with connect(network, address) as connection:
-                return await connection.call(method, params)
+                return await method.call(connection, params)
         except Unavailable as error:
             problems.append(error.message)
     raise Unavailable("; ".join(problems) or "no master address was given")
 
 
-def _renewal(identity: TlsIdentity) -> dict[str, bytes]:
+def _renewal(identity: TlsIdentity) -> RenewRequest:
     old = certificates.read(identity.certificate_pem)
     key = ca.key_from_pem(identity.key_pem)
     csr_pem = certificates.signing_request(key, certificates.CertificateSubject(old.name, old.organisation))
-    return {"certificate_pem": identity.certificate_pem, "csr_pem": csr_pem}
+    return RenewRequest(certificate_pem=identity.certificate_pem, csr_pem=csr_pem)
 
 
-def _apply_renewal(identity: TlsIdentity, value: Any) -> TlsIdentity:
-    response = _parse_response(value, _RenewResponse)
+def _apply_renewal(identity: TlsIdentity, response: SignedCertificate) -> TlsIdentity:
     certificate_pem = _check_certificate_key(response.certificate_pem, ca.key_from_pem(identity.key_pem))
     return TlsIdentity(response.ca_pem, certificate_pem, identity.key_pem)
 
@@ -171,16 +184,6 @@ def _check_certificate_key(certificate_pem: bytes, key: ca.PrivateKey) -> bytes:
     if ca.certificate_from_pem(certificate_pem).public_key() != key.public_key():
         raise RemoteProtocolError("the master returned a certificate for a different key")
     return certificate_pem
-
-
-_Response = TypeVar("_Response", _CaResponse, _JoinResponse, _RenewResponse)
-
-
-def _parse_response(value: Any, shape: type[_Response]) -> _Response:
-    try:
-        return msgspec.convert(value, shape)
-    except msgspec.ValidationError as error:
-        raise RemoteProtocolError(f"the master's response is invalid: {error}") from error
 
 
 _LONGEST_SLEEP_SECONDS = 3600.0

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Awaitable, Callable, Collection
-from typing import Any
 
 import msgspec
 import trio
@@ -21,10 +20,9 @@ from orchestr8.raft.driver import Driver
 from orchestr8.raft.proposer import LeaderForwarder
 from orchestr8.raft.timeouts import callers_limit
 from orchestr8.raft.transport import PeerTransport
-from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
+from orchestr8.rpc.methods import RpcCall
+from orchestr8.rpc.service import MASTERS, RpcPeer
 
-PROGRESS = "raft.progress"
-TRANSFER_LEADERSHIP = "raft.hand_over"
 # Followers respond once a second. After a network partition, responses stop long before the connections time out.
 _SILENT_SECONDS = 5.0
 
@@ -38,9 +36,11 @@ class FollowerProgress(msgspec.Struct, frozen=True):
 
 
 class LeadershipTransfer(msgspec.Struct, frozen=True):
-    """Request to transfer leadership to ``to``, or to the most up-to-date master if ``to`` is ""."""
+    to: str = ""  # empty for the most up-to-date master
 
-    to: str = ""
+
+PROGRESS = RpcCall[None, dict[str, FollowerProgress]]("raft.progress", MASTERS)
+TRANSFER_LEADERSHIP = RpcCall[LeadershipTransfer, None]("raft.hand_over", MASTERS)
 
 
 class RaftAdmin:
@@ -64,9 +64,6 @@ class RaftAdmin:
         self._transfer = transfer
         self._no_leader_error = no_leader_error
 
-    def service(self) -> RpcService:
-        return RpcService({PROGRESS: self._serve_progress, TRANSFER_LEADERSHIP: self._serve_transfer}, roles=(MASTERS,))
-
     async def wait_for_change(self) -> None:
         """Wait until this master's role, leader, connections or membership change."""
         await self._driver.changed.wait()
@@ -79,7 +76,7 @@ class RaftAdmin:
         """
         if self._driver.replica.leads:
             return self._local_progress()
-        return msgspec.convert(await self._forwarder.call_leader(PROGRESS, None), dict[str, FollowerProgress])
+        return await self._forwarder.call_leader(PROGRESS, None)
 
     def _local_progress(self) -> dict[str, FollowerProgress]:
         replica, now = self._driver.replica, trio.current_time()
@@ -92,11 +89,11 @@ class RaftAdmin:
             progress[peer] = FollowerProgress(max(0, last_index - replica.core.match_index(peer)), is_connected, silent)
         return progress
 
-    async def _serve_progress(self, peer: RpcPeer, _params: Any) -> Any:
+    async def serve_progress(self, peer: RpcPeer, _params: None) -> dict[str, FollowerProgress]:
         self._transport.check_is_member(peer)
         if not self._driver.replica.leads:
             raise NotLeader("this master is not the leader")
-        return msgspec.to_builtins(self._local_progress())
+        return self._local_progress()
 
     # -- leadership ----------------------------------------------------------------------------------------------
     async def transfer_leadership(self, to: str) -> str:
@@ -114,7 +111,7 @@ class RaftAdmin:
         else:
             # The leader may step down before it can respond. Any other error is a rejection that the caller must see.
             with contextlib.suppress(OutcomeUnknown, NotLeader):
-                await self._forwarder.call_leader(TRANSFER_LEADERSHIP, msgspec.to_builtins(LeadershipTransfer(to)))
+                await self._forwarder.call_leader(TRANSFER_LEADERSHIP, LeadershipTransfer(to))
         leader = await self._wait_for_leader(other_than=before)
         if to not in ("", leader):
             raise Unavailable(f"{leader} was elected instead of {to}: try again")
@@ -151,20 +148,22 @@ class RaftAdmin:
                 f"{to or 'another master'} did not take over within a second: {replica.me} is still the leader"
             )
 
-    async def _serve_transfer(self, peer: RpcPeer, params: Any) -> None:
+    async def serve_transfer(self, peer: RpcPeer, params: LeadershipTransfer) -> None:
         self._transport.check_is_member(peer)
         if not self._driver.replica.leads:
             raise NotLeader("this master is not the leader")
-        await self._step_down(msgspec.convert(params, LeadershipTransfer).to)
+        await self._step_down(params.to)
 
 
-PAUSE = "raft.pause"
 _RESTORES_MAX = 4  # concurrent restores
 
 
 class _PauseRequest(msgspec.Struct, frozen=True):
     restore_id: str
     seconds: float  # 0 ends the pause
+
+
+PAUSE = RpcCall[_PauseRequest, None]("raft.pause", MASTERS)
 
 
 class WritePauses:
@@ -191,9 +190,6 @@ class WritePauses:
         self._settle = settle
         self._until: dict[str, float] = {}  # expiry time of each pause, by restore id
 
-    def service(self) -> RpcService:
-        return RpcService({PAUSE: self._serve}, roles=(MASTERS,))
-
     @property
     def paused_for(self) -> Collection[str]:
         """Return the IDs of the restores that are blocking user writes on this leader."""
@@ -217,7 +213,7 @@ class WritePauses:
             await self._apply(request)
             return
         try:
-            await self._forwarder.call_leader(PAUSE, msgspec.to_builtins(request))
+            await self._forwarder.call_leader(PAUSE, request)
         except Unavailable as error:
             raise Unavailable(
                 f"the leader cannot pause writes for the restore ({error.message}); if it runs an older version, "
@@ -233,8 +229,8 @@ class WritePauses:
         self._until[request.restore_id] = trio.current_time() + min(request.seconds, limits.RESTORE_PAUSE_SECONDS)
         await self._settle()
 
-    async def _serve(self, peer: RpcPeer, params: Any) -> None:
+    async def serve(self, peer: RpcPeer, params: _PauseRequest) -> None:
         self._transport.check_is_member(peer)
         if not self._driver.replica.leads:
             raise NotLeader("this master is not the leader")
-        await self._apply(msgspec.convert(params, _PauseRequest))
+        await self._apply(params)

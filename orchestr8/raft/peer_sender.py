@@ -11,7 +11,6 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Protocol
 
-import msgspec
 import trio
 
 from orchestr8 import limits
@@ -20,9 +19,11 @@ from orchestr8.raft.core import messages
 from orchestr8.raft.core.messages import Message, take_batch
 from orchestr8.raft.membership.handshake import Hello
 from orchestr8.rpc.connection import RpcConnection
-from orchestr8.rpc.service import MessageStream
+from orchestr8.rpc.methods import RpcStream
+from orchestr8.rpc.service import MASTERS, MessageStream
 
-STREAM = "raft"
+# Both ends use the raw stream: this is the hot path, and ``messages.parse`` validates each message.
+STREAM = RpcStream[Hello | None, list[Message], None]("raft", MASTERS)
 _FRAME_BYTES = limits.LOG_ENTRY_BYTES // 2  # queued messages are sent together up to this size
 
 
@@ -67,17 +68,17 @@ class PeerSender:
                 self._has_backlog.set()
 
     async def use(self, connection: RpcConnection, hello: Hello, inbox: PeerInbox) -> None:
-        async with connection.stream(STREAM, msgspec.to_builtins(hello)) as stream:
+        async with STREAM.open(connection.stream, hello) as stream:
             self._queue.clear()
             self._slow = False
-            self.connection, self._stream = connection, stream
+            self.connection, self._stream = connection, stream.raw
             inbox.connected(self.name)
             refused: Orchestr8Error | None = None
             try:
                 async with trio.open_nursery() as nursery:
                     self._scope = nursery.cancel_scope
                     nursery.start_soon(self._cancel_when_closed, connection)
-                    nursery.start_soon(self._send, stream)
+                    nursery.start_soon(self._send, stream.raw)
                     try:
                         await stream.receive()  # the peer never sends on this stream, so this returns when it closes
                     except trio.EndOfChannel:

@@ -12,7 +12,7 @@ import functools
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 import trio
@@ -34,12 +34,11 @@ from orchestr8.raft.driver import Driver
 from orchestr8.raft.share_admission import ShareAdmission
 from orchestr8.raft.timeouts import NO_LIMIT, Answer, TimeLimit, Waits
 from orchestr8.raft.transport import PeerTransport
-from orchestr8.rpc.service import RpcPeer
+from orchestr8.rpc.methods import Params, Response, RpcCall
+from orchestr8.rpc.service import MASTERS, RpcPeer
 from orchestr8.store.command import Result, decode_command
 from orchestr8.util.wakeup import Wakeup
 
-PROPOSE = "raft.propose"
-BARRIER = "raft.barrier"
 _CALLS_IN_FLIGHT = 4
 
 
@@ -93,21 +92,20 @@ class LocalProposer:
             raise NotLeader(f"{self._node_id} is not the leader", self._driver.replica.leader)
         return index
 
-    async def serve_propose(self, peer: RpcPeer, params: Any) -> Any:
+    async def serve_propose(self, peer: RpcPeer, params: ForwardedCommands) -> ForwardedResults:
         """Commit the commands that another master forwards.
 
         Raises NotLeader, TooManyRequests or BadRequest, in which case none of the commands was accepted.
         """
         self._transport.check_is_member(peer)
-        commands = msgspec.convert(params, ForwardedCommands).commands
         waiting = self._driver.replica.pacing.waiting
         waiting.append(peer.short_name)
         try:
-            answers = await self.commit_all(commands)
+            answers = await self.commit_all(params.commands)
         finally:
             waiting.remove(peer.short_name)
         await faultpoints.reach("before_forwarded_answer", self._node_id)
-        return msgspec.to_builtins(answers)
+        return answers
 
     async def commit_all(self, commands: Sequence[bytes]) -> ForwardedResults:
         """Commit encoded commands and return one result for each. Raise the same errors as ``serve_propose``."""
@@ -149,7 +147,7 @@ class LocalProposer:
                 self._driver.withdraw(set(proposals))
         return answers
 
-    async def serve_read_index(self, peer: RpcPeer, _params: Any) -> int:
+    async def serve_read_index(self, peer: RpcPeer, _params: None) -> int:
         self._transport.check_is_member(peer)
         waiting = self._driver.replica.pacing.waiting
         waiting.append(peer.short_name)
@@ -169,14 +167,15 @@ class LocalProposer:
 
 
 class ForwardedCommands(msgspec.Struct, frozen=True):
-    """Commands for the leader, each encoded as an element of a batch (store.command)."""
-
-    commands: tuple[bytes, ...]
+    commands: tuple[bytes, ...]  # each encoded as an element of a batch (store.command)
 
 
 # The index and result of each command. None means that the command was not appended and can safely be sent again. False
 # means that its outcome is unknown.
 ForwardedResults = list[tuple[int, Result] | bool | None]
+
+PROPOSE = RpcCall[ForwardedCommands, ForwardedResults]("raft.propose", MASTERS)
+BARRIER = RpcCall[None, int]("raft.barrier", MASTERS)
 
 
 class _QueuedCommand(NamedTuple):
@@ -226,7 +225,7 @@ class LeaderForwarder:
             raise Unavailable("no leader has confirmed the read")
         return index
 
-    async def call_leader(self, method: str, params: Any) -> Any:
+    async def call_leader(self, method: RpcCall[Params, Response], params: Params) -> Response:
         """Call one method of the leader. Raises Unavailable or OutcomeUnknown."""
         leader = self._leader()
         connection = self._transport.connection(leader) if leader is not None else None
@@ -235,7 +234,7 @@ class LeaderForwarder:
         with trio.CancelScope() as scope:
             self._calls[scope] = leader
             try:
-                return await connection.call(method, params)
+                return await method.call(connection, params)
             except Forbidden as error:  # the caller is not at fault: this master is no longer a member
                 raise Unavailable(f"{leader} rejects requests that this master forwards: {error.message}") from error
             finally:
@@ -260,7 +259,7 @@ class LeaderForwarder:
             readers, self._readers, index = self._readers, [], None
             # After any failure, the readers retry until their own deadlines.
             with trio.move_on_after(limits.NO_LEADER_SECONDS), suppress(Orchestr8Error):
-                index = msgspec.convert(await self.call_leader(BARRIER, None), int)
+                index = await self.call_leader(BARRIER, None)
             for reader in readers:
                 reader.set(index)
 
@@ -274,8 +273,7 @@ class LeaderForwarder:
 
     async def _send(self, batch: list[_QueuedCommand]) -> None:
         try:
-            answer = await self.call_leader(PROPOSE, {"commands": [waiting.command for waiting in batch]})
-            answers = msgspec.convert(answer, ForwardedResults)
+            answers = await self.call_leader(PROPOSE, ForwardedCommands(tuple(waiting.command for waiting in batch)))
             if len(answers) != len(batch):
                 raise RemoteProtocolError(f"raft.propose: received {len(answers)} results for {len(batch)} commands")
         except Orchestr8Error as error:

@@ -12,7 +12,7 @@ it into place, and only then replaces its own state.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Annotated
 
 import msgspec
 import structlog
@@ -26,10 +26,10 @@ from orchestr8.raft.files.disk import UNFINISHED, Disk, SyncFailed
 from orchestr8.raft.files.recovery import read_snapshot
 from orchestr8.raft.files.snapshot import PREFIX, SnapshotHead, encode
 from orchestr8.raft.transport import PeerTransport
-from orchestr8.rpc.service import MessageStream, RpcPeer
+from orchestr8.rpc.methods import RpcStream, TypedStream
+from orchestr8.rpc.service import MASTERS, RpcPeer
 from orchestr8.store.state import State
 
-STREAM = "raft.snapshot"
 INCOMING = f"incoming{UNFINISHED}"
 _WINDOW_CHUNKS = 4
 _FILE_BYTES_MAX = 4 * limits.STORE_BYTES
@@ -114,10 +114,11 @@ class Snapshots:
 
 
 class SnapshotOffer(msgspec.Struct, frozen=True):
-    """Announcement of a snapshot that ends at ``index``, from the leader of ``term``."""
+    term: int  # of the leader that sends the snapshot
+    index: int  # of the last entry in the snapshot
 
-    term: int
-    index: int
+
+STREAM = RpcStream[SnapshotOffer, bytes, Annotated[int, msgspec.Meta(ge=0)]]("raft.snapshot", MASTERS)
 
 
 class SnapshotSender:
@@ -142,7 +143,7 @@ class SnapshotSender:
                 return
             _log.info("sending a snapshot", peer=peer, index=head.index)
             offer = SnapshotOffer(self._replica.term, head.index)
-            async with connection.stream(STREAM, msgspec.to_builtins(offer)) as stream:
+            async with STREAM.open(connection.stream, offer) as stream:
                 index = await self._send_chunks(peer, head, stream)
         except (Orchestr8Error, trio.EndOfChannel, FileNotFoundError) as error:
             _log.warning("the peer did not accept the snapshot", peer=peer, reason=str(error))
@@ -151,7 +152,7 @@ class SnapshotSender:
             self._replica.snapshot_ended(peer, index, trio.current_time())
             self._wake()
 
-    async def _send_chunks(self, peer: str, head: SnapshotHead, stream: MessageStream) -> int:
+    async def _send_chunks(self, peer: str, head: SnapshotHead, stream: TypedStream[bytes, int]) -> int:
         offset = unacknowledged = 0
         while chunk := await self._snapshots.disk.read(head.name, offset, limits.SNAPSHOT_CHUNK_BYTES):
             await stream.send(chunk)
@@ -166,11 +167,9 @@ class SnapshotSender:
             if index:
                 return index
 
-    async def _receive_ack(self, peer: str, stream: MessageStream) -> int:
+    async def _receive_ack(self, peer: str, stream: TypedStream[bytes, int]) -> int:
         """Return 0 for an acknowledged chunk, or the peer's new index once the transfer is complete."""
         answer = await stream.receive()
-        if type(answer) is not int or answer < 0:
-            raise RemoteProtocolError("raft.snapshot: the response must be an index")
         self._replica.snapshot_progress(peer, trio.current_time())
         return answer
 
@@ -194,9 +193,8 @@ class SnapshotReceiver:
         self._fail = fail
         self._is_receiving = False
 
-    async def serve(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async def serve(self, peer: RpcPeer, offer: SnapshotOffer, stream: TypedStream[int, bytes]) -> None:
         self._transport.check_is_member(peer)
-        offer = msgspec.convert(params, SnapshotOffer)
         replica = self._replica
         if offer.term < replica.term or replica.leader != peer.short_name:
             raise Unavailable(f"{peer.short_name} is not the leader of term {replica.term}")
@@ -216,13 +214,11 @@ class SnapshotReceiver:
         finally:
             self._is_receiving = False
 
-    async def _receive_and_install(self, offer: SnapshotOffer, stream: MessageStream) -> SnapshotHead | None:
+    async def _receive_and_install(self, offer: SnapshotOffer, stream: TypedStream[int, bytes]) -> SnapshotHead | None:
         disk, name = self._disk, INCOMING
         await disk.remove(name)
         offset = 0
         async for chunk in stream:
-            if not isinstance(chunk, bytes):
-                raise RemoteProtocolError("raft.snapshot: a chunk must be bytes")
             if offset + len(chunk) > _FILE_BYTES_MAX:
                 raise LimitExceeded(f"the snapshot is larger than {_FILE_BYTES_MAX} bytes")
             await disk.write(name, offset, chunk)

@@ -20,12 +20,12 @@ import structlog
 import trio
 
 from orchestr8.errors import ConfigError, CorruptState, Orchestr8Error
-from orchestr8.raft import peer_sender, proposer, snapshots
+from orchestr8.raft import admin, peer_sender, proposer, snapshots
 from orchestr8.raft.core.replica import Replica
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.files.recovery import RecoveredMaster, recover
-from orchestr8.raft.health import audit, disk_reserve
+from orchestr8.raft.health import audit, disk_reserve, longer_log, stale_disks
 from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership import members, rejoin
 from orchestr8.raft.membership.founding import Founding
@@ -34,7 +34,7 @@ from orchestr8.raft.membership.replaced import load_replacement, save_replacemen
 from orchestr8.raft.store import CHANGE, ReplicatedStore
 from orchestr8.raft.transport import LEVEL, PeerTransport
 from orchestr8.rpc.network import Network
-from orchestr8.rpc.service import MASTERS, RpcService
+from orchestr8.rpc.service import RpcService
 from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import next_tick
 
@@ -87,30 +87,25 @@ async def open_store(
     driver.send_snapshot = snapshots.SnapshotSender(driver.snapshots, transport, driver.wake).start
     store = ReplicatedStore(settings, driver, transport, clock)
     await store.kept_logs.refresh()
+    receiver = snapshots.SnapshotReceiver(driver.snapshots, transport, driver.install, driver.fail)
+    rejoining = rejoin.RejoinService(lambda: not replica.journal.is_pristine, store.members, store.change_members)
     raft = RpcService(
-        methods={
-            proposer.PROPOSE: store.proposer.serve_propose,
-            proposer.BARRIER: store.proposer.serve_read_index,
-            CHANGE: store.serve_change,
-            audit.DIGEST: store.auditor.serve_digest,
-            audit.RESULT: store.auditor.serve_result,
-            disk_reserve.REPORT: store.disk_reserve.serve_report,
-            LEVEL: transport.serve_level,
-        },
-        streams={
-            peer_sender.STREAM: transport.serve,
-            snapshots.STREAM: snapshots.SnapshotReceiver(
-                driver.snapshots, transport, driver.install, driver.fail
-            ).serve,
-        },
-        roles=(MASTERS,),
-    )
-    raft.include(store.admin.service())
-    raft.include(store.write_pauses.service())
-    raft.include(store.stale_disks.service())
-    raft.include(store.longer_log.service())
-    raft.include(
-        rejoin.RejoinService(lambda: not replica.journal.is_pristine, store.members, store.change_members).service()
+        proposer.PROPOSE.handled_by(store.proposer.serve_propose),
+        proposer.BARRIER.handled_by(store.proposer.serve_read_index),
+        CHANGE.handled_by(store.serve_change),
+        audit.DIGEST.handled_by(store.auditor.serve_digest),
+        audit.RESULT.handled_by(store.auditor.serve_result),
+        disk_reserve.REPORT.handled_by(store.disk_reserve.serve_report),
+        LEVEL.handled_by(transport.serve_level),
+        peer_sender.STREAM.handled_by(transport.serve),
+        snapshots.STREAM.handled_by(receiver.serve),
+        admin.PROGRESS.handled_by(store.admin.serve_progress),
+        admin.TRANSFER_LEADERSHIP.handled_by(store.admin.serve_transfer),
+        admin.PAUSE.handled_by(store.write_pauses.serve),
+        stale_disks.REPORT.handled_by(store.stale_disks.serve),
+        longer_log.LOG_END.handled_by(store.longer_log.serve),
+        rejoin.FOUNDED.handled_by(rejoining.serve_founded),
+        rejoin.REPLACE.handled_by(rejoining.serve_replace),
     )
     service.include(raft, critical=True)
     async with trio.open_nursery() as nursery:

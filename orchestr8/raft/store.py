@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import Any
 
 import msgspec
 import trio
@@ -45,13 +44,14 @@ from orchestr8.raft.proposer import LocalProposer
 from orchestr8.raft.timeouts import NO_LIMIT, Answer, TimeLimit, Waits, callers_limit
 from orchestr8.raft.watch import StoreWatch
 from orchestr8.raft.write_admission import refusal
-from orchestr8.rpc.service import RpcPeer
+from orchestr8.rpc.methods import RpcCall
+from orchestr8.rpc.service import MASTERS, RpcPeer
 from orchestr8.store.command import Key, LeaderClaim, Result, StageChunk, SwapState, Txn, encode_command
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
 
-CHANGE = "raft.change"
+CHANGE = RpcCall[MemberChange, Members]("raft.change", MASTERS)
 _RETRY_SECONDS = 0.25  # upper bound; a change of leader or connection triggers a retry immediately
 _TRANSFER_POLL_SECONDS = 0.005
 
@@ -282,8 +282,7 @@ class ReplicatedStore:
                 try:
                     if self._driver.replica.leads:
                         return await self._changes.change(change)
-                    answer = await self._forwarder.call_leader(CHANGE, msgspec.to_builtins(change))
-                    return msgspec.convert(answer, Members)
+                    return await self._forwarder.call_leader(CHANGE, change)
                 except (OutcomeUnknown, DeadlineExceeded):
                     maybe_made = True
                 except Unavailable:
@@ -299,9 +298,9 @@ class ReplicatedStore:
             )
         raise self._no_leader_error("the membership was not changed")
 
-    async def serve_change(self, peer: RpcPeer, params: Any) -> Any:
+    async def serve_change(self, peer: RpcPeer, params: MemberChange) -> Members:
         self._transport.check_is_member(peer)
-        return msgspec.to_builtins(await self._changes.change(msgspec.convert(params, MemberChange)))
+        return await self._changes.change(params)
 
     @property
     def last_contact_seconds(self) -> float | None:

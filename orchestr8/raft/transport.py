@@ -16,7 +16,6 @@ from collections.abc import Callable, Mapping
 from random import Random
 from typing import Any, Protocol
 
-import msgspec
 import structlog
 import trio
 
@@ -41,11 +40,12 @@ from orchestr8.raft.membership.members import Members, members_to_contact
 from orchestr8.raft.membership.replaced import Replacement
 from orchestr8.raft.peer_sender import PeerInbox, PeerSender
 from orchestr8.rpc.connection import RpcConnection, connect
+from orchestr8.rpc.methods import Empty, Params, Response, RpcCall, TypedStream
 from orchestr8.rpc.network import Network
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer
+from orchestr8.rpc.service import MASTERS, RpcPeer
 from orchestr8.util.retries import Backoff
 
-LEVEL = "raft.level"  # returns the feature level that a master supports; older versions lack this method
+LEVEL = RpcCall[Empty, int]("raft.level", MASTERS)  # the supported feature level; older versions lack this method
 _DIAL_SECONDS = (0.1, 0.2)  # the range of the first pause between dials
 _DIAL_BACKOFF = Backoff(_DIAL_SECONDS[0], 1.0)
 _REFUSED_SECONDS = 5.0  # a rejection lasts until an operator fixes a certificate or a setting
@@ -186,15 +186,14 @@ class PeerTransport:
 
     async def call_all(
         self,
-        method: str,
-        params: Any,
+        method: RpcCall[Params, Response],
+        params: Params,
         seconds: float,
-        answered: Callable[[str, Any], None] = lambda _peer, _answer: None,
+        answered: Callable[[str, Response], None] = lambda _peer, _answer: None,
     ) -> None:
         """Call all other members concurrently, and return when all have responded or after ``seconds``.
 
-        A member is skipped if it is unreachable, returns an error, or sends a response for which ``answered`` raises
-        msgspec.ValidationError.
+        A member is skipped if it is unreachable, returns an error, or sends an invalid response.
         """
 
         async def call_peer(peer: str) -> None:
@@ -202,23 +201,22 @@ class PeerTransport:
             if connection is None:
                 return
             try:
-                answered(peer, await connection.call(method, msgspec.to_builtins(params)))
-            except (Orchestr8Error, msgspec.ValidationError) as error:
-                _log.debug("no response", method=method, peer=peer, reason=str(error))
+                answered(peer, await method.call(connection, params))
+            except Orchestr8Error as error:
+                _log.debug("no response", method=method.name, peer=peer, reason=str(error))
 
         with trio.move_on_after(seconds):
             async with trio.open_nursery() as nursery:
                 for peer in sorted(self._membership.members.members.keys() - {self._me}):
                     nursery.start_soon(call_peer, peer)
 
-    async def serve_level(self, _peer: RpcPeer, _params: Any) -> int:
+    async def serve_level(self, _peer: RpcPeer, _params: None) -> int:
         """Return the supported feature level to any master. Membership is checked later, when it opens its stream."""
         return self.level
 
-    async def serve(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async def serve(self, peer: RpcPeer, params: Hello | None, stream: TypedStream[None, list[Message]]) -> None:
         """Receive the messages that a peer sends on its ``raft`` stream."""
-        name = peer.short_name
-        hello = Hello() if params is None else msgspec.convert(params, Hello)
+        name, hello = peer.short_name, params or Hello()
         if MASTERS not in peer.roles or name == self._me:
             raise Forbidden(f"{peer.name or peer.address} is not a member of this store")
         if hello.members.epoch > self._membership.members.epoch:
@@ -252,9 +250,9 @@ class PeerTransport:
             self._inbox.receive(name, [message for message in parsed if is_relevant(message)])
             return True
 
-        stream.handle_immediately(handle_batch)
+        stream.raw.handle_immediately(handle_batch)
         with session:
-            async for batch in stream:
+            async for batch in stream.raw:
                 if not isinstance(batch, list):
                     raise RemoteProtocolError("raft: a stream message must be a list of messages")
                 self.refusal_reasons.pop(name, None)  # the peer is sending, so it accepts this master
@@ -341,6 +339,6 @@ class PeerTransport:
 
 async def _fetch_supported_level(connection: RpcConnection) -> int:
     try:
-        return msgspec.convert(await connection.call(LEVEL, {}), int)
+        return await LEVEL.call(connection, None)
     except (NotFound, Forbidden):  # older versions respond to unknown methods with Forbidden
         return 0

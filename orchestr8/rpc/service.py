@@ -1,10 +1,9 @@
 """RPC services: which methods a process offers to which peers, and how their handlers are run.
 
-A handler receives the peer, whose name and roles come from its certificate, and the caller's params. The params can be
-any msgpack value, so validate them with ``msgspec.convert(params, Shape)``. A ValidationError is returned to the caller
-as BadRequest. The errors in errors.py are returned with their code, even if they come from the handler's own nursery.
-Any other exception is a bug. It is logged, and the caller receives an internal error. Only a bug in a critical service
-propagates and terminates the process.
+A handler receives the peer, whose name and roles come from its certificate, and the caller's params (methods/).
+The errors in errors.py are returned with their code, even if they come from the handler's own nursery. Any other
+exception is a bug. It is logged, and the caller receives an internal error. Only a bug in a critical service propagates
+and terminates the process.
 
 Each handler runs in its own task, which is cancelled when the caller cancels or the connection closes.
 """
@@ -12,9 +11,9 @@ Each handler runs in its own task, which is cancelled when the caller cancels or
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 import trio
@@ -27,6 +26,7 @@ from orchestr8.rpc.protocol import RpcProtocol
 # The organisations (O=) in this cluster's certificates. The API server reads them as groups, as Kubernetes does.
 MASTERS = "system:masters-internal"
 NODES = "system:nodes"
+PUBLIC = "public"  # in place of a role: no certificate is required
 SERIAL_RANDOM_BITS = 96
 _MAX_BACKDATED_SECONDS = 3_600
 
@@ -80,29 +80,26 @@ class MessageStream(Protocol):
     async def __anext__(self) -> Any: ...
 
 
-Method = Callable[[RpcPeer, Any], Awaitable[Any]]
-StreamMethod = Callable[[RpcPeer, Any, MessageStream], Awaitable[None]]
+CallHandler = Callable[[RpcPeer, Any], Awaitable[Any]]
+StreamHandler = Callable[[RpcPeer, Any, MessageStream], Awaitable[None]]
+
+
+class RpcBinding(NamedTuple):
+    """A declared method with its handler."""
+
+    name: str
+    roles: frozenset[str]
+    call: CallHandler | None = None
+    stream: StreamHandler | None = None
 
 
 class RpcService:
-    """A set of methods and streams, by name.
+    """A set of methods and streams, by name. ``critical`` holds the names whose handlers the process cannot outlive."""
 
-    Peers with one of the ``roles`` may use them. Those listed in ``public`` need no certificate. ``critical``
-    holds the names whose handlers the process cannot outlive.
-    """
-
-    def __init__(
-        self,
-        methods: Mapping[str, Method] | None = None,
-        streams: Mapping[str, StreamMethod] | None = None,
-        *,
-        roles: Iterable[str] = (MASTERS, NODES),
-        public: Iterable[str] = (),
-    ) -> None:
-        self.methods: dict[str, Method] = dict(methods or {})
-        self.streams: dict[str, StreamMethod] = dict(streams or {})
-        self._roles: dict[str, frozenset[str]] = dict.fromkeys([*self.methods, *self.streams], frozenset(roles))
-        self._public = set(public)
+    def __init__(self, *bindings: RpcBinding) -> None:
+        self.methods = {each.name: each.call for each in bindings if each.call}
+        self.streams = {each.name: each.stream for each in bindings if each.stream}
+        self._roles = {each.name: each.roles for each in bindings}
         self.critical: set[str] = set()
 
     def include(self, other: RpcService, *, critical: bool = False) -> None:
@@ -116,11 +113,11 @@ class RpcService:
         self.methods.update(other.methods)
         self.streams.update(other.streams)
         self._roles.update(other._roles)
-        self._public |= other._public
         self.critical |= other._roles.keys() if critical else other.critical
 
     def allows(self, peer: RpcPeer, name: str) -> bool:
-        return name in self._public or not peer.roles.isdisjoint(self._roles.get(name, ()))
+        roles = self._roles.get(name, ())
+        return PUBLIC in roles or not peer.roles.isdisjoint(roles)
 
 
 # -- running handlers -----------------------------------------------------------------------------------

@@ -12,7 +12,7 @@ import hashlib
 import shutil
 import socket
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol
 
 import msgspec
 import trio
@@ -21,10 +21,10 @@ from orchestr8 import __version__, config
 from orchestr8.errors import Conflict, LimitExceeded, NotFound, StorageFull
 from orchestr8.release import file, keys, tree
 from orchestr8.release.manifest import BadRelease, ReleaseManifest, own_architecture
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import Empty, RpcStream
+from orchestr8.rpc.service import MASTERS, RpcService
 from orchestr8.upgrade.messages import (
     PIECE_BYTES,
-    STREAM,
     HostReport,
     Outcome,
     Question,
@@ -41,12 +41,15 @@ _MACHINE_ID = Path("/etc/machine-id")
 _UNFINISHED = "part"
 
 
+UPGRADE_HOST = RpcStream[Question, None, HostReport | bytes | Empty]("upgrade.host", MASTERS)
+
+
 class UpgradeHost(Protocol):
     """The interface of Inbox, which the simulation implements in memory. ``version`` is the role's version."""
 
     version: str
 
-    async def answer(self, question: Question) -> Any: ...
+    async def answer(self, question: Question) -> HostReport | bytes | None: ...
     async def verify(self, version: str) -> ReleaseManifest: ...
     async def discard(self) -> None: ...
 
@@ -54,11 +57,7 @@ class UpgradeHost(Protocol):
 def host_service(host: UpgradeHost) -> RpcService:
     """Return the RPC service through which masters send upgrade requests."""
 
-    async def serve(_peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        question = msgspec.convert(params, Question)
-        await stream.send(await host.answer(question))
-
-    return RpcService(streams={STREAM: serve}, roles=(MASTERS,))
+    return RpcService(UPGRADE_HOST.answered_by(host.answer))
 
 
 def own_obstacle(role: str, places: UpgradePaths) -> str:
@@ -80,8 +79,8 @@ class Inbox:
         self._places = places or UpgradePaths()
         self._one_at_a_time = trio.CapacityLimiter(1)
 
-    async def answer(self, question: Question) -> Any:
-        """Return the response as msgpack values. Raises StorageFull, Conflict, NotFound or LimitExceeded."""
+    async def answer(self, question: Question) -> HostReport | bytes | None:
+        """Return the response. Raises StorageFull, Conflict, NotFound or LimitExceeded."""
         return await trio.to_thread.run_sync(self._answer, question, limiter=self._one_at_a_time)
 
     async def verify(self, version: str) -> ReleaseManifest:
@@ -91,11 +90,11 @@ class Inbox:
     async def discard(self) -> None:
         await trio.to_thread.run_sync(self._discard, limiter=self._one_at_a_time)
 
-    def _answer(self, question: Question) -> Any:
+    def _answer(self, question: Question) -> HostReport | bytes | None:
         try:
             match question:
                 case ReportRequest():
-                    return msgspec.to_builtins(self._report())
+                    return self._report()
                 case ReadPiece(version, offset):
                     return self._read(version, offset)
                 case WritePiece():
@@ -107,7 +106,7 @@ class Inbox:
                 raise Conflict(f"{error.filename}: {error.strerror}") from error
             self._discard()
             raise StorageFull(f"the disk of {self._places.state / self._role} is full: free some space") from error
-        return {}
+        return None
 
     def _report(self) -> HostReport:
         places = self._places

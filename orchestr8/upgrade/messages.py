@@ -11,7 +11,6 @@ import msgspec
 
 from orchestr8.release.manifest import VERSION_PATTERN
 
-STREAM = "upgrade.host"  # the params are one request, and the only message is the response
 MASTER, WORKER = "master", "worker"
 PIECE_BYTES = 256 * 1024  # small, because heartbeats share the connection
 TRIAL_SECONDS_MIN, TRIAL_SECONDS_MAX = 20, 3600

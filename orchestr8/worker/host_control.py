@@ -5,15 +5,14 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Annotated, Any
 
-import msgspec
 import trio
 
 from orchestr8 import config
 from orchestr8.errors import Conflict
 from orchestr8.logs import get_logger
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import workers as worker_rpc
+from orchestr8.rpc.service import RpcService
 from orchestr8.util.async_programs import run_program
 from orchestr8.util.programs import ProgramFailed
 from orchestr8.util.trees import remove_tree
@@ -24,27 +23,6 @@ _COMMAND_SECONDS = 120
 _OUTPUT_CHARACTERS = 2000
 
 RunCommand = Callable[[Sequence[str], str], Awaitable[None]]
-
-
-class _Action(msgspec.Struct, frozen=True, tag_field="action"):
-    pass
-
-
-class _Reboot(_Action, frozen=True, tag="reboot"):
-    boot_id: str
-
-
-class _StartMaster(_Action, frozen=True, tag="start-master"):
-    address: Annotated[str, msgspec.Meta(pattern=r"\A[\w.:\[\]-]+\Z")]  # systemd would expand a $
-    token: str
-
-
-class _StopMaster(_Action, frozen=True, tag="stop-master"):
-    members: tuple[str, ...]
-
-
-class _StopWorker(_Action, frozen=True, tag="stop-worker"):
-    pass
 
 
 async def run_with_systemd(command: Sequence[str], stdin: str) -> None:
@@ -62,28 +40,26 @@ async def run_with_systemd(command: Sequence[str], stdin: str) -> None:
 def host_control_service(worker: config.WorkerSection, run: RunCommand = run_with_systemd) -> RpcService:
     """Return the ``host.control`` RPC service."""
 
-    async def control(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        action = msgspec.convert(params, _Reboot | _StartMaster | _StopMaster | _StopWorker)
-        get_logger().info("received a host control request from a master", action=params["action"])
+    async def control(action: worker_rpc.HostAction) -> None:
+        get_logger().info("received a host control request from a master", action=action.__struct_config__.tag)
         try:
             await _perform(action, worker, run)
         except OSError as error:
             raise Conflict(f"{error.filename}: {error.strerror}") from error
-        await stream.send({})
 
-    return RpcService(streams={"host.control": control}, roles=(MASTERS,))
+    return RpcService(worker_rpc.HOST_CONTROL.answered_by(control))
 
 
-async def _perform(action: _Action, worker: config.WorkerSection, run: RunCommand) -> None:
+async def _perform(action: worker_rpc.HostAction, worker: config.WorkerSection, run: RunCommand) -> None:
     match action:
-        case _Reboot(boot_id):
+        case worker_rpc.RebootAction(boot_id):
             if boot_id == (await trio.Path(_BOOT_ID).read_text()).strip():
                 await run(["systemctl", "reboot"], "")
-        case _StartMaster(address, token):
+        case worker_rpc.StartMasterAction(address, token):
             await run(_join_command(worker, address), token)
-        case _StopMaster(members):
+        case worker_rpc.StopMasterAction(members):
             await _stop_master(members, run)
-        case _StopWorker():
+        case worker_rpc.StopWorkerAction():
             await run(["systemctl", "disable", "orchestr8-worker.service"], "")
             await trio.to_thread.run_sync(lifecycle.mark_shutdown, Path(worker.run_dir))
             await run(["systemctl", "stop", "--no-block", "orchestr8-worker.service"], "")

@@ -21,6 +21,7 @@ from orchestr8.errors import CorruptState, DeadlineExceeded, Orchestr8Error, Una
 from orchestr8.pki import certificates, files, tls_contexts
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc.connection import connect
+from orchestr8.rpc.methods.nodes import NODE_LEAVE, LeaveParams
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.util.programs import run_program
 from orchestr8.worker.agent import assignments
@@ -63,7 +64,7 @@ async def leave_cluster(settings: WorkerSettings) -> None:
         with trio.move_on_after(_CALL_SECONDS):
             try:
                 async with connect(network, address) as connection:
-                    await connection.call("node.leave", {"machine_id": machine_id})
+                    await NODE_LEAVE.call(connection, LeaveParams(machine_id))
                     return
             except Orchestr8Error as error:
                 failed = error

@@ -6,9 +6,7 @@ tests/unit/upgrade/ checks that the real implementations behave the same way.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
-import msgspec
 import trio
 
 from orchestr8.errors import NotFound, StorageFull
@@ -63,10 +61,10 @@ class FakeUpgradeHost:
             outcome=self._outcome,
         )
 
-    def answer(self, role: str, question: Question) -> Any:
+    def answer(self, role: str, question: Question) -> HostReport | bytes | None:
         match question:
             case ReportRequest():
-                return msgspec.to_builtins(self.report(role))
+                return self.report(role)
             case ReadPiece(version, offset):
                 if not self.report(role).has_file(version):
                     raise NotFound(f"version {version} is not here")
@@ -78,7 +76,7 @@ class FakeUpgradeHost:
                 self.received[role] = "" if data else version
             case RootRequest():
                 self._requests[role] = question
-        return {}
+        return None
 
     def tick(self, now: float) -> None:
         """Process pending requests and the trial's deadline, as the root helper would."""
@@ -123,7 +121,7 @@ class FakeInbox:
         self._host = host
         self._role = role
 
-    async def answer(self, question: Question) -> Any:
+    async def answer(self, question: Question) -> HostReport | bytes | None:
         await trio.lowlevel.checkpoint()
         return self._host.answer(self._role, question)
 

@@ -8,11 +8,11 @@ from typing import Any, NoReturn
 
 import trio
 
+from orchestr8.api.storage.file_notes import ArchiveNotes
 from orchestr8.api.storage.layout import TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotReference
-from orchestr8.api.storage.transfer_messages import ArchiveNotes, WriteResult
 from orchestr8.api.storage.trash_entry import TrashOrigin
+from orchestr8.rpc.methods.volumes import SnapshotInfo, SnapshotReference, WriteResult
 from orchestr8.worker.agent.host.volumes.base import (
     PLAIN_DIRECTORY,
     FreeSpace,
@@ -98,8 +98,8 @@ class FakeVolumes:
     async def check_responsive(self, path: str) -> None:
         await trio.lowlevel.checkpoint()
 
-    def problems(self) -> list[str]:
-        return []
+    def problems(self) -> dict[str, str]:
+        return {}
 
     async def features(self) -> tuple[str, ...]:
         await trio.lowlevel.checkpoint()

@@ -139,6 +139,7 @@ class NodeStatus(ApiStruct, frozen=True, kw_only=True):
     overlay: Annotated[NodeOverlay | None, about("State of the node in the overlay network.")] = None
     phase: Annotated[str | None, about("Phase of the node.")] = None
     runtime_handlers: Annotated[tuple[dict[str, Any], ...], about("Available runtime handlers.")] = ()
+    unreachable_nfs_servers: Annotated[tuple[str, ...] | None, about("NFS servers that the node cannot use.")] = None
     volumes_attached: Annotated[tuple[dict[str, Any], ...], about("Volumes attached to the node.")] = ()
     volumes_in_use: Annotated[tuple[str, ...], about("Volumes in use on the node.")] = ()
 

@@ -217,3 +217,21 @@ OTHER_FORMS: tuple[Kind, ...] = (
         validate_update=check_event_update,
     ),
 )
+
+
+class EventSubject(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The object that an event is about, with the field names of an ObjectReference."""
+
+    kind: str
+    name: str
+    namespace: str = ""
+    uid: str = ""
+    field_path: str = ""  # such as spec.containers{web}
+    api_version: str = msgspec.field(default_factory=lambda: "v1")  # unlike a plain default, it is always sent
+
+
+class EventReport(msgspec.Struct, frozen=True):
+    regarding: EventSubject
+    type: str
+    reason: str
+    message: str

@@ -1,8 +1,4 @@
-"""Log searches across pods, and splitting a container's output into the matching lines. Pure.
-
-Masters and workers share these types: ``LogSearch`` is the parameter of the ``pod.log_lines`` stream, and
-``LogMessage`` is each of its messages (docs/development/design/wire-protocol.md).
-"""
+"""Log searches across pods, and splitting a container's output into the matching lines. Pure."""
 
 from __future__ import annotations
 
@@ -67,11 +63,11 @@ class LogNote(msgspec.Struct, frozen=True, tag="note"):
     node: str = ""
 
 
-class LogMessage(msgspec.Struct, frozen=True):
+class LogMessage(msgspec.Struct, frozen=True, omit_defaults=True):
     """One message from a worker. ``live`` means that all output from before the search has been sent."""
 
     lines: tuple[LogLine, ...] = ()
-    events: tuple[LogSource | LogNote, ...] = ()
+    events: tuple[LogSource | LogNote, ...] | None = None
     live: bool = False
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from orchestr8.api.storage.transfer_messages import ArchiveNotes
+from orchestr8.api.storage.file_notes import ArchiveNotes
 
 FAILURE_BYTES, NOTES_BYTES = 1_024, 65_536
 _FAILURE_MARK, _NOTES_MARK = b"orchestr8 volume failed\n", b"orchestr8 volume notes\n"

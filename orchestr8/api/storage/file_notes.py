@@ -41,6 +41,13 @@ class FileNotes(msgspec.Struct, frozen=True, omit_defaults=True):
         return ", ".join(f"{each.path} ({each.reason})" for each in shown) + rest
 
 
+class ArchiveNotes(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The files that an archive lacks, and those that were rewritten while it was read from the live files."""
+
+    left_out: FileNotes = FileNotes()
+    changed: FileNotes = FileNotes()
+
+
 def printable(text: str) -> str:
     """Shorten a name that a pod chose, and replace its control characters and invalid bytes with question marks."""
     if len(text) > _TEXT_CHARS_MAX:

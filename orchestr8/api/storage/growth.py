@@ -25,7 +25,6 @@ from orchestr8.api.well_known import AUTO_GROW, AUTO_GROW_LIMIT
 
 SPACE_REQUEST = "orchestr8.io/space-request"  # volume annotation: a SpaceRequest
 SPARE_DISK = "orchestr8.io/spare-disk"  # node annotation: the bytes that volumes may still take from its disk
-SPACE_METHOD = "node.space"
 REPORTED_VOLUMES_MAX = 100
 _STEP_BYTES = 256 << 20
 

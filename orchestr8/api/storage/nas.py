@@ -54,10 +54,5 @@ def volume_export(volume: PersistentVolume) -> NfsExport | None:
     return NfsExport(source.server, source.path.removesuffix(suffix) or "/", options)
 
 
-def server_label(server: str) -> str:
-    """Return how a node's problems name a server. Masters look for it to choose a node that can reach the server."""
-    return f"NFS server {server} "
-
-
 def _volume_suffix(volume_name: str) -> str:
     return f"/{ROOT_DIRECTORY}/{volume_name}/data"

@@ -18,13 +18,7 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import with_metadata, without_finalizer
-from orchestr8.api.storage.volume import (
-    DISK_PROVISIONER,
-    PersistentVolume,
-    StorageClass,
-    stale_nodes,
-    with_stale_nodes,
-)
+from orchestr8.api.storage.volume import DISK_PROVISIONER, PersistentVolume, StorageClass, stale_nodes, with_stale_nodes
 
 T = TypeVar("T")
 REPLICATED_CLASS = "replicated"
@@ -32,7 +26,6 @@ COPIES_PARAMETER = "copies"  # of a StorageClass with the disk provisioner: "1" 
 REPLICATION_FEATURE = "ReplicatedVolumes"  # in a node's declaredFeatures: it has DRBD 8.4 and its tools
 REPLICATION, STATUS, REPORTS = (f"orchestr8.io/replication{suffix}" for suffix in ("", "-status", "-reports"))
 REPLICATION_FINALIZER = "orchestr8.io/replication"  # keeps a volume until its nodes have stopped replicating it
-REPORT_METHOD = "node.volume_copy"
 FIRST_PORT, COPIES_PER_NODE = 7500, 256  # a copy listens on FIRST_PORT plus its slot
 SECRET_NAMESPACE, SECRET_KEY = "kube-system", "key"
 

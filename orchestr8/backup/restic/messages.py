@@ -1,28 +1,25 @@
-"""Parameters and results of a node's backup streams. Pure.
+"""The backup streams that workers serve to masters.
 
-    backup.create   BackupRequest   -> progress..., {result: BackupRecord}
-    backup.list     ListRequest     -> {result: [BackupRecord]}, complete backups only, oldest first
-    backup.prune    PruneRequest    -> progress..., {result: {}}
-    backup.verify   VerifyRequest   -> progress..., {result: TrialReport}, which earlier releases leave empty
-    backup.restore  RestoreRequest  -> progress..., then the steps of ``VolumeReplacer.replacing``
-    backup.refill   RefillRequest   -> {mounted}; after the master's {locked}: progress..., {}
-
-The last message of a restore or refill has ``leftOut``, a FileNotes, unless the node runs an earlier release.
-
-Progress is ``{bytes, total}``, sent at least every ten seconds. A failure is the stream's error, and closing the stream
-stops the work. Structs are sent with ``msgspec.to_builtins``.
+A node reports progress at least every ten seconds. A failure is the stream's error, and closing the stream stops the
+work. ``backup.list`` returns only complete backups, oldest first. Earlier releases leave a TrialReport empty.
 """
 
 from __future__ import annotations
 
 import datetime as dt
+from typing import Annotated, Generic, TypeVar
 
 import msgspec
 
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.transfer_messages import ReplaceRequest
+from orchestr8.rpc.methods import RpcStream
+from orchestr8.rpc.methods.volumes import ReplaceRequest
+from orchestr8.rpc.service import MASTERS
 
+T = TypeVar("T")
+
+CATALOG_FILE = r"\A(config|(keys|snapshots)/[0-9a-f]{64})\Z"
 DATABASE_CHANGED = "SQLite"  # the reason in ``BackupRecord.changed`` for a database, WAL or journal
 
 
@@ -125,3 +122,47 @@ class RefillRequest(ListRequest, frozen=True, kw_only=True):
     name: str
     mounted_by: str
     backup: BackupRecord
+
+
+class CatalogRequest(msgspec.Struct, frozen=True, kw_only=True):
+    target: str  # the directory of a file:// target
+    repository: str  # a path below it
+
+
+class CatalogPage(msgspec.Struct, frozen=True, kw_only=True):
+    """Files by their path in the repository. An empty page ends the stream."""
+
+    files: dict[Annotated[str, msgspec.Meta(pattern=CATALOG_FILE)], bytes]
+
+
+class ResticProgress(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
+    """A message of a stream that runs restic. It reports progress if ``total`` is set, which is 0 while unknown."""
+
+    bytes: int | None = None
+    total: int | None = None
+
+
+class ResticResponse(ResticProgress, Generic[T], frozen=True):
+    result: T | None = None
+
+
+class RestoreUpdate(ResticProgress, frozen=True):
+    """After ``staged`` or ``mounted``, the node waits for a RestoreConsent. Earlier releases omit ``left_out``."""
+
+    staged: bool = False
+    mounted: bool = False
+    left_out: FileNotes | None = None
+
+
+class RestoreConsent(msgspec.Struct, frozen=True, omit_defaults=True):
+    commit: bool = False  # the pods have stopped, so the staged data may replace the volume's data
+    locked: bool = False  # the mounted volume is locked, so it may be refilled
+
+
+BACKUP_CREATE = RpcStream[BackupRequest, None, ResticResponse[BackupRecord]]("backup.create", MASTERS)
+BACKUP_LIST = RpcStream[ListRequest, None, ResticResponse[list[BackupRecord]]]("backup.list", MASTERS)
+BACKUP_PRUNE = RpcStream[PruneRequest, None, ResticResponse[dict[str, None]]]("backup.prune", MASTERS)
+BACKUP_VERIFY = RpcStream[VerifyRequest, None, ResticResponse[TrialReport]]("backup.verify", MASTERS)
+BACKUP_RESTORE = RpcStream[RestoreRequest, RestoreConsent, RestoreUpdate]("backup.restore", MASTERS)
+BACKUP_REFILL = RpcStream[RefillRequest, RestoreConsent, RestoreUpdate]("backup.refill", MASTERS)
+BACKUP_CATALOG = RpcStream[CatalogRequest, None, CatalogPage]("backup.catalog", MASTERS)

@@ -23,11 +23,12 @@ from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
-from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.pki.trust import Trust
 from orchestr8.problems import RecentStatus
 from orchestr8.raft.membership.members import MemberChange as MembersChange
 from orchestr8.raft.membership.members import Members
+from orchestr8.rpc.methods import StreamOpener
+from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.store.command import Key, Result, Txn
 from orchestr8.store.view import Change, View
 from orchestr8.util.clock import Clock
@@ -67,22 +68,6 @@ class ClusterMasters(Protocol):
     async def hand_over(self, to: str) -> None: ...
 
 
-class WorkerStream(Protocol):
-    """Message stream to a worker. ``receive`` raises trio.EndOfChannel after the last message."""
-
-    async def send(self, value: Any) -> None: ...
-    async def send_eof(self) -> None: ...
-    async def receive(self) -> Any: ...
-
-
-class Sessions(Protocol):
-    """Streams to workers. ``open_stream`` raises Unavailable if no master is connected to ``node``."""
-
-    def open_stream(
-        self, node: str, method: str, params: dict[str, Any]
-    ) -> AbstractAsyncContextManager[WorkerStream]: ...
-
-
 class AuditRecorder(Protocol):
     """The audit log (master/audit/log.py). ``record`` never blocks."""
 
@@ -118,7 +103,7 @@ class FeatureDeps:
     """
 
     store: ApiStore
-    sessions: Sessions
+    sessions: StreamOpener
     names: NameGenerator
     clock: Clock
     masters: ClusterMasters

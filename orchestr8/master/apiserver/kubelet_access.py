@@ -1,8 +1,5 @@
 """RPC methods that a node needs to serve the kubelet API: certificate issuance and client authorization.
 
-    kubelet.certificate   {csr_pem}                                            -> {certificate_pem, ca_pem}
-    kubelet.authorize     {path, authorization, certificate}                   -> {}, Unauthenticated or Forbidden
-
 Source: Kubernetes, "Kubelet authentication/authorization".
 """
 
@@ -10,9 +7,6 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Collection
-from typing import Any
-
-import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
@@ -21,12 +15,13 @@ from orchestr8.master.access.oidc.authenticator import retry_with_keys
 from orchestr8.master.apiserver.authentication import authenticate
 from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.messages import ClientCertificate, Request
+from orchestr8.master.apiserver.messages import Request
 from orchestr8.master.controllers.network.kubernetes_service import api_server_names
 from orchestr8.master.nodes.sessions import node_name
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.pki import certificates
-from orchestr8.rpc.service import NODES, RpcPeer, RpcService
+from orchestr8.rpc.methods import nodes as node_rpc
+from orchestr8.rpc.service import RpcPeer, RpcService
 
 # For each path, the Node subresources that grant access (any one is enough). Other paths require nodes/proxy.
 _SUBRESOURCES = {
@@ -38,35 +33,23 @@ _SUBRESOURCES = {
 }
 
 
-class _CertificateParams(msgspec.Struct, frozen=True):
-    csr_pem: bytes
-
-
-class _AuthorizeParams(msgspec.Struct, frozen=True):
-    """The first path segment, and the client's Authorization header and certificate details."""
-
-    path: str
-    authorization: str = ""
-    certificate: ClientCertificate | None = None
-
-
 def kubelet_access_service(deps: ApiDeps) -> RpcService:
     """Return the RPC service. A node can only make requests about itself."""
 
-    async def certificate(peer: RpcPeer, params: Any) -> dict[str, bytes]:
+    async def certificate(peer: RpcPeer, params: node_rpc.KubeletCertificateParams) -> node_rpc.SignedCertificate:
         node = deps.store.view().get(Node, "", node_name(peer))
         if node is None:
             raise NotFound(f"node {node_name(peer)} is not registered: register first")
-        key = certificates.read_request(msgspec.convert(params, _CertificateParams).csr_pem).public_key
+        key = certificates.read_request(params.csr_pem).public_key
         reserved = {"localhost", *deps.masters.host_names(), *api_server_names(deps.service_cidr)}
         reserved.update(cluster_settings(deps.store.view()).spec.api.hosts)
         names = server_names(node, peer.address.rpartition(":")[0].strip("[]"), reserved)
         subject = certificates.kubelet_server(node.metadata.name, names)
         signed = certificates.issue(deps.trust.authorities.server, key, subject, deps.clock.now())
-        return {"certificate_pem": signed, "ca_pem": deps.trust.authorities.bundle_pem}
+        return node_rpc.SignedCertificate(certificate_pem=signed, ca_pem=deps.trust.authorities.bundle_pem)
 
-    async def authorize(peer: RpcPeer, params: Any) -> dict[str, Any]:
-        node, query = node_name(peer), msgspec.convert(params, _AuthorizeParams)
+    async def authorize(peer: RpcPeer, query: node_rpc.KubeletClient) -> None:
+        node = node_name(peer)
         await deps.store.read_barrier()
         request = Request("GET", "", headers={"authorization": query.authorization}, certificate=query.certificate)
         identity = await retry_with_keys(lambda: authenticate(request, deps.verifier, deps.is_master, deps.trust))
@@ -77,9 +60,10 @@ def kubelet_access_service(deps: ApiDeps) -> RpcService:
         ):
             needed = " ".join(subresources)
             raise Forbidden(f"Forbidden (user={identity.user}, verb=get, resource=nodes, subresource(s)=[{needed}])")
-        return {}
 
-    return RpcService({"kubelet.certificate": certificate, "kubelet.authorize": authorize}, roles=(NODES,))
+    return RpcService(
+        node_rpc.KUBELET_CERTIFICATE.handled_by(certificate), node_rpc.KUBELET_AUTHORIZE.handled_by(authorize)
+    )
 
 
 def server_names(node: Node, source: str, reserved: Collection[str]) -> tuple[str, ...]:

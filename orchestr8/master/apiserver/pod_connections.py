@@ -14,7 +14,9 @@ import trio
 
 from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointSlice, Service
 from orchestr8.errors import Orchestr8Error, Unavailable
-from orchestr8.master.apiserver.deps import ApiDeps, WorkerStream
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.rpc.methods import TypedStream
+from orchestr8.rpc.methods.workers import POD_PORT_FORWARD, ForwardParams
 from orchestr8.store.view import View
 
 Receive = Callable[[], Awaitable[bytes | None]]
@@ -56,11 +58,9 @@ async def connect_to_service(deps: ApiDeps, namespace: str, name: str, port: int
             if pod is None or pod.kind != "Pod" or not node:
                 yield await connections.enter_async_context(await trio.open_tcp_stream(address, number))
                 return
-            params = {"uid": pod.uid, "port": number, "address": address}
+            params = ForwardParams(pod.uid or "", number, address)
             try:
-                forwarded = await connections.enter_async_context(
-                    deps.sessions.open_stream(node, "pod.port_forward", params)
-                )
+                forwarded = await connections.enter_async_context(POD_PORT_FORWARD.open_on(deps.sessions, node, params))
             except Orchestr8Error as error:
                 failure = f"{label}: pod {pod.name} on node {node}: {error.message}"
                 continue
@@ -84,7 +84,7 @@ async def start_tls(plain: trio.abc.Stream, context: ssl.SSLContext, host: str |
 class PodStream(trio.abc.Stream):
     """Adapter from a worker's port-forward stream to a trio byte stream."""
 
-    def __init__(self, stream: WorkerStream) -> None:
+    def __init__(self, stream: TypedStream[bytes, bytes]) -> None:
         self._stream = stream
         self._buffer = b""
 
@@ -109,7 +109,7 @@ class PodStream(trio.abc.Stream):
         await trio.lowlevel.checkpoint()
 
 
-async def connect(deps: ApiDeps, node: str, params: dict[str, object], receive: Receive, send: Send) -> str:
+async def connect(deps: ApiDeps, node: str, params: ForwardParams, receive: Receive, send: Send) -> str:
     """Copy bytes between a client and a pod's port until the pod closes the connection. Return the error, or "".
 
     ``receive`` returns None when the client has finished sending.
@@ -129,14 +129,12 @@ async def connect(deps: ApiDeps, node: str, params: dict[str, object], receive: 
             nursery.cancel_scope.cancel()
 
     try:
-        async with deps.sessions.open_stream(node, "pod.port_forward", params) as stream:
+        async with POD_PORT_FORWARD.open_on(deps.sessions, node, params) as stream:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(copy_to_pod)
                 try:
-                    while True:
-                        await send(await stream.receive())
-                except trio.EndOfChannel:
-                    pass
+                    async for data in stream:
+                        await send(data)
                 except Orchestr8Error as error:
                     failure = error.message
                 nursery.cancel_scope.cancel()

@@ -30,6 +30,7 @@ _BY_CODE: dict[str, tuple[int, str]] = {
     errors.NoQuorum.code: (503, "ServiceUnavailable"),
     errors.OlderMasters.code: (503, "ServiceUnavailable"),
     errors.NotLeader.code: (503, "ServiceUnavailable"),
+    errors.RemoteProtocolError.code: (503, "ServiceUnavailable"),
     errors.OutcomeUnknown.code: (504, "Timeout"),
     errors.DeadlineExceeded.code: (504, "Timeout"),
     errors.LimitExceeded.code: (507, "InsufficientStorage"),

@@ -26,9 +26,9 @@ from orchestr8.master.apiserver.messages import HttpError, Response, json_respon
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.audit.log import log_files
 from orchestr8.master.state.protocols import MasterStreams
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import RpcStream
+from orchestr8.rpc.service import MASTERS, RpcService
 
-_SEARCH = "audit.search"
 _TIMEOUT_SECONDS = 10.0
 _CHUNK_BYTES = 256 * limits.KIB
 _SEARCHES = ThreadPool(1)
@@ -74,6 +74,9 @@ class AuditSearchResult(msgspec.Struct, frozen=True, kw_only=True):
     reached: dt.datetime | None = None
     lost: int = 0
     problem: str = ""
+
+
+AUDIT_SEARCH = RpcStream[AuditFilter, None, bytes]("audit.search", MASTERS)  # JSON of an AuditSearchResult
 
 
 class _Lost(msgspec.Struct, frozen=True):
@@ -161,10 +164,10 @@ class AuditSearch:
         return json_response(merge(findings, criteria.limit))
 
     def service(self) -> RpcService:
-        async def serve(_peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-            await stream.send(msgspec.json.encode(await self._search_local(msgspec.convert(params, AuditFilter))))
+        async def serve(params: AuditFilter) -> bytes:
+            return msgspec.json.encode(await self._search_local(params))
 
-        return RpcService(streams={_SEARCH: serve}, roles=(MASTERS,))
+        return RpcService(AUDIT_SEARCH.answered_by(serve))
 
     async def _search_local(self, criteria: AuditFilter) -> AuditSearchResult:
         if self._destination == "off":
@@ -181,7 +184,7 @@ class AuditSearch:
     async def _search_remote(self, master: str, criteria: AuditFilter) -> AuditSearchResult:
         with trio.move_on_after(_TIMEOUT_SECONDS):
             try:
-                async with self._others.open_stream(master, _SEARCH, msgspec.to_builtins(criteria)) as stream:
+                async with AUDIT_SEARCH.open_on(self._others, master, criteria) as stream:
                     return msgspec.json.decode(await stream.receive(), type=AuditSearchResult)
             except Forbidden:  # peers reject unknown methods with Forbidden
                 return AuditSearchResult(

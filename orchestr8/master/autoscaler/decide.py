@@ -30,7 +30,7 @@ from orchestr8.master.autoscaler import adapters
 from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
 from orchestr8.master.autoscaler.metrics import MetricProposal, Tolerance, propose_replicas
 from orchestr8.master.controllers import Moment
-from orchestr8.master.nodes.usage import NodeUsage
+from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Update, UpdateStatus
 from orchestr8.store.view import View

@@ -19,10 +19,10 @@ from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
 from orchestr8.master.autoscaler.decide import ScalingHistory, adapter_queries, decide
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.transactions import transactions
-from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.state.events import record_events, report_error
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.pki.bearer_tokens import account_groups, account_user
+from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from orchestr8.util.clock import Clock

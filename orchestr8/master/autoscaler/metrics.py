@@ -27,7 +27,7 @@ from orchestr8.api.workloads.autoscaling import (
     MetricValueStatus,
     ResourceMetricStatus,
 )
-from orchestr8.master.nodes.usage import NodeUsage
+from orchestr8.rpc.methods.nodes import NodeUsage
 
 DEFAULT_TOLERANCE = Fraction(1, 10)
 _CPU_INITIALIZATION_SECONDS = 300  # CPU usage during startup is not representative

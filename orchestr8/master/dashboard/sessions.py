@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import datetime as dt
 import random
-from collections.abc import Awaitable, Callable
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
@@ -31,8 +30,10 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.dashboard import files, logins
 from orchestr8.master.dashboard.logins import BrowserLogin, IdTokenUser, LoginLinks
+from orchestr8.master.state.protocols import AskMasters
 from orchestr8.pki import bearer_tokens
 from orchestr8.pki.ca import base64url
+from orchestr8.rpc.methods import RpcCall
 from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
 from orchestr8.store.view import View
 from orchestr8.util.dashboard_urls import DASHBOARD_PATH
@@ -42,7 +43,6 @@ if TYPE_CHECKING:
     from orchestr8.master.access.oidc.claims import OidcUser
     from orchestr8.master.dashboard.single_sign_on import SingleSignOn
 
-_ADD_LINK, _SPEND_LINK = "dashboard.addLink", "dashboard.spendLink"
 _CODE_HEADER = "orchestr8-login"  # forms cannot set headers, so another site cannot log a browser in
 _SECRET_BYTES = 18
 _COOKIE_CHARS = 3_900  # browsers silently drop longer cookies
@@ -60,12 +60,20 @@ class _NewLink(msgspec.Struct, frozen=True):
     user: str
 
 
-class BrowserSessions:
-    """Handles logins on one master. ``server`` is its URL. For ``ask_masters``, see WorkerSessions.ask_masters."""
+class _MasterLink(msgspec.Struct, frozen=True):
+    name: str
+    server: str
+    code: str
 
-    def __init__(
-        self, deps: ApiDeps, server: str, rng: random.Random, ask_masters: Callable[[str, Any], Awaitable[list[Any]]]
-    ) -> None:
+
+ADD_LINK = RpcCall[_NewLink, _MasterLink]("dashboard.addLink", MASTERS)
+SPEND_LINK = RpcCall[str, BrowserLogin | None]("dashboard.spendLink", MASTERS)
+
+
+class BrowserSessions:
+    """Handles logins on one master. ``server`` is its URL."""
+
+    def __init__(self, deps: ApiDeps, server: str, rng: random.Random, ask_masters: AskMasters) -> None:
         self._deps = deps
         self._verify_token: TokenVerifier = deps.verifier
         self._server = server
@@ -74,7 +82,7 @@ class BrowserSessions:
         self._links = LoginLinks()
 
     def service(self) -> RpcService:
-        return RpcService({_ADD_LINK: self._add_link, _SPEND_LINK: self._spend_link}, roles=(MASTERS,))
+        return RpcService(ADD_LINK.handled_by(self._add_link), SPEND_LINK.handled_by(self._spend_link))
 
     def verify(self, token: str, since: dt.datetime | None = None, /) -> Identity | None:
         """Implement TokenVerifier for sessions as well as tokens."""
@@ -99,8 +107,7 @@ class BrowserSessions:
         code = request.headers.get(_CODE_HEADER, "")
         login = self._links.spend(code, self._deps.clock.now())
         if login is None and len(code) == len(self._new_secret()):  # a load balancer may have picked another master
-            found = filter(None, await self._ask_masters(_SPEND_LINK, code))
-            login = next((msgspec.convert(each, BrowserLogin) for each in found), None)
+            login = next(filter(None, await self._ask_masters(SPEND_LINK, code)), None)
         if login is None:
             raise Unauthenticated(
                 "this link has expired or was already used: run `orchestr8 dashboard` to get a new one"
@@ -122,8 +129,7 @@ class BrowserSessions:
             case "POST", ["link"]:
                 return _json({"code": self._links.add(self._new_secret(), login, call.identity.user, self._now())})
             case "GET", ["masters"] if halves is not None:
-                wanted = msgspec.to_builtins(_NewLink(login, call.identity.user))
-                return _json({"masters": await self._ask_masters(_ADD_LINK, wanted)})
+                return _json({"masters": await self._ask_masters(ADD_LINK, _NewLink(login, call.identity.user))})
         raise NotFound(NO_SUCH_RESOURCE)
 
     def _has_single_sign_on(self) -> bool:
@@ -203,13 +209,12 @@ class BrowserSessions:
                     await deps.store.propose(txn)
                 return
 
-    async def _add_link(self, _peer: RpcPeer, params: Any) -> dict[str, str]:
-        link = msgspec.convert(params, _NewLink)
+    async def _add_link(self, _peer: RpcPeer, link: _NewLink) -> _MasterLink:
         code = self._links.add(self._new_secret(), link.login, link.user, self._now())
-        return {"name": self._deps.staleness_fn().master, "server": self._server, "code": code}
+        return _MasterLink(name=self._deps.staleness_fn().master, server=self._server, code=code)
 
-    async def _spend_link(self, _peer: RpcPeer, code: Any) -> Any:
-        return msgspec.to_builtins(self._links.spend(str(code), self._now()))
+    async def _spend_link(self, _peer: RpcPeer, code: str) -> BrowserLogin | None:
+        return self._links.spend(code, self._now())
 
     def _identity(self, login: BrowserLogin) -> Identity:
         return logins.identity_of(login, self._deps.trust, self._deps.oidc, self._deps.store.view(), self._now())

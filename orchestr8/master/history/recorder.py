@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from typing import Any
 
 import msgspec
 import trio
@@ -23,12 +22,12 @@ from orchestr8.master.history.revisions import revision_of
 from orchestr8.master.history.timeline_notes import note_of
 from orchestr8.master.state.protocols import MasterStreams, NodeStore
 from orchestr8.raft.files.disk import Disk
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream, RpcStream
+from orchestr8.rpc.service import MASTERS, RpcService
 from orchestr8.store.view import Change
 from orchestr8.util.clock import Clock
 from orchestr8.util.retries import Backoff
 
-_FETCH = "history.entries"
 _GATHER_SECONDS = 0.25
 _CHANGES_AT_ONCE, _BYTES_AT_ONCE = 256, 512 * limits.KIB  # a few milliseconds of work
 _WRITE_SECONDS = 1.0  # minimum interval between writes; after a crash, unwritten entries are replayed from the log
@@ -43,6 +42,9 @@ _SLACK_BYTES = 4 * limits.MIB
 class _FetchParams(msgspec.Struct, frozen=True):
     after: int
     until: int
+
+
+HISTORY_ENTRIES = RpcStream[_FetchParams, None, bytes]("history.entries", MASTERS)
 
 
 class History:
@@ -109,7 +111,7 @@ class History:
         await self._write()
 
     def service(self) -> RpcService:
-        return RpcService(streams={_FETCH: self._serve}, roles=(MASTERS,))
+        return RpcService(HISTORY_ENTRIES.streamed_by(self._serve))
 
     # -- the store ------------------------------------------------------------------------------------
 
@@ -255,7 +257,7 @@ class History:
         after, until = gap
         batch, has_merged = Batch([], []), False
         try:
-            async with others.open_stream(master, _FETCH, msgspec.to_builtins(_FetchParams(after, until))) as stream:
+            async with HISTORY_ENTRIES.open_on(others, master, _FetchParams(after, until)) as stream:
                 async for payload in stream:
                     batch = decoded(payload)
                     has_merged |= bool(batch.revisions or batch.notes)
@@ -269,8 +271,7 @@ class History:
             raise Unavailable(f"master {master} has not reached this revision yet")
         return not any(start < until and after < end for start, end in batch.gaps)
 
-    async def _serve(self, _peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        wanted = msgspec.convert(params, _FetchParams)
+    async def _serve(self, wanted: _FetchParams, stream: ReplyStream[bytes]) -> None:
         await self.catch_up()
         for payload in self._batches(wanted.after, wanted.until):
             await stream.send(payload)

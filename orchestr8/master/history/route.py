@@ -17,7 +17,7 @@ from orchestr8 import limits
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashSurvey
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.manifests import diff as differences
-from orchestr8.master.apiserver.deps import FeatureDeps, Sessions
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.budget import hold_memory
 from orchestr8.master.apiserver.fairness.executor import TimeSlice
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
@@ -29,18 +29,12 @@ from orchestr8.master.history.access import Reader, find_kind, names_of, require
 from orchestr8.master.history.entry import HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, retention_cutoff_millis
 from orchestr8.master.history.recorder import History
-from orchestr8.master.history.revert import (
-    RevertPlan,
-    RevertStep,
-    choose,
-    find_revision,
-    plan_revert,
-    trash_query,
-)
+from orchestr8.master.history.revert import RevertPlan, RevertStep, choose, find_revision, plan_revert, trash_query
+from orchestr8.rpc.methods import StreamOpener
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
-SurveyTrash = Callable[[View, Sessions, TrashListRequest], Awaitable[TrashSurvey]]
+SurveyTrash = Callable[[View, StreamOpener, TrashListRequest], Awaitable[TrashSurvey]]
 _PAGE, _PAGE_MAX = 100, 1_000
 _SHOWN_BYTES = 1 * limits.MIB  # total size of the objects in one preview; further objects are listed by name only
 _MANAGER = "fieldManager=orchestr8-revert"

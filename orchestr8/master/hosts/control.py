@@ -12,15 +12,17 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.errors import Conflict, Forbidden, NotFound, OutcomeUnknown, Unavailable
+from orchestr8.errors import BadRequest, Conflict, Forbidden, NotFound, OutcomeUnknown, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.rpc.methods.workers import HOST_CONTROL, HostAction
 
 _ACTIONS = ("reboot", "start-master", "stop-master", "stop-worker")
 _STOPS_THE_WORKER = ("reboot", "stop-worker")
@@ -46,7 +48,7 @@ async def control(deps: FeatureDeps, call: Call) -> Response:
         await deps.store.read_barrier()  # another master may have only just acknowledged the removal
         params["members"] = [each["name"] for each in (await deps.masters.describe())["masters"]]
     try:
-        async with deps.sessions.open_stream(name, "host.control", params) as stream:
+        async with HOST_CONTROL.open_on(deps.sessions, name, msgspec.convert(params, HostAction)) as stream:
             try:
                 await stream.receive()
             except Unavailable as error:
@@ -54,6 +56,8 @@ async def control(deps: FeatureDeps, call: Call) -> Response:
                     raise
                 # A successful action can close the worker's connection before the response is sent.
                 raise OutcomeUnknown(f"node {name} did not confirm {action}: {error.message}") from error
+    except msgspec.ValidationError as error:
+        raise BadRequest(f"params: {error}") from error
     except NotFound as error:
         raise Conflict(f"node {name} runs a version that does not support this action: upgrade it first") from error
     except trio.EndOfChannel as error:

@@ -24,6 +24,7 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, Send, StreamResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.rpc.methods.workers import IMAGE_BLOB_PUT, IMAGE_BUILD, PutParams
 
 _MESSAGE_BYTES = 256 * 1024
 
@@ -46,11 +47,11 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
 
 async def _relay_build(deps: FeatureDeps, node: str, params: BuildParams, send: Send) -> None:
     try:
-        async with deps.sessions.open_stream(node, "image.build", msgspec.to_builtins(params)) as stream:
+        async with IMAGE_BUILD.open_on(deps.sessions, node, params) as stream:
             while True:
                 event = BuildEvent()
                 with trio.move_on_after(limits.BUILD_HEARTBEAT_SECONDS):
-                    event = msgspec.convert(await stream.receive(), BuildEvent)
+                    event = await stream.receive()
                 if event.error or event.result:
                     break
                 await send(msgspec.json.encode(event) + b"\n")
@@ -67,8 +68,8 @@ async def _put(deps: FeatureDeps, request: Request, digest: str) -> Response:
     node, size, offset = request.query.text("node"), request.query.number("size"), request.query.number("offset") or 0
     if not node or not size:
         raise BadRequest("node or size is missing: pass node=NAME&size=BYTES, with the size of the whole blob")
-    params = {"digest": digest, "size_bytes": size, "offset": offset}
-    async with deps.sessions.open_stream(node, "image.blob.put", params) as stream:
+    params = PutParams(digest=digest, size_bytes=size, offset=offset)
+    async with IMAGE_BLOB_PUT.open_on(deps.sessions, node, params) as stream:
         try:
             for start in range(0, len(request.body), _MESSAGE_BYTES):
                 await stream.send(request.body[start : start + _MESSAGE_BYTES])

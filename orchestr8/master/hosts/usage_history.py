@@ -10,7 +10,6 @@ import math
 from collections import defaultdict
 from typing import Any
 
-import msgspec
 import trio
 
 from orchestr8 import limits
@@ -22,20 +21,13 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import HttpError, Query, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.worker_queries import query_worker
+from orchestr8.rpc.methods.workers import USAGE_HISTORY, HistoryParams
 from orchestr8.store.stored import StoredObject
 
 _SERIES = ("cpuCores", "memoryBytes", "diskBytes")
 _TIMEOUT_SECONDS = 15.0
 
 Item = dict[str, Any]
-
-
-class _History(msgspec.Struct, frozen=True):
-    """One message of the ``usage.history`` stream."""
-
-    uid: str
-    start: int
-    series: tuple[tuple[int | float | None, ...], ...]
 
 
 async def answer(deps: FeatureDeps, call: Call) -> Response:
@@ -102,13 +94,10 @@ def _objects(deps: FeatureDeps, query: Query, resource: str, namespace: str, nam
 
 async def _fill(deps: FeatureDeps, node: str, items: dict[str, Item], points: int, step: int) -> None:
     """Add a node's series to ``items`` (keyed by uid), or the reason why they are unavailable."""
-    params, reason = (
-        {"uids": list(items), "points": points, "step_minutes": step},
-        f"node {node} did not respond in time",
-    )
+    params, reason = HistoryParams(tuple(items), points, step), f"node {node} did not respond in time"
     with trio.move_on_after(_TIMEOUT_SECONDS):
         try:
-            async with query_worker(deps.sessions, node, "usage.history", params, _History) as histories:
+            async with query_worker(deps.sessions, node, USAGE_HISTORY, params) as histories:
                 async for history in histories:
                     item = items.pop(history.uid, {})
                     item.update(zip(_SERIES, history.series, strict=False), start=history.start, stepSeconds=60 * step)

@@ -23,10 +23,12 @@ from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.log_lines import LogLine, LogMessage, LogNote, LogSearch, LogSource
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error, TooManyRequests
-from orchestr8.master.apiserver.deps import FeatureDeps, WorkerStream
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import ClientGone, Send
 from orchestr8.master.apiserver.worker_queries import WorkerResponse, query_worker
 from orchestr8.rpc.log_merge import LogMerger, MergeSource
+from orchestr8.rpc.methods import TypedStream
+from orchestr8.rpc.methods.workers import POD_LOG_LINES
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
@@ -193,7 +195,7 @@ class FanOut:
     async def _read_node(self, name: str, search: LogSearch, wanted_until: trio.Event, source: MergeSource) -> None:
         node = self._nodes[name]
         try:
-            request = query_worker(self._deps.sessions, name, "pod.log_lines", msgspec.to_builtins(search), LogMessage)
+            request = query_worker(self._deps.sessions, name, POD_LOG_LINES, search)
             with self._worker_streams.one(name):
                 async with request as answer:
                     async with trio.open_nursery() as nursery:
@@ -222,7 +224,7 @@ class FanOut:
                 if node.failure:
                     node.failure = ""
                     await self._send_events(LogNote(f"node {name} is responding again", node=name))
-                await self._send_events(*message.events)
+                await self._send_events(*message.events or ())
                 for line in message.lines:
                     node.positions[f"{line.pod}/{line.container}"] = line.at
                 if len(node.positions) > _POSITIONS:
@@ -272,7 +274,7 @@ def _nodes_of(pods: Iterable[Pod]) -> set[str]:
     return {pod.spec.node_name for pod in pods if pod.spec.node_name}
 
 
-async def _close_half(stream: WorkerStream, wanted_until: trio.Event) -> None:
+async def _close_half(stream: TypedStream[None, LogMessage], wanted_until: trio.Event) -> None:
     await wanted_until.wait()
     with suppress(Orchestr8Error):  # the reading side gets the same error
         await stream.send_eof()

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
-from typing import Any
 
 import msgspec
 
@@ -38,6 +37,7 @@ from orchestr8.master.nodes.network_policies import NodePolicySelection, PolicyP
 from orchestr8.master.nodes.reports import must_remove_directory
 from orchestr8.master.state import cluster_settings
 from orchestr8.master.state.batches import batches
+from orchestr8.rpc.methods.nodes import AssignedObject, AssignmentsMessage
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change, View
 
@@ -83,7 +83,7 @@ class NodeAssignments:
         self._sent: dict[Key, bytes] = {}
         self._pods: dict[Key, frozenset[Key]] = {}
 
-    def full_state(self, view: View) -> list[dict[str, Any]]:
+    def full_state(self, view: View) -> list[AssignmentsMessage]:
         """Return messages with the node's complete state, discarding the record of earlier messages."""
         self.refers_to, self._sent, self._pods = {}, {}, {}
         self.policies.close()
@@ -93,9 +93,9 @@ class NodeAssignments:
         updates = [(key, data) for key, data in self._collect_updates(view, keys) if data is not None]
         parts = list(_parts(updates)) or [[]]
         last = len(parts) - 1
-        messages: list[dict[str, Any]] = []
+        messages: list[AssignmentsMessage] = []
         for i, part in enumerate(parts):
-            message: dict[str, Any] = {"revision": view.revision, "objects": _objects(part)}
+            message: AssignmentsMessage = {"revision": view.revision, "objects": _objects(part)}
             if i == 0:
                 message["full"] = True
             if i < last:
@@ -103,12 +103,12 @@ class NodeAssignments:
             messages.append(message)
         return messages
 
-    def changes(self, view: View, keys: Iterable[Key]) -> list[dict[str, Any]]:
+    def changes(self, view: View, keys: Iterable[Key]) -> list[AssignmentsMessage]:
         """Return messages for the changes among ``keys``; none if the worker is up to date."""
         updates = self._collect_updates(view, keys)
-        deleted = [[*key] for key, data in updates if data is None]
+        deleted = [(key.kind, key.namespace, key.name) for key, data in updates if data is None]
         parts = _parts((key, data) for key, data in updates if data is not None)
-        messages = [{"revision": view.revision, "put": _objects(part), "gone": []} for part in parts]
+        messages = [AssignmentsMessage(revision=view.revision, put=_objects(part), gone=[]) for part in parts]
         if deleted and not messages:
             messages.append({"revision": view.revision, "put": [], "gone": deleted})
         elif deleted:
@@ -336,5 +336,5 @@ def _parts(updates: Iterable[tuple[Key, bytes]]) -> Iterator[list[tuple[Key, byt
     return batches(updates, lambda update: (len(update[1]),), (_PART_BYTES,))
 
 
-def _objects(part: list[tuple[Key, bytes]]) -> list[dict[str, Any]]:
+def _objects(part: list[tuple[Key, bytes]]) -> list[AssignedObject]:
     return [{"kind": key.kind, "data": data} for key, data in part]

@@ -14,7 +14,6 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.mirror_pods import mirrored_uid
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.attachment import VolumeAttachment
-from orchestr8.api.storage.csi_messages import VolumeGrant, VolumeRequest
 from orchestr8.api.storage.csi_volume import CsiSecretReference, CsiSource, allows_many_nodes, csi_source
 from orchestr8.errors import Forbidden, Unavailable
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
@@ -26,6 +25,7 @@ from orchestr8.master.state.csi_volumes import (
     is_out_of_service,
     may_start_containers,
 )
+from orchestr8.rpc.methods.csi import VolumeGrant, VolumeRequest
 from orchestr8.store.view import View
 
 _RESIZE_CONDITIONS = ("Resizing", "FileSystemResizePending", "NodeResizeError")

@@ -10,13 +10,13 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.csi import CSINode, CSINodeDriver, CSINodeSpec, VolumeNodeResources, check_node
-from orchestr8.api.storage.csi_messages import CsiReport, CsiReportResult, DriverReport
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.errors import Unavailable
 from orchestr8.master.nodes.registration import may_set_label
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.master.state.csi_volumes import bound_csi_volumes, may_start_containers
+from orchestr8.rpc.methods.csi import CsiReport, CsiReportResult, DriverReport
 from orchestr8.store.view import View
 
 _NODE_IDS = "csi.volume.kubernetes.io/nodeid"  # node annotation that predates CSINode; some drivers still read it

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
 
 import structlog
 import trio
@@ -21,7 +20,8 @@ from orchestr8.errors import Expired
 from orchestr8.master.nodes.assignments import NodeAssignments, affected_nodes, is_own_report
 from orchestr8.master.nodes.network_policies import PolicyPeerSets
 from orchestr8.master.state.protocols import NodeStore
-from orchestr8.rpc.service import MessageStream
+from orchestr8.rpc.methods import ReplyStream
+from orchestr8.rpc.methods.nodes import AssignmentsMessage
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change
 
@@ -57,7 +57,7 @@ class Feed:
     async def wait(self) -> None:
         await self._changed.wait()
 
-    def messages(self, store: NodeStore) -> list[dict[str, Any]]:
+    def messages(self, store: NodeStore) -> list[AssignmentsMessage]:
         """Return the messages to send now. The next ``wait`` blocks until a later change."""
         self._changed = trio.Event()
         dirty, full = self._dirty, self._full
@@ -77,7 +77,7 @@ class Feeds:
         self._feeds: dict[str, dict[Feed, None]] = {}
         self._peers = PolicyPeerSets()
 
-    async def serve(self, node: str, stream: MessageStream) -> None:
+    async def serve(self, node: str, stream: ReplyStream[AssignmentsMessage]) -> None:
         with self._subscribe(node) as feed:
             while True:
                 await feed.wait()

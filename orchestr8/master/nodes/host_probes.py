@@ -13,7 +13,6 @@ import math
 from collections.abc import Awaitable, Callable
 from random import Random
 
-import msgspec
 import trio
 
 from orchestr8 import limits
@@ -24,6 +23,7 @@ from orchestr8.master.controllers.node.failure_detector import HostEvidence
 from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.state.protocols import NodeStore
+from orchestr8.rpc.methods.workers import HOST_PING, PingParams
 from orchestr8.rpc.ping import reachable_address
 from orchestr8.util.wakeup import next_tick
 
@@ -33,12 +33,6 @@ _PROBING_PEERS = 2
 _ROUND_SECONDS = limits.PING_SECONDS + 0.5  # includes the round trip to the probing nodes
 # After this time, pods that have a controller are evicted whatever the probes find.
 _PROBED_SECONDS = limits.NODE_LEASE_SECONDS + limits.ANSWERING_EVICTION_SECONDS + 2 * _ROUND_SECONDS
-
-
-class PingAnswer(msgspec.Struct, frozen=True):
-    """A node's response to ``host.ping``."""
-
-    answers: bool
 
 
 class HostProber:
@@ -111,10 +105,10 @@ class HostProber:
 
         async def ping_from_peer(peer: str) -> None:
             try:
-                async with self._workers.open_stream(peer, "host.ping", {"node": name}) as stream:
-                    record(msgspec.convert(await stream.receive(), PingAnswer).answers)
+                async with HOST_PING.open_on(self._workers, peer, PingParams(name)) as stream:
+                    record((await stream.receive()).answers)
                     witnesses.append(peer)
-            except (Orchestr8Error, msgspec.ValidationError, trio.EndOfChannel):
+            except (Orchestr8Error, trio.EndOfChannel):
                 return  # the peer has disconnected or runs an older version: ignore it
 
         with trio.move_on_after(_ROUND_SECONDS):

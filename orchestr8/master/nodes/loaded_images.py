@@ -1,9 +1,5 @@
 """RPC methods through which nodes share manually loaded images.
 
-    stream image.fetch {digest, offset}      -> the blob's bytes from that offset, from another node that has it
-    image.loaded {image, on: LoadedOn}       -> {}           recorded in the image's status
-    image.check {images: [name]}             -> {gone: [name]}
-
 A master never stores a blob: it relays chunks within the stream's flow-control window. Source nodes are tried in random
 order to spread the load.
 """
@@ -11,36 +7,23 @@ order to spread the load.
 from __future__ import annotations
 
 import random
-from typing import Annotated, Any
 
 import msgspec
 
-from orchestr8 import limits
 from orchestr8.api.images.loaded_image import LOADED, LoadedImage, LoadedImageStatus, LoadedOn
 from orchestr8.errors import Forbidden, NotFound, Unavailable
 from orchestr8.master.nodes.sessions import WorkerSessions, node_name
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.protocols import NodeStore
-from orchestr8.rpc.service import NODES, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream
+from orchestr8.rpc.methods import nodes as node_rpc
+from orchestr8.rpc.methods.workers import IMAGE_BLOB_GET
+from orchestr8.rpc.service import RpcPeer, RpcService
 from orchestr8.store.view import View
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.retries import Attempts
 
 _ATTEMPTS = 20  # many nodes may report the image concurrently
-
-
-class FetchParams(msgspec.Struct, frozen=True, kw_only=True):
-    digest: str
-    offset: Annotated[int, msgspec.Meta(ge=0)] = 0
-
-
-class LoadedParams(msgspec.Struct, frozen=True, kw_only=True):
-    image: str
-    on: LoadedOn
-
-
-class CheckParams(msgspec.Struct, frozen=True, kw_only=True):
-    images: Annotated[tuple[str, ...], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)]
 
 
 class LoadedImageService:
@@ -53,11 +36,13 @@ class LoadedImageService:
         self._rng = rng
 
     def service(self) -> RpcService:
-        methods = {"image.loaded": self._loaded, "image.check": self._check}
-        return RpcService(methods, {"image.fetch": self._fetch}, roles=(NODES,))
+        return RpcService(
+            node_rpc.IMAGE_FETCH.handled_by(self._fetch),
+            node_rpc.IMAGE_LOADED.handled_by(self._loaded),
+            node_rpc.IMAGE_CHECK.handled_by(self._check),
+        )
 
-    async def _fetch(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, FetchParams)
+    async def _fetch(self, peer: RpcPeer, request: node_rpc.FetchParams, stream: ReplyStream[bytes]) -> None:
         requesting_node = node_name(peer)
         nodes = [node for node in nodes_with_blob(self._store.view(), request.digest) if node != requesting_node]
         self._rng.shuffle(nodes)
@@ -65,8 +50,7 @@ class LoadedImageService:
         for node in nodes:
             sent = False
             try:
-                get = {"digest": request.digest, "offset": request.offset}
-                async with self._workers.open_stream(node, "image.blob.get", get) as source:
+                async with IMAGE_BLOB_GET.open_on(self._workers, node, request) as source:
                     async for chunk in source:
                         sent = True
                         await stream.send(chunk)
@@ -77,8 +61,7 @@ class LoadedImageService:
                 problems.append(f"{node}: {error.message}")
         raise Unavailable(f"no node that has {request.digest} is reachable ({'; '.join(problems) or 'no node has it'})")
 
-    async def _loaded(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        report = msgspec.convert(params, LoadedParams)
+    async def _loaded(self, peer: RpcPeer, report: node_rpc.LoadedParams) -> None:
         if report.on.node != node_name(peer):
             raise Forbidden(f"node {node_name(peer)} may not report on behalf of node {report.on.node}")
         attempts = Attempts(_ATTEMPTS)
@@ -86,7 +69,7 @@ class LoadedImageService:
             with attempts:
                 return await self._record(report)
 
-    async def _record(self, params: LoadedParams) -> dict[str, Any]:
+    async def _record(self, params: node_rpc.LoadedParams) -> None:
         image = self._store.view().get(LoadedImage, "", params.image)
         if image is None:
             raise NotFound(f"loaded image {params.image} no longer exists")
@@ -94,14 +77,12 @@ class LoadedImageService:
         if updated != image:
             step = TransactionStep((unchanged(image),), (put(updated),))
             await self._store.propose(transaction(self._names.uid(), [step]))
-        return {}
 
-    async def _check(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        request = msgspec.convert(params, CheckParams)
+    async def _check(self, peer: RpcPeer, request: node_rpc.CheckParams) -> node_rpc.DeletedImages:
         node_name(peer)
         await self._store.read_barrier()  # a partitioned master must not cause images to be removed
         view = self._store.view()
-        return {"gone": [name for name in request.images if view.get(LoadedImage, "", name) is None]}
+        return node_rpc.DeletedImages([name for name in request.images if view.get(LoadedImage, "", name) is None])
 
 
 def nodes_with_blob(view: View, digest: str) -> list[str]:

@@ -1,7 +1,5 @@
 """Maintain a mirror pod for each static pod that a node reports.
 
-    node.mirror_pods   {pods: [JSON of a static Pod]}   -> {refused: [message]}
-
 A mirror pod must not give the node any additional permissions: it must be bound to that node, reference no other
 object, and satisfy its namespace's pod security level.
 
@@ -12,7 +10,6 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Sequence
-from typing import Annotated, Any
 
 import msgspec
 
@@ -22,7 +19,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.machinery.defaults import apply_defaults
 from orchestr8.api.meta import DeleteOptions, ObjectMeta, OwnerReference, with_metadata
-from orchestr8.api.pods.mirror_pods import MIRROR, STATIC_PODS_MAX, mirrored_uid, static_pod_problem
+from orchestr8.api.pods.mirror_pods import MIRROR, mirrored_uid, static_pod_problem
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.status import PodStatus
 from orchestr8.errors import NotFound
@@ -30,22 +27,19 @@ from orchestr8.master.nodes.sessions import node_name
 from orchestr8.master.policy import pod_admission
 from orchestr8.master.state.batches import TransactionStep, key_of, put, transaction, unchanged
 from orchestr8.master.state.protocols import NodeStore
-from orchestr8.rpc.service import NODES, RpcPeer, RpcService
+from orchestr8.rpc.methods.nodes import NODE_MIRROR_PODS, MirrorPodsParams, MirrorPodsResult
+from orchestr8.rpc.service import RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, PRESENT, Compare, Delete, Key
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock, to_seconds
 from orchestr8.util.names import NameGenerator
 
 
-class _Params(msgspec.Struct, frozen=True):
-    pods: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=STATIC_PODS_MAX)]
-
-
 def mirror_pod_service(store: NodeStore, clock: Clock, names: NameGenerator) -> RpcService:
     """Return the RPC service. It raises Conflict on a concurrent write; the node retries until its mirrors match."""
 
-    async def mirror(peer: RpcPeer, params: Any) -> dict[str, Any]:
-        static = [codec.decode("Pod", data) for data in msgspec.convert(params, _Params).pods]
+    async def mirror(peer: RpcPeer, params: MirrorPodsParams) -> MirrorPodsResult:
+        static = [codec.decode("Pod", data) for data in params.pods]
         await store.read_barrier()
         view = store.view()
         node = view.get(Node, "", node_name(peer))
@@ -54,9 +48,9 @@ def mirror_pod_service(store: NodeStore, clock: Clock, names: NameGenerator) -> 
         steps, rejected = decide(view, node, static, clock.now(), names)
         for step in steps:
             await store.propose(transaction(names.uid(), [step]))
-        return {"refused": rejected}
+        return MirrorPodsResult(rejected)
 
-    return RpcService({"node.mirror_pods": mirror}, roles=(NODES,))
+    return RpcService(NODE_MIRROR_PODS.handled_by(mirror))
 
 
 def decide(

@@ -1,7 +1,5 @@
 """The ``node.pod_certificate`` RPC method, through which nodes request certificates for their pods.
 
-    node.pod_certificate   {namespace, name, uid, volume, source, stub}   -> {state, message, chain, refresh_seconds}
-
 The node supplies a key and identifies one projection of a pod that is bound to it. Everything else in the
 PodCertificateRequest comes from the stored pod, so signers can trust it. The node repeats the call until the state is
 no longer Pending. A projection has one request at a time: a request for a new key replaces the previous one.
@@ -10,9 +8,6 @@ no longer Pending. A projection has one request at a time: a request for a new k
 from __future__ import annotations
 
 import hashlib
-from typing import Any
-
-import msgspec
 
 from orchestr8.api.access.pod_certificates import (
     FINAL_CONDITIONS,
@@ -32,54 +27,39 @@ from orchestr8.master.nodes.sessions import node_name
 from orchestr8.master.state.batches import TransactionStep, key_of, put, transaction, unchanged
 from orchestr8.master.state.protocols import NodeStore
 from orchestr8.pki.pod_certificates import requested_key
-from orchestr8.rpc.service import NODES, RpcPeer, RpcService
+from orchestr8.rpc.methods.nodes import NODE_POD_CERTIFICATE, PodCertificateParams, PodCertificateResult
+from orchestr8.rpc.service import RpcPeer, RpcService
 from orchestr8.store.command import Delete
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock, to_seconds
 from orchestr8.util.names import NameGenerator
 
 
-class PodCertificateParams(msgspec.Struct, frozen=True):
-    """Parameters of ``node.pod_certificate``. ``source`` is an index into the sources of ``volume``."""
+def pod_certificate_service(store: NodeStore, clock: Clock, names: NameGenerator) -> RpcService:
+    """Return the RPC service, which stores the nodes' certificate requests and returns the signers' responses."""
 
-    namespace: str
-    name: str
-    uid: str
-    volume: str
-    source: int
-    stub: bytes
-
-
-class PodCertificateService:
-    """Handler that stores the nodes' certificate requests and returns the signers' responses."""
-
-    def __init__(self, store: NodeStore, clock: Clock, names: NameGenerator) -> None:
-        self._store = store
-        self._clock = clock
-        self._names = names
-        self.service = RpcService({"node.pod_certificate": self._certificate}, roles=(NODES,))
-
-    async def _certificate(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        await self._store.read_barrier()
-        view, now = self._store.view(), self._clock.now()
-        desired = wanted_request(view, node_name(peer), msgspec.convert(params, PodCertificateParams))
+    async def handle(peer: RpcPeer, params: PodCertificateParams) -> PodCertificateResult:
+        await store.read_barrier()
+        view, now = store.view(), clock.now()
+        desired = wanted_request(view, node_name(peer), params)
         stored = view.get(PodCertificateRequest, desired.metadata.namespace, desired.metadata.name)
         if stored is None or stored.spec != desired.spec:
             requested_key(desired.spec.stub_pkcs10_request)
             if stored is not None:
-                await self._write(TransactionStep((unchanged(stored),), (Delete(key_of(stored)),)))
-            stored = with_metadata(desired, uid=self._names.uid(), creation_timestamp=to_seconds(now))
-            await self._write(TransactionStep((unchanged(stored),), (put(stored),)))
+                await store.propose(
+                    transaction(names.uid(), [TransactionStep((unchanged(stored),), (Delete(key_of(stored)),))])
+                )
+            stored = with_metadata(desired, uid=names.uid(), creation_timestamp=to_seconds(now))
+            await store.propose(transaction(names.uid(), [TransactionStep((unchanged(stored),), (put(stored),))]))
         decision, status = find_condition(stored, *FINAL_CONDITIONS), stored.status
-        return {
-            "state": decision.type if decision is not None else PENDING,
-            "message": f"{decision.reason}: {decision.message}" if decision is not None else "",
-            "chain": status.certificate_chain or "",
-            "refresh_seconds": ((status.begin_refresh_at or now) - now).total_seconds(),
-        }
+        return PodCertificateResult(
+            state=decision.type if decision is not None else PENDING,
+            message=f"{decision.reason}: {decision.message}" if decision is not None else "",
+            chain=status.certificate_chain or "",
+            refresh_seconds=((status.begin_refresh_at or now) - now).total_seconds(),
+        )
 
-    async def _write(self, step: TransactionStep) -> None:
-        await self._store.propose(transaction(self._names.uid(), [step]))
+    return RpcService(NODE_POD_CERTIFICATE.handled_by(handle))
 
 
 def wanted_request(view: View, node: str, params: PodCertificateParams) -> PodCertificateRequest:

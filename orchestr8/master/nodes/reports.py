@@ -12,12 +12,11 @@ directories.
 from __future__ import annotations
 
 import datetime as dt
-from typing import Annotated
 
 import msgspec
 
-from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.core.events import EventSubject
 from orchestr8.api.machinery import deletion, quantity
 from orchestr8.api.machinery.deletion import is_finished
 from orchestr8.api.meta import DeleteOptions, with_metadata, without_finalizer
@@ -31,8 +30,8 @@ from orchestr8.api.storage.volume import DIRECTORY_CREATED, NODE_FINALIZER, Pers
 from orchestr8.errors import Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
 from orchestr8.master.scheduler.volume_matching import node_holding
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.state.events import EventReport, EventSubject
 from orchestr8.master.volume_health.layout import with_layout_report
+from orchestr8.rpc.methods.nodes import PodIdentity, PodReport, RejectedReport, VolumeDirectoryReport
 from orchestr8.store.command import Delete, Key
 from orchestr8.store.view import View
 
@@ -45,48 +44,6 @@ _NODE_OWNED_CONDITIONS = (
     "PodResizePending",
     "PodResizeInProgress",
 )
-_EVENTS_PER_CALL = 200
-
-
-class PodReport(msgspec.Struct, frozen=True):
-    """Status report for one pod.
-
-    ``status`` is a JSON-encoded PodStatus. ``deleted`` means that the pod terminated because it was deleted.
-    """
-
-    namespace: str
-    name: str
-    uid: str
-    status: bytes
-    deleted: bool = False
-
-
-class FinishedPod(msgspec.Struct, frozen=True):
-    """Report that all containers of a deleted pod have been removed."""
-
-    namespace: str
-    name: str
-    uid: str
-
-
-class StatusParams(msgspec.Struct, frozen=True):
-    """Parameters of ``node.status``. ``node_status`` is a JSON-encoded NodeStatus."""
-
-    node_status: bytes | None = None
-    pods: Annotated[tuple[PodReport, ...], msgspec.Meta(max_length=limits.STATUS_BATCH_PODS)] = ()
-    finished: Annotated[tuple[FinishedPod, ...], msgspec.Meta(max_length=limits.STATUS_BATCH_PODS)] = ()
-
-
-class RejectedReport(msgspec.Struct, frozen=True):
-    """The reason why a report was rejected.
-
-    ``code`` is an error code from errors.py. On NotFound or Conflict the node discards the report; any other code means
-    that the report was invalid.
-    """
-
-    uid: str
-    code: str
-    message: str
 
 
 class StatusStep(TransactionStep, frozen=True):
@@ -115,7 +72,7 @@ def pod_status_step(view: View, node: str, report: PodReport) -> StatusStep | Re
 
 
 def finished_pod_step(
-    view: View, node: str, report: FinishedPod, now: dt.datetime
+    view: View, node: str, report: PodIdentity, now: dt.datetime
 ) -> TransactionStep | RejectedReport | None:
     """Return the step that removes a terminating pod, a rejection, or None if the pod is already removed."""
     key = Key("Pod", report.namespace, report.name)
@@ -164,12 +121,6 @@ def _merge_status(old: PodStatus, new: PodStatus) -> PodStatus:
     )
 
 
-class EventsParams(msgspec.Struct, frozen=True):
-    """Parameters of ``node.events``."""
-
-    events: Annotated[tuple[EventReport, ...], msgspec.Meta(max_length=_EVENTS_PER_CALL)] = ()
-
-
 def check_event_subject(view: View, node: str, regarding: EventSubject) -> bool:
     """Return whether an event's object still exists. Raises Forbidden if it does not belong to the node."""
     if regarding.kind == "Node" and regarding.name == node:
@@ -185,24 +136,6 @@ def check_event_subject(view: View, node: str, regarding: EventSubject) -> bool:
     if pod.spec.node_name != node:
         raise Forbidden(f"pod {regarding.namespace}/{regarding.name} is not bound to node {node}")
     return True
-
-
-class VolumeDirectoryReport(msgspec.Struct, frozen=True):
-    """Report on one volume directory.
-
-    ``what`` is "made" (the directory exists), "removed" (it was deleted) or "left" (the copy left behind by a move was
-    deleted). It can also be OUTDATED_LAYOUT or CURRENT_LAYOUT.
-    """
-
-    name: str
-    uid: str
-    what: str
-
-
-class VolumeDirectoryReportsParams(msgspec.Struct, frozen=True):
-    """Parameters of ``node.volumes``."""
-
-    words: list[VolumeDirectoryReport]
 
 
 def must_remove_directory(view: View, volume: PersistentVolume, node: str) -> bool:

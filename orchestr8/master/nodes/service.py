@@ -11,65 +11,48 @@ import datetime as dt
 import functools
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from typing import TypeVar
 
 import msgspec
 import trio
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeStatus
+from orchestr8.api.core.events import EventReport
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
-from orchestr8.api.storage import csi_messages, growth, replication
+from orchestr8.api.storage import growth, replication
 from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import Forbidden, Invalid, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.nodes import csi_grants, csi_reports, registration, reports
 from orchestr8.master.nodes.feed import Feeds
 from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.nodes.loaded_images import LoadedImageService
-from orchestr8.master.nodes.reports import RejectedReport
 from orchestr8.master.nodes.sessions import Dial, WorkerSessions, node_name
-from orchestr8.master.nodes.usage import NodeUsage, UsageCache, newest_usage
+from orchestr8.master.nodes.usage import UsageCache, newest_usage
 from orchestr8.master.state.batches import TransactionStep, key_of, put, step_batches, transaction, unchanged
-from orchestr8.master.state.events import EventReport, event_write
+from orchestr8.master.state.events import event_write
 from orchestr8.master.state.protocols import NodeStore
-from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream, RpcCall
+from orchestr8.rpc.methods import csi as csi_rpc
+from orchestr8.rpc.methods import nodes as node_rpc
+from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, Compare, Delete
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.retries import OUTDATED_VIEW, Attempts
 
+T = TypeVar("T")
+
+MASTER_USAGE = RpcCall[None, dict[str, node_rpc.NodeUsage]]("master.usage", MASTERS)
 _ATTEMPTS = 5
 _BATCH_ATTEMPTS = 2
 _NO_MAJORITY = "this master cannot reach a majority of masters: connect to another one"
 
-StepDecider = Callable[[View], TransactionStep | RejectedReport | None]
-
-
-class RegisterParams(msgspec.Struct, frozen=True):
-    """Parameters of ``node.register``. ``node`` is a JSON-encoded Node.
-
-    ``local_ip`` is the connection's source address as the worker sees it. Older workers do not send it.
-    """
-
-    node: bytes
-    local_ip: str = ""
-
-
-class HeartbeatParams(msgspec.Struct, frozen=True):
-    """Parameters of ``node.heartbeat``. ``leaving`` means that the worker is about to restart."""
-
-    boot_id: str
-    sequence: int
-    leaving: bool = False
-
-
-class LeaveParams(msgspec.Struct, frozen=True):
-    """Parameters of ``node.leave``. ``machine_id`` is the value that the node reports in its status."""
-
-    machine_id: str
+_Decision = TransactionStep | node_rpc.RejectedReport | None
+StepDecider = Callable[[View], _Decision]
 
 
 class NodeService:
@@ -103,26 +86,23 @@ class NodeService:
         self.workers = WorkerSessions(me, self._members, dial, self.heartbeats, rng)
         self.on_connection = self.workers.on_connection
         self.service = RpcService(
-            {
-                "node.register": self._register,
-                "node.leave": self._leave,
-                "node.heartbeat": self._heartbeat,
-                "node.status": self._status,
-                "node.usage": self._record_usage,
-                "node.events": self._events,
-                "node.volumes": self._volumes,
-                growth.SPACE_METHOD: self._record_space,
-                replication.REPORT_METHOD: self._record_copy_report,
-                csi_messages.ACQUIRE: self._acquire_csi_volume,
-                csi_messages.EXPANDED: self._record_csi_expansion,
-                csi_messages.REPORT: self._record_csi_report,
-            },
-            {"node.assignments": self._assignments},
-            roles=(NODES,),
+            node_rpc.NODE_REGISTER.handled_by(self._register),
+            node_rpc.NODE_LEAVE.handled_by(self._leave),
+            node_rpc.NODE_HEARTBEAT.handled_by(self._heartbeat),
+            node_rpc.NODE_STATUS.handled_by(self._status),
+            node_rpc.NODE_USAGE.handled_by(self._record_usage),
+            node_rpc.NODE_EVENTS.handled_by(self._events),
+            node_rpc.NODE_VOLUMES.handled_by(self._volumes),
+            node_rpc.NODE_SPACE.handled_by(self._record_space),
+            node_rpc.NODE_VOLUME_COPY.handled_by(self._record_copy_report),
+            node_rpc.NODE_ASSIGNMENTS.handled_by(self._assignments),
+            csi_rpc.CSI_ACQUIRE.handled_by(self._acquire_csi_volume),
+            csi_rpc.CSI_EXPANDED.handled_by(self._record_csi_expansion),
+            csi_rpc.CSI_REPORT.handled_by(self._record_csi_report),
+            MASTER_USAGE.handled_by(self._report_usage),
         )
         self.service.include(self.workers.service())
         self.service.include(LoadedImageService(store, self.workers, names, rng).service())
-        self.service.include(RpcService({"master.usage": self._report_usage}, roles=(MASTERS,)))
 
     def set_members(self, members: Mapping[str, str], voters: Iterable[str]) -> None:
         """Update the masters after a membership change. Workers receive the new list with their next heartbeat."""
@@ -130,10 +110,9 @@ class NodeService:
         self.heartbeats.set_members(members, voters)
         self.workers.set_members(self._members)
 
-    async def usage(self) -> dict[str, NodeUsage]:
+    async def usage(self) -> dict[str, node_rpc.NodeUsage]:
         """Return the usage of every node, collected from all masters that respond."""
-        responses = await self.workers.ask_masters("master.usage")
-        reported = [msgspec.convert(response, dict[str, NodeUsage]) for response in responses]
+        reported = await self.workers.ask_masters(MASTER_USAGE, None)
         return newest_usage([self._usages.current(trio.current_time()), *reported])
 
     async def run(self) -> None:
@@ -144,9 +123,8 @@ class NodeService:
 
     # -- worker requests ------------------------------------------------------------------------------
 
-    async def _register(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def _register(self, peer: RpcPeer, request: node_rpc.RegisterParams) -> node_rpc.NodeRegistration:
         name = node_name(peer)
-        request = msgspec.convert(params, RegisterParams)
         sent: Node = codec.decode("Node", request.node)
         if sent.metadata.name != name:
             raise Forbidden(f"the certificate belongs to node {name} and cannot register node {sent.metadata.name}")
@@ -164,23 +142,17 @@ class NodeService:
         self.workers.use_registered(name, peer)
         self.heartbeats.record_heartbeat(name, trio.current_time())
         node = self._store.view().get(Node, "", name)
-        return {
-            "pod_cidr": (node.spec.pod_cidr or "") if node is not None else "",
-            "service_cidr": self._service_cidr,
-            "heartbeat_seconds": limits.HEARTBEAT_SECONDS,
-            "masters": list(self._members.values()),
-        }
+        pod_cidr = (node.spec.pod_cidr or "") if node is not None else ""
+        masters = list(self._members.values())
+        return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, limits.HEARTBEAT_SECONDS, masters)
 
-    async def _leave(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def _leave(self, peer: RpcPeer, params: node_rpc.LeaveParams) -> None:
         """Remove the node of an uninstalled worker, unless another machine has since taken its name."""
         name, now = node_name(peer), self._clock.now()
-        machine_id = msgspec.convert(params, LeaveParams).machine_id
-        await self._write(lambda view: _leaving_step(view.get(Node, "", name), machine_id, now))
-        return {}
+        await self._write(lambda view: _leaving_step(view.get(Node, "", name), params.machine_id, now))
 
-    async def _heartbeat(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def _heartbeat(self, peer: RpcPeer, heartbeat: node_rpc.HeartbeatParams) -> node_rpc.HeartbeatResult:
         name = node_name(peer)
-        heartbeat = msgspec.convert(params, HeartbeatParams)
         self._check_registered(name)
         now = trio.current_time()
         if not self.heartbeats.may_reach_majority(now):
@@ -188,19 +160,17 @@ class NodeService:
         self.heartbeats.record_heartbeat(name, now)
         if heartbeat.leaving:
             self.heartbeats.expect_restart(name, now)
-        return {"masters": list(self._members.values()), "apart": True}
+        return node_rpc.HeartbeatResult(list(self._members.values()), apart=True)
 
-    async def _record_usage(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        self._usages.add(node_name(peer), msgspec.convert(params, NodeUsage), trio.current_time())
-        return {}
+    async def _record_usage(self, peer: RpcPeer, params: node_rpc.NodeUsage) -> None:
+        self._usages.add(node_name(peer), params, trio.current_time())
 
-    async def _report_usage(self, peer: RpcPeer, params: Any) -> Any:
+    async def _report_usage(self, peer: RpcPeer, params: None) -> dict[str, node_rpc.NodeUsage]:
         self.workers.check_master(peer)
-        return msgspec.to_builtins(self._usages.current(trio.current_time()))
+        return self._usages.current(trio.current_time())
 
-    async def _status(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def _status(self, peer: RpcPeer, report: node_rpc.StatusParams) -> node_rpc.StatusResult:
         name = node_name(peer)
-        report = msgspec.convert(params, reports.StatusParams)
         self._check_registered(name)
         now = self._clock.now()
         deciders: list[tuple[str, StepDecider]] = [
@@ -214,71 +184,66 @@ class NodeService:
         if report.node_status is not None:
             status = _decode_status(report.node_status)
             await self._write(lambda view: _status_step(view.get(Node, "", name), status, now))
-        return {"refused": [{"uid": r.uid, "code": r.code, "message": r.message} for r in rejected]}
+        return node_rpc.StatusResult(rejected)
 
-    async def _events(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def _events(self, peer: RpcPeer, request: node_rpc.EventsParams) -> None:
         name = node_name(peer)
-        request = msgspec.convert(params, reports.EventsParams)
         self._check_registered(name)
         view, now = self._store.view(), self._clock.now()
         existing = [event for event in request.events if reports.check_event_subject(view, name, event.regarding)]
         await self._write_all(
             [("", functools.partial(self._event_step, event=event, node=name, now=now)) for event in existing]
         )
-        return {}
 
-    async def _volumes(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def _volumes(self, peer: RpcPeer, request: node_rpc.VolumeDirectoryReportsParams) -> None:
         name = node_name(peer)
-        request = msgspec.convert(params, reports.VolumeDirectoryReportsParams)
         self._check_registered(name)
         await self._write_all(
             [("", functools.partial(reports.volume_report_step, node=name, report=each)) for each in request.words]
         )
-        return {}
 
-    async def _record_space(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        name, request = node_name(peer), msgspec.convert(params, growth.SpaceReportParams)
+    async def _record_space(self, peer: RpcPeer, request: growth.SpaceReportParams) -> None:
+        name = node_name(peer)
         self._check_registered(name)
         await self._write(lambda view: reports.spare_disk_step(view, name, request.spare_bytes))
         await self._write_all(
             [("", functools.partial(reports.space_request_step, node=name, report=each)) for each in request.volumes]
         )
-        return {}
 
-    async def _record_copy_report(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
-        name, request = node_name(peer), msgspec.convert(params, replication.CopyReportParams)
-        await self._write(lambda view: reports.copy_report_step(view, name, request))
-        return {}
+    async def _record_copy_report(self, peer: RpcPeer, request: replication.CopyReportParams) -> None:
+        await self._write(lambda view: reports.copy_report_step(view, node_name(peer), request))
 
-    async def _acquire_csi_volume(self, peer: RpcPeer, params: Any) -> Any:
-        name, request = node_name(peer), msgspec.convert(params, csi_messages.VolumeRequest)
+    async def _acquire_csi_volume(self, peer: RpcPeer, request: csi_rpc.VolumeRequest) -> csi_rpc.VolumeGrant:
+        name = node_name(peer)
         return await self._write_and_respond(lambda view: csi_grants.decide_grant(view, name, request))
 
-    async def _record_csi_report(self, peer: RpcPeer, params: Any) -> Any:
-        name, report = node_name(peer), msgspec.convert(params, csi_messages.CsiReport)
+    async def _record_csi_report(self, peer: RpcPeer, report: csi_rpc.CsiReport) -> csi_rpc.CsiReportResult:
+        name = node_name(peer)
         return await self._write_and_respond(lambda view: csi_reports.decide_report(view, name, report))
 
-    async def _record_csi_expansion(self, peer: RpcPeer, params: Any) -> Any:
-        name, request = node_name(peer), msgspec.convert(params, csi_messages.VolumeRequest)
-        return await self._write_and_respond(lambda view: ({}, csi_grants.expansion_step(view, name, request)))
+    async def _record_csi_expansion(self, peer: RpcPeer, request: csi_rpc.VolumeRequest) -> None:
+        name = node_name(peer)
+        await self._write_and_respond(lambda view: (None, csi_grants.expansion_step(view, name, request)))
 
-    async def _assignments(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async def _assignments(
+        self, peer: RpcPeer, params: node_rpc.AssignmentsParams, stream: ReplyStream[node_rpc.AssignmentsMessage]
+    ) -> None:
         # A partitioned master would send stale state, which could make the worker stop pods.
         await self._store.read_barrier()
         await self._feeds.serve(node_name(peer), stream)
 
     # -- writing --------------------------------------------------------------------------------------
 
-    async def _write_all(self, deciders: Sequence[tuple[str, StepDecider]]) -> list[RejectedReport]:
+    async def _write_all(self, deciders: Sequence[tuple[str, StepDecider]]) -> list[node_rpc.RejectedReport]:
         """Write the step for each uid, in batches if possible and one at a time after conflicts."""
-        rejected: list[RejectedReport] = []
+        rejected: list[node_rpc.RejectedReport] = []
         remaining = [(uid, _rejecting_on_error(uid, decide)) for uid, decide in deciders]
         for _ in range(_BATCH_ATTEMPTS):
             view = self._store.view()
             steps: list[tuple[tuple[str, StepDecider], TransactionStep]] = []
             for each in remaining:
                 decided = each[1](view)
-                if isinstance(decided, RejectedReport):
+                if isinstance(decided, node_rpc.RejectedReport):
                     rejected.append(decided)
                 elif decided is not None:
                     steps.append((each, decided))
@@ -294,19 +259,22 @@ class NodeService:
             try:
                 rejection = await self._write(decide)
             except OUTDATED_VIEW as error:
-                rejection = RejectedReport(uid, error.code, error.message)
+                rejection = node_rpc.RejectedReport(uid, error.code, error.message)
             if rejection is not None:
                 rejected.append(rejection)
         return rejected
 
-    async def _write(self, decide: StepDecider) -> RejectedReport | None:
+    async def _write(self, decide: StepDecider) -> node_rpc.RejectedReport | None:
         """Compute a step from the current view and write it, retrying on conflicts. Raises Conflict if all fail."""
         attempts = Attempts(_ATTEMPTS, OUTDATED_VIEW)
         while True:
             with attempts:
-                return await self._write_once(decide)
+                if not isinstance(decided := decide(self._store.view()), TransactionStep):
+                    return decided
+                await self._store.propose(transaction(self._names.uid(), [decided]))
+                return None
 
-    async def _write_and_respond(self, decide: Callable[[View], tuple[object, TransactionStep | None]]) -> Any:
+    async def _write_and_respond(self, decide: Callable[[View], tuple[T, TransactionStep | None]]) -> T:
         """Write a step, and return the response that is decided on the state after it.
 
         Deciding again also notices objects that were created concurrently, which no precondition can cover.
@@ -316,16 +284,9 @@ class NodeService:
         response, unwritten = decide(self._store.view())
         if unwritten is not None:
             raise Unavailable("the state changed during the request")
-        return msgspec.to_builtins(response)
+        return response
 
-    async def _write_once(self, decide: StepDecider) -> RejectedReport | None:
-        decided = decide(self._store.view())
-        if isinstance(decided, TransactionStep):
-            await self._store.propose(transaction(self._names.uid(), [decided]))
-            return None
-        return decided
-
-    def _pod_step(self, view: View, node: str, report: reports.PodReport) -> TransactionStep | RejectedReport | None:
+    def _pod_step(self, view: View, node: str, report: node_rpc.PodReport) -> _Decision:
         decided = reports.pod_status_step(view, node, report)
         if isinstance(decided, reports.StatusStep):
             self._feeds.remember_report(node, decided.pod, decided.status)
@@ -342,10 +303,10 @@ class NodeService:
 def _rejecting_on_error(uid: str, decide: StepDecider) -> StepDecider:
     """Reject a report that causes an unexpected error, so that the node's other reports are still written."""
 
-    def decide_or_reject(view: View) -> TransactionStep | RejectedReport | None:
+    def decide_or_reject(view: View) -> _Decision:
         with ErrorBoundary("a node's report", uid=uid) as boundary:
             return decide(view)
-        return RejectedReport(uid, Orchestr8Error.code, boundary.message)
+        return node_rpc.RejectedReport(uid, Orchestr8Error.code, boundary.message)
 
     return decide_or_reject
 

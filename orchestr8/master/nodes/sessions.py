@@ -18,57 +18,24 @@ import structlog
 import trio
 
 from orchestr8 import limits
+from orchestr8.backup.restic import messages as restic_rpc
+from orchestr8.doctor.exchange import HOST_CHECK
 from orchestr8.errors import Forbidden, Orchestr8Error, Unavailable
 from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.state.protocols import PeerConnection
 from orchestr8.pki.signers import NODE
+from orchestr8.rpc.methods import Params, Response, RpcCall, RpcStream, TypedStream, volumes, workers
 from orchestr8.rpc.service import MASTERS, NODES, MessageStream, RpcPeer, RpcService
+from orchestr8.upgrade.inbox import UPGRADE_HOST
 from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import next_tick
 
-_WORKER_STREAMS = (
-    "pod.logs",
-    "pod.log_lines",
-    "pod.exec",
-    "pod.attach",
-    "pod.port_forward",
-    "usage.history",
-    "volume.usage",
-    "volume.create",
-    "volume.check_export",
-    "volume.read",
-    "volume.write",
-    "volume.remove",
-    "volume.undelete",
-    "volume.grow",
-    "volume.clone",
-    "trash.list",
-    "trash.purge",
-    "trash.expire",
-    "snapshot.create",
-    "snapshot.list",
-    "snapshot.delete",
-    "snapshot.roll_back",
-    "snapshot.changes",
-    "backup.create",
-    "backup.list",
-    "backup.prune",
-    "backup.verify",
-    "backup.restore",
-    "backup.refill",
-    "backup.catalog",
-    "image.blob.put",
-    "image.blob.get",
-    "image.build",
-    "host.ping",
-    "host.check",
-    "host.control",
-    "kubelet.get",
-    "upgrade.host",
-    "kubelet.forget_clients",
-    "pki.certificate",
-    "pki.trust",
-)
+_WORKER_STREAMS = {HOST_CHECK.name, UPGRADE_HOST.name} | {
+    each.name
+    for module in (workers, volumes, restic_rpc)
+    for each in vars(module).values()
+    if isinstance(each, RpcStream)
+}
 _REDIAL_BACKOFF = Backoff(limits.HEARTBEAT_SECONDS, 5.0)
 _CALL_TIMEOUT_SECONDS = 2.0
 _REPORT_TIMEOUT_SECONDS = limits.NODE_LEASE_SECONDS / 2
@@ -79,7 +46,7 @@ Dial = Callable[[str], AbstractAsyncContextManager[PeerConnection]]
 
 
 class ReportParams(msgspec.Struct, frozen=True):
-    """Parameters and result of ``master.nodes``: the age in seconds of each worker's last heartbeat.
+    """The age in seconds of each worker's last heartbeat.
 
     Each master process picks a random ``instance`` and numbers its reports, so that a report that arrives out of order
     can be discarded. ``silent`` names the nodes whose heartbeats have stopped; older masters do not send it.
@@ -93,11 +60,15 @@ class ReportParams(msgspec.Struct, frozen=True):
 
 
 class RelayParams(msgspec.Struct, frozen=True):
-    """Parameters of ``master.worker_stream``: the stream to open to one of that master's workers."""
+    """The stream to open to one of that master's workers."""
 
     node: str
     method: str
     params: Any = None
+
+
+MASTER_NODES = RpcCall[ReportParams, ReportParams]("master.nodes", MASTERS)
+MASTER_WORKER_STREAM = RpcStream[RelayParams, Any, Any]("master.worker_stream", MASTERS)
 
 
 def node_name(peer: RpcPeer) -> str:
@@ -133,7 +104,7 @@ class WorkerSessions:
         self._newest: dict[str, tuple[int, int]] = {}  # instance and number of each other master's last report
 
     @asynccontextmanager
-    async def open_stream(self, node: str, method: str, params: dict[str, Any]) -> AsyncIterator[MessageStream]:
+    async def open_stream(self, node: str, method: str, params: Any) -> AsyncIterator[MessageStream]:
         """Open a stream to ``node`` for the duration of the block, through whichever master it is connected to.
 
         Raises Unavailable if the node is not connected to any master. Errors from the worker's handler propagate.
@@ -149,11 +120,11 @@ class WorkerSessions:
             raise Unavailable(
                 f"node {node} is not connected to any master: check `orchestr8 get nodes`, then try again"
             )
-        async with link.stream("master.worker_stream", {"node": node, "method": method, "params": params}) as stream:
-            yield stream
+        async with MASTER_WORKER_STREAM.open(link.stream, RelayParams(node, method, params)) as relayed:
+            yield relayed.raw
 
     @asynccontextmanager
-    async def open_master_stream(self, name: str, method: str, params: dict[str, Any]) -> AsyncIterator[MessageStream]:
+    async def open_master_stream(self, name: str, method: str, params: Any) -> AsyncIterator[MessageStream]:
         """Open a stream to another master for the duration of the block. Raises Unavailable if it is not connected."""
         link = self._links.get(name)
         if link is None:
@@ -161,13 +132,13 @@ class WorkerSessions:
         async with link.stream(method, params) as stream:
             yield stream
 
-    async def ask_masters(self, method: str, params: Any = None) -> list[Any]:
+    async def ask_masters(self, method: RpcCall[Params, Response], params: Params) -> list[Response]:
         """Call ``method`` on the other masters and return their responses, skipping those that time out or fail."""
-        responses: list[Any] = []
+        responses: list[Response] = []
 
         async def call_master(link: PeerConnection) -> None:
             try:
-                responses.append(await link.call(method, params))
+                responses.append(await method.call(link, params))
             except Orchestr8Error:
                 return  # the master is shutting down or runs an older version
 
@@ -216,9 +187,7 @@ class WorkerSessions:
 
     def service(self) -> RpcService:
         """Return the service that other masters may call."""
-        return RpcService(
-            {"master.nodes": self._handle_report}, {"master.worker_stream": self._relay}, roles=(MASTERS,)
-        )
+        return RpcService(MASTER_NODES.handled_by(self._handle_report), MASTER_WORKER_STREAM.handled_by(self._relay))
 
     async def run(self) -> None:
         """Maintain the links to the other masters and send them reports. Never returns."""
@@ -282,7 +251,7 @@ class WorkerSessions:
         while True:
             changed = self._changed
             with trio.move_on_after(_REPORT_TIMEOUT_SECONDS) as timeout:
-                response = msgspec.convert(await link.call("master.nodes", self._own_report()), ReportParams)
+                response = await MASTER_NODES.call(link, self._own_report())
             if timeout.cancelled_caught:
                 raise Unavailable(f"master {name} is not responding")
             self._merge_report(response)
@@ -305,21 +274,16 @@ class WorkerSessions:
         if peer.short_name not in self._members:
             raise Forbidden(f"{peer.name} is not (or is no longer) a master of this cluster")
 
-    async def _handle_report(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
+    async def _handle_report(self, peer: RpcPeer, params: ReportParams) -> ReportParams:
         self.check_master(peer)
-        self._merge_report(msgspec.convert(params, ReportParams))
+        self._merge_report(params)
         return self._own_report()
 
-    def _own_report(self) -> dict[str, Any]:
+    def _own_report(self) -> ReportParams:
         self._report_count += 1
         now = trio.current_time()
-        return {
-            "master": self._me,
-            "instance": self._instance,
-            "number": self._report_count,
-            "ages": self._heartbeats.report(now),
-            "silent": self._heartbeats.silent_nodes(now),
-        }
+        ages, silent = self._heartbeats.report(now), tuple(self._heartbeats.silent_nodes(now))
+        return ReportParams(self._me, self._instance, self._report_count, ages, silent)
 
     def _merge_report(self, report: ReportParams) -> None:
         instance, number = self._newest.get(report.master, (0, 0))
@@ -328,9 +292,8 @@ class WorkerSessions:
         self._newest[report.master] = (report.instance, report.number)
         self._heartbeats.merge_report(report.master, report.ages, trio.current_time(), report.silent)
 
-    async def _relay(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async def _relay(self, peer: RpcPeer, request: RelayParams, stream: TypedStream[Any, Any]) -> None:
         self.check_master(peer)
-        request = msgspec.convert(params, RelayParams)
         if request.method not in _WORKER_STREAMS:
             raise Forbidden(f"{request.method} is not a stream that masters relay")
         worker = self._workers.get(request.node)
@@ -338,9 +301,9 @@ class WorkerSessions:
             raise Unavailable(f"node {request.node} is no longer connected to master {self._me}: try again")
         async with worker.stream(request.method, request.params) as to_worker:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(_forward, stream, to_worker)
+                nursery.start_soon(_forward, stream.raw, to_worker)
                 async for message in to_worker:
-                    await stream.send(message)
+                    await stream.raw.send(message)
                 nursery.cancel_scope.cancel()
 
 

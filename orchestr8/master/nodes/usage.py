@@ -7,43 +7,10 @@ seconds.
 
 from __future__ import annotations
 
-import datetime as dt
 from collections.abc import Iterable, Mapping
-from typing import Annotated
-
-import msgspec
 
 from orchestr8 import limits
-
-_CONTAINERS_MAX = 256  # per pod
-
-
-class ContainerUsage(msgspec.Struct, frozen=True, array_like=True):
-    name: str
-    cpu_nanocores: int
-    memory_bytes: int
-
-
-class PodUsage(msgspec.Struct, frozen=True, array_like=True):
-    uid: str
-    containers: Annotated[tuple[ContainerUsage, ...], msgspec.Meta(max_length=_CONTAINERS_MAX)] = ()
-
-
-class NodeUsage(msgspec.Struct, frozen=True):
-    """Parameters of ``node.usage``.
-
-    ``at`` is the end of the measurement window, in seconds since the epoch.
-    """
-
-    at: float
-    window_seconds: float
-    cpu_nanocores: int
-    memory_bytes: int
-    pods: Annotated[tuple[PodUsage, ...], msgspec.Meta(max_length=limits.RPC_MAX_ARRAY_ITEMS)] = ()
-
-    @property
-    def timestamp(self) -> dt.datetime:
-        return dt.datetime.fromtimestamp(int(self.at), dt.UTC)
+from orchestr8.rpc.methods.nodes import NodeUsage
 
 
 class UsageCache:

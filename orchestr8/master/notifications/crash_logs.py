@@ -29,6 +29,7 @@ from orchestr8.master.notifications.decide import Notice
 from orchestr8.master.state.batches import put, unchanged
 from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX
 from orchestr8.problems import CrashLog
+from orchestr8.rpc.methods.workers import POD_LOGS, LogParams
 from orchestr8.store.command import Key, Txn
 from orchestr8.store.view import View
 from orchestr8.util.log_excerpt import EXCERPT_LINES, EXCERPT_READ_BYTES, log_excerpt
@@ -150,17 +151,16 @@ async def with_crash_logs(deps: ApiDeps, channel: Channel, notice: Notice) -> No
 
 
 async def _read_tail(deps: ApiDeps, pod: Pod, source: CrashLog) -> bytes:
-    params = {
-        "uid": pod.metadata.uid,
-        "container": source.container,
-        "previous": source.previous,
-        "tail_lines": EXCERPT_LINES,
-        "limit_bytes": EXCERPT_READ_BYTES,
-    }
+    params = LogParams(
+        uid=pod.metadata.uid,
+        container=source.container,
+        previous=source.previous,
+        tail_lines=EXCERPT_LINES,
+        limit_bytes=EXCERPT_READ_BYTES,
+    )
     log = bytearray()
-    with contextlib.suppress(Orchestr8Error):  # an unreachable node is reported separately
-        async with deps.sessions.open_stream(pod.spec.node_name or "", "pod.logs", params) as stream:
-            with contextlib.suppress(trio.EndOfChannel):
-                while len(log) < EXCERPT_READ_BYTES and isinstance(chunk := await stream.receive(), bytes):
-                    log += chunk
+    with contextlib.suppress(Orchestr8Error, trio.EndOfChannel):  # an unreachable node is reported separately
+        async with POD_LOGS.open_on(deps.sessions, pod.spec.node_name or "", params) as stream:
+            while len(log) < EXCERPT_READ_BYTES:
+                log += await stream.receive()
     return bytes(log)

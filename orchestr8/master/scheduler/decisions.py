@@ -17,6 +17,7 @@ from collections.abc import Iterator
 import msgspec
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.core.events import EventReport, EventSubject
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.machinery.conditions import find_condition, replace_condition, transition_time
@@ -34,7 +35,7 @@ from orchestr8.master.scheduler.explain import FitFailure
 from orchestr8.master.scheduler.info import PodInfo
 from orchestr8.master.scheduler.preemption import Nomination
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.state.events import EventReport, EventSubject, event_write
+from orchestr8.master.state.events import event_write
 from orchestr8.store.command import Compare, Delete, Key, Put
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds

@@ -17,13 +17,14 @@ from orchestr8 import limits
 from orchestr8.errors import CorruptState
 from orchestr8.logs import get_logger
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.state.protocols import AskMasters
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.raft.files.encrypted import EncryptedDisk
+from orchestr8.rpc.methods import RpcCall
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 from orchestr8.store.view import View
 from orchestr8.util.wakeup import next_tick
 
-ENCRYPTION_METHOD = "master.encryption"
 _POLL_SECONDS = 2.0
 _RETRY_SECONDS = 30.0  # delay after a failure, such as a full disk
 
@@ -31,10 +32,11 @@ Reencrypt = Callable[[], Awaitable[None]]  # re-encrypts files with the newest k
 
 
 class EncryptionAnswer(msgspec.Struct, frozen=True):
-    """Response to ``master.encryption``; see StateEncryption.generation."""
-
     master: str
-    generation: int
+    generation: int  # see StateEncryption.generation
+
+
+MASTER_ENCRYPTION = RpcCall[None, EncryptionAnswer]("master.encryption", MASTERS)
 
 
 class JournalStore(Protocol):
@@ -85,14 +87,14 @@ class StateEncryption:
         return done
 
     def service(self, me: str) -> RpcService:
-        async def handle(_peer: RpcPeer, _params: Any) -> Any:
-            return msgspec.to_builtins(EncryptionAnswer(me, self.generation))
+        async def handle(_peer: RpcPeer, _params: None) -> EncryptionAnswer:
+            return EncryptionAnswer(me, self.generation)
 
-        return RpcService({ENCRYPTION_METHOD: handle}, roles=(MASTERS,))
+        return RpcService(MASTER_ENCRYPTION.handled_by(handle))
 
-    async def status(self, me: str, view: View, ask_masters: Callable[[str], Awaitable[list[Any]]]) -> dict[str, Any]:
-        """Return ``status_json`` for all masters. For ``ask_masters``, see WorkerSessions.ask_masters."""
-        responses = [msgspec.convert(response, EncryptionAnswer) for response in await ask_masters(ENCRYPTION_METHOD)]
+    async def status(self, me: str, view: View, ask_masters: AskMasters) -> dict[str, Any]:
+        """Return ``status_json`` for all masters."""
+        responses = await ask_masters(MASTER_ENCRYPTION, None)
         generations = {me: self.generation, **{each.master: each.generation for each in responses}}
         return status_json(wanted_generation(view), dict(sorted(generations.items())))
 

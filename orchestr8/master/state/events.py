@@ -15,7 +15,7 @@ from datetime import datetime
 
 import msgspec
 
-from orchestr8.api.core.events import Event, EventSource
+from orchestr8.api.core.events import Event, EventReport, EventSource, EventSubject
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, ObjectMeta, ObjectReference
@@ -31,29 +31,6 @@ from orchestr8.util.names import NameGenerator
 MESSAGE_CHARS = 1_024  # Kubernetes' limit on the length of an event message
 # Where one of our controllers replaces two in Kubernetes, maps (controller, kind) to the second controller's name.
 _COMPONENTS = {("replicaset-controller", "ReplicationController"): "replication-controller"}
-
-
-class EventSubject(msgspec.Struct, frozen=True, rename="camel"):
-    """The object that an event is about, with the field names of an ObjectReference.
-
-    ``field_path`` is empty or a path such as ``spec.containers{web}``.
-    """
-
-    kind: str
-    name: str
-    namespace: str = ""
-    uid: str = ""
-    field_path: str = ""
-    api_version: str = "v1"
-
-
-class EventReport(msgspec.Struct, frozen=True):
-    """Content of an event."""
-
-    regarding: EventSubject
-    type: str
-    reason: str
-    message: str
 
 
 def event_name(report: EventReport, component: str, host: str) -> str:

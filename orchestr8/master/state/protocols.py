@@ -7,6 +7,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any, NamedTuple, Protocol
 
 from orchestr8.errors import Orchestr8Error
+from orchestr8.rpc.methods import Params, Response, RpcCall
 from orchestr8.rpc.service import MessageStream, RpcPeer
 from orchestr8.store.command import Result, Txn
 from orchestr8.store.view import Change, View
@@ -38,7 +39,13 @@ class MasterStreams(NamedTuple):
     """Names of the other masters, and ``open_stream(name, method, params)``, which may raise Unavailable."""
 
     names: Callable[[], Collection[str]]
-    open_stream: Callable[[str, str, dict[str, Any]], AbstractAsyncContextManager[MessageStream]]
+    open_stream: Callable[[str, str, Any], AbstractAsyncContextManager[MessageStream]]
+
+
+class AskMasters(Protocol):
+    """Calls a method on the other masters, and returns the responses of those that succeed in time."""
+
+    async def __call__(self, method: RpcCall[Params, Response], params: Params, /) -> list[Response]: ...
 
 
 class PeerConnection(Protocol):

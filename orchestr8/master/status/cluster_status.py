@@ -25,8 +25,8 @@ from orchestr8.master.controllers.loop import warm_up
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.nodes.host_probes import Ping
 from orchestr8.master.nodes.service import NodeService
-from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.state.encryption import StateEncryption
+from orchestr8.master.state.protocols import AskMasters
 from orchestr8.master.status import report as status
 from orchestr8.master.status.failover_forecast import FailoverChecks
 from orchestr8.master.status.membership import MasterMembership
@@ -37,11 +37,11 @@ from orchestr8.master.status.proxy_checks import ProxyChecks
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.problems import Problem, RecentStatus
 from orchestr8.raft.store import ReplicatedStore
+from orchestr8.rpc.methods import RpcCall
+from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
 from orchestr8.util.clock import Clock
 
-CLOCK_METHOD = "master.clock"
-OWN_PROBLEMS_METHOD = "master.problems"
 _MIN_CACHE_SECONDS = 0.5  # minimum time for which the status is cached
 _CPU_SHARE = 0.02  # fraction of one CPU spent on the cached status, whatever the cluster size
 _MEASURE_INTERVAL_SECONDS = 5.0
@@ -54,17 +54,17 @@ PortProbe = Callable[[str, int], Awaitable[bool]]  # returns False if the port d
 
 
 class ClockAnswer(msgspec.Struct, frozen=True):
-    """Response to ``master.clock``. ``at`` is in seconds since the epoch."""
-
     master: str
-    at: float
+    at: float  # seconds since the epoch
 
 
 class OwnProblems(msgspec.Struct, frozen=True):
-    """Response to ``master.problems``."""
-
     master: str
     problems: tuple[Problem, ...]
+
+
+MASTER_CLOCK = RpcCall[None, ClockAnswer]("master.clock", MASTERS)
+MASTER_PROBLEMS = RpcCall[None, OwnProblems]("master.problems", MASTERS)
 
 
 class _Measured(msgspec.Struct):
@@ -78,18 +78,15 @@ class _Measured(msgspec.Struct):
 
 
 class ClockChecks:
-    """Clock skew detection: serves this master's time and queries the other masters for theirs.
+    """Clock skew detection: serves this master's time and queries the other masters for theirs."""
 
-    For ``ask_masters``, see WorkerSessions.ask_masters.
-    """
-
-    def __init__(self, me: str, clock: Clock, ask_masters: Callable[[str], Awaitable[list[Any]]]) -> None:
+    def __init__(self, me: str, clock: Clock, ask_masters: AskMasters) -> None:
         self._me = me
         self._clock = clock
         self._ask_masters = ask_masters
 
     def service(self) -> RpcService:
-        return RpcService({CLOCK_METHOD: self._handle_clock}, roles=(MASTERS,))
+        return RpcService(MASTER_CLOCK.handled_by(self._handle_clock))
 
     async def problems(self, usage: Mapping[str, NodeUsage]) -> list[Problem]:
         """Return a problem if the clocks of the responding masters differ. Older versions do not support the call.
@@ -98,7 +95,7 @@ class ClockChecks:
         behind.
         """
         requested_at = self._clock.now()
-        responses = [msgspec.convert(response, ClockAnswer) for response in await self._ask_masters(CLOCK_METHOD)]
+        responses = await self._ask_masters(MASTER_CLOCK, None)
         now = self._clock.now()
         ahead = {each.master: ahead_seconds(each.at, requested_at.timestamp(), now.timestamp()) for each in responses}
         ahead[self._me] = 0.0
@@ -107,8 +104,8 @@ class ClockChecks:
         skew = clock_skew(ahead) or clock_skew(nodes_ahead | ahead)
         return [skew] if skew is not None else []
 
-    async def _handle_clock(self, _peer: RpcPeer, _params: Any) -> Any:
-        return msgspec.to_builtins(ClockAnswer(self._me, self._clock.now().timestamp()))
+    async def _handle_clock(self, _peer: RpcPeer, _params: None) -> ClockAnswer:
+        return ClockAnswer(self._me, self._clock.now().timestamp())
 
 
 class ApiPortChecks:
@@ -186,7 +183,7 @@ class ClusterStatus:
         self._measure_at = self._compute_at = self._forget_at = -float("inf")
 
     def service(self) -> RpcService:
-        return RpcService({OWN_PROBLEMS_METHOD: self._handle_problems}, roles=(MASTERS,))
+        return RpcService(MASTER_PROBLEMS.handled_by(self._handle_problems))
 
     async def report(self) -> Mapping[str, Any]:
         """Return the current status as JSON-compatible data, omitting late responses."""
@@ -242,13 +239,12 @@ class ClusterStatus:
             measured.problems.extend(await self._api_ports.problems(addresses))
 
     async def _fetch_peer_problems(self) -> None:
-        for response in await self._nodes.workers.ask_masters(OWN_PROBLEMS_METHOD):
-            own = msgspec.convert(response, OwnProblems)
+        for own in await self._nodes.workers.ask_masters(MASTER_PROBLEMS, None):
             self._peer_problems[own.master] = own.problems
 
-    async def _handle_problems(self, _peer: RpcPeer, _params: Any) -> Any:
+    async def _handle_problems(self, _peer: RpcPeer, _params: None) -> OwnProblems:
         problems = (*disk_problems(self._masters.status()), *self._backup_problems(self._clock.now()))
-        return msgspec.to_builtins(OwnProblems(self._store.node_id, problems))
+        return OwnProblems(self._store.node_id, problems)
 
     def _backup_problems(self, now: dt.datetime) -> list[Problem]:
         return backup_problems(self._backups.status, now) if self._backups is not None else []

@@ -6,6 +6,8 @@ The requests use the cluster's existing connections, so they work without a quor
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -14,10 +16,11 @@ import trio
 from orchestr8.api.cluster.node import Node
 from orchestr8.doctor import exchange, ports
 from orchestr8.doctor.api_address import check_api_address
-from orchestr8.doctor.exchange import METHOD, Instruments
+from orchestr8.doctor.exchange import HOST_CHECK, Instruments
 from orchestr8.doctor.model import Examination, PortOfHost
+from orchestr8.doctor.pairs import ahead_seconds
 from orchestr8.doctor.report import DoctorReport, HostAnswer, doctor_report
-from orchestr8.errors import NotFound, TooManyRequests
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, RemoteProtocolError, TooManyRequests
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
@@ -32,6 +35,8 @@ from orchestr8.raft.store import ReplicatedStore
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.clock import Clock
 
+_FIRST_MESSAGE_SECONDS = 8.0
+_RESPONSE_SECONDS = 45.0  # an API request times out after 60 s
 _LOCAL_TIMEOUT_SECONDS = 45.0
 
 
@@ -83,8 +88,7 @@ class ClusterDoctor:
                     found = await self._examine()
                 results.append(HostAnswer(role=role, name=name, found=found, ahead_seconds=0.0))
                 return
-            open_stream = self._sessions.open_master_stream if role == "master" else self._sessions.open_stream
-            results.append(await exchange.ask(role, name, open_stream(name, METHOD, {}), self._clock))
+            results.append(await self._ask_host(role, name))
 
         async with trio.open_nursery() as nursery:
             for name in self._masters():
@@ -92,6 +96,22 @@ class ClusterDoctor:
             for node in self._store.view().list(Node):
                 nursery.start_soon(check_host, "node", node.metadata.name)
         return sorted(results, key=lambda each: (each.role, each.name))
+
+    async def _ask_host(self, role: str, name: str) -> HostAnswer:
+        """Return the host's findings, or the reason why there are none."""
+        open_stream = self._sessions.open_master_stream if role == "master" else self._sessions.open_stream
+        sent_at = self._clock.now().timestamp()
+        with trio.move_on_after(_FIRST_MESSAGE_SECONDS) as timeout, suppress(Orchestr8Error, trio.EndOfChannel):
+            try:
+                async with HOST_CHECK.open(partial(open_stream, name), None) as stream:
+                    ahead = ahead_seconds((await stream.receive())["at"], sent_at, self._clock.now().timestamp())
+                    timeout.relative_deadline = _RESPONSE_SECONDS
+                    sent = await stream.receive()
+            except (NotFound, Forbidden, RemoteProtocolError, KeyError):
+                return HostAnswer(role=role, name=name, is_older=True)
+            found = Examination(checks=sent.get("checks", ()), ports=sent.get("ports", ()), overlay=sent.get("overlay"))
+            return HostAnswer(role=role, name=name, found=found, ahead_seconds=ahead)
+        return HostAnswer(role=role, name=name)
 
     async def _examine(self) -> Examination:
         others = (each for each in self._ports() if each.host != self._store.node_id)

@@ -6,7 +6,7 @@ POST /orchestr8/v1/issuers   tries a list of issuers from every master, without 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Annotated, Any
+from typing import Annotated
 
 import msgspec
 import trio
@@ -25,14 +25,17 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.state.protocols import MasterStreams
 from orchestr8.pki import id_tokens
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import RpcStream
+from orchestr8.rpc.service import MASTERS, RpcService
 
-_METHOD = "oidc.check"
 _MASTER_TIMEOUT_SECONDS = 22.0  # enough for two requests to a provider
 
 
 class _IssuerList(msgspec.Struct, frozen=True):
     issuers: Annotated[list[JwtIssuer], msgspec.Meta(max_length=MAX_ISSUERS)]
+
+
+OIDC_CHECK = RpcStream[_IssuerList, None, list[str]]("oidc.check", MASTERS)
 
 
 class IssuerChecks:
@@ -42,10 +45,8 @@ class IssuerChecks:
         self._others = others
 
     def service(self) -> RpcService:
-        async def check(_peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-            await stream.send(await self._find_errors(msgspec.convert(params, _IssuerList).issuers))
 
-        return RpcService(streams={_METHOD: check}, roles=(MASTERS,))
+        return RpcService(OIDC_CHECK.answered_by(lambda wanted: self._find_errors(wanted.issuers)))
 
     async def examine(self) -> tuple[CheckResult, ...]:
         """Check the current settings from this master."""
@@ -71,7 +72,7 @@ class IssuerChecks:
         async def ask_master(name: str) -> None:
             try:
                 with trio.fail_after(_MASTER_TIMEOUT_SECONDS):
-                    async with self._others.open_stream(name, _METHOD, msgspec.to_builtins(wanted)) as stream:
+                    async with OIDC_CHECK.open_on(self._others, name, wanted) as stream:
                         errors[name] = await stream.receive()
             except (NotFound, Forbidden):
                 older.append(name)

@@ -16,6 +16,7 @@ from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.status.problems.auth_services import AuthFailure, failing_auth_services, logged_failures
 from orchestr8.master.status.problems.proxies import Verdict, denied_signals, last_verdict, refused_configuration
 from orchestr8.problems import Problem
+from orchestr8.rpc.methods.workers import POD_LOGS, LogParams
 from orchestr8.store.view import View
 
 _CACHE_SECONDS = 10.0
@@ -52,11 +53,11 @@ class ProxyChecks:
 
     async def _read(self, proxy: Pod) -> None:
         uid, container, log = proxy.metadata.uid, proxy.spec.containers[0].name, bytearray()
-        params = {"uid": uid, "container": container, "tail_lines": _TAIL_LINES, "limit_bytes": _TAIL_BYTES}
+        params = LogParams(uid=uid, container=container, tail_lines=_TAIL_LINES, limit_bytes=_TAIL_BYTES)
         with contextlib.suppress(Orchestr8Error):  # an unreachable node is reported separately
-            async with self._sessions.open_stream(proxy.spec.node_name or "", "pod.logs", params) as stream:
+            async with POD_LOGS.open_on(self._sessions, proxy.spec.node_name or "", params) as stream:
                 async for chunk in stream:
-                    if not isinstance(chunk, bytes) or len(log) > _TAIL_BYTES:
+                    if len(log) > _TAIL_BYTES:
                         return
                     log += chunk
             self._auth_failures[uid] = logged_failures(bytes(log), proxy.spec.node_name or "")

@@ -23,7 +23,6 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers.network.overlay_mode import network_status
-from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.state import cluster_settings as settings
 from orchestr8.master.status import store_health
 from orchestr8.master.status.problems.absent_hosts import with_host_advice
@@ -44,6 +43,7 @@ from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.core.quorum import is_majority
 from orchestr8.raft.health.stats import RaftStatus
 from orchestr8.raft.membership.members import Member, Members
+from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.store.view import View
 
 _MODE_NAMES = {

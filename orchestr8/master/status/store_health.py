@@ -13,9 +13,10 @@ import structlog
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.core.events import EventReport, EventSubject
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.state.batches import transaction
-from orchestr8.master.state.events import EventReport, EventSubject, event_write
+from orchestr8.master.state.events import event_write
 from orchestr8.master.status.problems.masters import (
     OLD_COPY_OF_DISK,
     STATE_DIFFERS,

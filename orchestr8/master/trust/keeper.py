@@ -10,8 +10,8 @@ backwards: if a restored backup lacks a rotation or a revocation, the master wri
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import Any, Protocol
+from collections.abc import Callable
+from typing import Protocol
 
 import msgspec
 import trio
@@ -24,6 +24,7 @@ from orchestr8.master.access.rotation_state import Participant
 from orchestr8.master.access.trust_record import Record
 from orchestr8.master.state import object_watch
 from orchestr8.master.state.cluster_settings import cluster_settings
+from orchestr8.master.state.protocols import AskMasters
 from orchestr8.master.trust import rotation
 from orchestr8.master.trust.rotation import MASTER, NODE
 from orchestr8.pki import authorities, bearer_tokens, revocations
@@ -31,13 +32,13 @@ from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.pki.revocations import Revocations
 from orchestr8.pki.trust import Trust
 from orchestr8.raft.store import ReplicatedStore
+from orchestr8.rpc.methods import RpcCall
 from orchestr8.rpc.service import MASTERS, PeerCertificate, RpcPeer, RpcService
 from orchestr8.store.command import Key
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.wakeup import next_tick
 
-PROGRESS, SYNC, _AUTHORITIES = "pki.progress", "pki.sync", "pki.authorities"
 _SETTINGS = Key("ClusterSettings", "", NAME)
 _RETRY_SECONDS = 1.0
 _DISK_RETRY_SECONDS = 10.0
@@ -62,7 +63,7 @@ class OtherMasters(Protocol):
     """The part of master.nodes.sessions.WorkerSessions that is used here."""
 
     @property
-    def ask_masters(self) -> Callable[[str], Awaitable[list[Any]]]: ...
+    def ask_masters(self) -> AskMasters: ...
     def check_master(self, peer: RpcPeer) -> None: ...
 
 
@@ -83,6 +84,11 @@ class MasterProgress(msgspec.Struct, frozen=True, kw_only=True):
     certificate: PeerCertificate | None = None
     clients: tuple[PeerCertificate, ...] = ()
     pods: tuple[str, ...] = ()
+
+
+PROGRESS = RpcCall[None, MasterProgress]("pki.progress", MASTERS)
+SYNC = RpcCall[None, MasterProgress]("pki.sync", MASTERS)  # follows a read barrier
+AUTHORITIES = RpcCall[None, bytes]("pki.authorities", MASTERS)
 
 
 class TrustKeeper:
@@ -169,9 +175,9 @@ class TrustKeeper:
         """Change the record like ``record.update``."""
         return await trust_record.update(self.store, change, self.clock, self._names)
 
-    async def ask_all(self, method: str) -> dict[str, MasterProgress]:
+    async def ask_all(self, method: RpcCall[None, MasterProgress]) -> dict[str, MasterProgress]:
         """Return the progress of this master and of all others that respond to ``method`` (PROGRESS or SYNC)."""
-        answers = [msgspec.convert(each, MasterProgress) for each in await self._others.ask_masters(method)]
+        answers = await self._others.ask_masters(method, None)
         return {each.master: each for each in (self._progress(), *answers)}
 
     def hosts(self) -> list[Participant]:
@@ -198,19 +204,21 @@ class TrustKeeper:
         await self.trust.wait_changed()
 
     def service(self) -> RpcService:
-        async def progress(peer: RpcPeer, _params: Any) -> Any:
+        async def progress(peer: RpcPeer, _params: None) -> MasterProgress:
             self._others.check_master(peer)
-            return msgspec.to_builtins(self._progress())
+            return self._progress()
 
-        async def sync(peer: RpcPeer, params: Any) -> Any:
+        async def sync(peer: RpcPeer, params: None) -> MasterProgress:
             await self.store.read_barrier()
             return await progress(peer, params)
 
-        async def serve_authorities(peer: RpcPeer, _params: Any) -> bytes:
+        async def serve_authorities(peer: RpcPeer, _params: None) -> bytes:
             self._others.check_master(peer)
             return authorities.encode(self.trust.authorities)
 
-        return RpcService({PROGRESS: progress, SYNC: sync, _AUTHORITIES: serve_authorities}, roles=(MASTERS,))
+        return RpcService(
+            PROGRESS.handled_by(progress), SYNC.handled_by(sync), AUTHORITIES.handled_by(serve_authorities)
+        )
 
     def _progress(self) -> MasterProgress:
         self._merge_revocations()
@@ -262,7 +270,7 @@ class TrustKeeper:
         """
         masters = (await self.ask_all(PROGRESS)).values()
         if any((each.generation, each.step) > self.trust.authorities.version for each in masters):
-            for answer in await self._others.ask_masters(_AUTHORITIES):
+            for answer in await self._others.ask_masters(AUTHORITIES, None):
                 await self.adopt(authorities.decode(answer))
 
     def _is_isolated(self) -> bool:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from typing import Any
 
 import msgspec
 import trio
@@ -18,20 +17,21 @@ from orchestr8.logs import get_logger
 from orchestr8.master.access import trust_record
 from orchestr8.master.access.rotation_state import Participant, Rotation
 from orchestr8.master.access.trust_record import Record
-from orchestr8.master.apiserver.deps import Sessions
 from orchestr8.master.state import object_watch
 from orchestr8.master.trust import rotation
 from orchestr8.master.trust.keeper import PROGRESS, MasterProgress, TrustKeeper
 from orchestr8.master.trust.rotation import MASTER, NODE
 from orchestr8.pki import bearer_tokens, ca
 from orchestr8.pki.authorities import Step
+from orchestr8.rpc.methods import Params, Response, RpcStream, StreamOpener
+from orchestr8.rpc.methods.workers import PKI_TRUST, TrustParams
 
 OLDER = "it runs a version that cannot rotate the CA: upgrade it"
 _ROUND_SECONDS = 1.0
 _NODE_SECONDS = 15.0  # a node first renews the tokens of all its pods
 
 
-async def run_rotations(keeper: TrustKeeper, sessions: Sessions) -> None:
+async def run_rotations(keeper: TrustKeeper, sessions: StreamOpener) -> None:
     """Drive each rotation to completion, until cancelled."""
     while True:
         since, running = keeper.store.revision, trust_record.read(keeper.store.view()).rotation
@@ -46,18 +46,22 @@ async def run_rotations(keeper: TrustKeeper, sessions: Sessions) -> None:
 
 
 async def ask_nodes(
-    sessions: Sessions, nodes: Iterable[str], method: str, params: dict[str, Any], seconds: float
-) -> dict[str, Any]:
-    """Return the response of each node that responds in time, or None if its version lacks ``method``."""
-    answers: dict[str, Any] = {}
+    sessions: StreamOpener,
+    nodes: Iterable[str],
+    method: RpcStream[Params, None, Response],
+    params: Params,
+    seconds: float,
+) -> dict[str, Response | Forbidden]:
+    """Return the response of each node that responds in time, or Forbidden if its version lacks ``method``."""
+    answers: dict[str, Response | Forbidden] = {}
 
     async def call_node(node: str) -> None:
         with suppress(Orchestr8Error, trio.EndOfChannel, trio.BrokenResourceError):
             try:
-                async with sessions.open_stream(node, method, params) as stream:
+                async with method.open_on(sessions, node, params) as stream:
                     answers[node] = await stream.receive()
-            except Forbidden:
-                answers[node] = None
+            except Forbidden as error:
+                answers[node] = error
 
     with trio.move_on_after(seconds):
         async with trio.open_nursery() as nursery:
@@ -66,7 +70,7 @@ async def ask_nodes(
     return answers
 
 
-async def _round(keeper: TrustKeeper, sessions: Sessions, running: Rotation) -> None:
+async def _round(keeper: TrustKeeper, sessions: StreamOpener, running: Rotation) -> None:
     hosts = keeper.hosts()
     # A node that is not ready may still be connected.
     candidates = (each for each in hosts if each.is_present or each.role == NODE)
@@ -82,14 +86,12 @@ async def _round(keeper: TrustKeeper, sessions: Sessions, running: Rotation) -> 
     answers = _master_results(masters, running)
     # Masters must confirm first, because a node may get its certificates and tokens from any of them.
     if all(answers.get(each.title) == "" or each.name in running.shut_out for each in behind if each.role == MASTER):
-        wanted = {
-            "ca_pem": own.bundle_pem,
-            "signer": own.signer.name,
-            "key_id": bearer_tokens.key_id(own.signer.key.public_key()),
-        }
+        wanted = TrustParams(
+            ca_pem=own.bundle_pem, signer=own.signer.name, key_id=bearer_tokens.key_id(own.signer.key.public_key())
+        )
         nodes = [each.name for each in behind if each.role == NODE]
-        for node, answer in (await ask_nodes(sessions, nodes, "pki.trust", wanted, _NODE_SECONDS)).items():
-            answers[Participant(NODE, node).title] = OLDER if answer is None else str(answer)[:200]
+        for node, answer in (await ask_nodes(sessions, nodes, PKI_TRUST, wanted, _NODE_SECONDS)).items():
+            answers[Participant(NODE, node).title] = OLDER if isinstance(answer, Forbidden) else answer[:200]
 
     def apply_results(stored: Record) -> Record:
         if stored.rotation is None or (stored.rotation.version, stored.rotation.new) != (running.version, running.new):

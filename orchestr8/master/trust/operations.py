@@ -24,7 +24,7 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.rotation_state import Participant, Rotation
 from orchestr8.master.access.trust_record import Record
 from orchestr8.master.apiserver.authorization import is_admin
-from orchestr8.master.apiserver.deps import FeatureDeps, Sessions
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
@@ -37,6 +37,8 @@ from orchestr8.master.trust.rotation import MASTER, NODE
 from orchestr8.pki import certificates
 from orchestr8.pki.authorities import Step
 from orchestr8.pki.ca import BACKDATED
+from orchestr8.rpc.methods import Received, RpcStream, StreamOpener
+from orchestr8.rpc.methods.workers import KUBELET_FORGET_CLIENTS, PKI_CERTIFICATE
 from orchestr8.rpc.service import PeerCertificate
 from orchestr8.util.names import NameGenerator
 
@@ -69,7 +71,7 @@ class _IssuedParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class CertificateOperations:
-    def __init__(self, keeper: TrustKeeper, sessions: Sessions, names: NameGenerator) -> None:
+    def __init__(self, keeper: TrustKeeper, sessions: StreamOpener, names: NameGenerator) -> None:
         self._keeper = keeper
         self._sessions = sessions
         self._names = names
@@ -95,11 +97,12 @@ class CertificateOperations:
         keeper = self._keeper
         with trio.move_on_after(_QUORUM_SECONDS), suppress(Unavailable):
             await keeper.store.read_barrier()
-        masters, nodes = await keeper.ask_all(PROGRESS), await self._ask_nodes("pki.certificate")
+        masters, nodes = await keeper.ask_all(PROGRESS), await self._ask_nodes(PKI_CERTIFICATE)
         view, hosts, own = keeper.store.view(), keeper.hosts(), keeper.trust.authorities
         stored = trust_record.read(view)
         host_certificates = {Participant(MASTER, name).title: each.certificate for name, each in masters.items()}
-        host_certificates |= {Participant(NODE, name).title: _certificate(answer) for name, answer in nodes.items()}
+        for name, answer in nodes.items():
+            host_certificates[Participant(NODE, name).title] = None if isinstance(answer, Forbidden) else answer
         known = [*stored.issued, *(client for each in masters.values() for client in each.clients)]
         report: dict[str, Any] = {
             "authorities": [
@@ -132,9 +135,8 @@ class CertificateOperations:
         await keeper.store.read_barrier()
         if not rotation.is_running(trust_record.read(keeper.store.view()).rotation):
             await self._check_masters("the CA cannot be rotated")
-            older = sorted(
-                name for name, answer in (await self._ask_nodes("pki.certificate")).items() if answer is None
-            )
+            answers = await self._ask_nodes(PKI_CERTIFICATE)
+            older = sorted(name for name, answer in answers.items() if isinstance(answer, Forbidden))
             if older:
                 raise Conflict(f"the CA cannot be rotated while nodes run an older version: upgrade {', '.join(older)}")
 
@@ -180,7 +182,7 @@ class CertificateOperations:
 
         await keeper.update(revoked)
         notified = {Participant(MASTER, each).title for each in await keeper.ask_all(SYNC)}
-        notified |= {Participant(NODE, each).title for each in await self._ask_nodes("kubelet.forget_clients")}
+        notified |= {Participant(NODE, each).title for each in await self._ask_nodes(KUBELET_FORGET_CLIENTS)}
         bindings = await self._unbind(name)
         get_logger().warning("certificates revoked", user=name, by=identity.user, bindings=bindings)
         return {
@@ -234,15 +236,9 @@ class CertificateOperations:
             f"{failure} while the masters' upgrade can still be rolled back: try again ten minutes after the upgrade"
         )
 
-    async def _ask_nodes(self, method: str) -> dict[str, Any]:
+    async def _ask_nodes(self, method: RpcStream[None, None, Received]) -> dict[str, Received | Forbidden]:
         nodes = [each.name for each in self._keeper.hosts() if each.role == NODE]
-        return await ask_nodes(self._sessions, nodes, method, {}, _NODE_SECONDS)
-
-
-def _certificate(answer: Any) -> PeerCertificate | None:
-    with suppress(msgspec.ValidationError):
-        return msgspec.convert(answer, PeerCertificate)
-    return None
+        return await ask_nodes(self._sessions, nodes, method, None, _NODE_SECONDS)
 
 
 def _host_json(host: Participant, certificate: PeerCertificate | None) -> dict[str, Any]:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from typing import Any
+from functools import partial
 
-import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
@@ -17,17 +16,9 @@ from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.upgrade.decide import Copy, HostState, Observation
 from orchestr8.master.upgrade.record import Target
 from orchestr8.raft.store import ReplicatedStore
-from orchestr8.upgrade.inbox import UpgradeHost
-from orchestr8.upgrade.messages import (
-    MASTER,
-    STREAM,
-    WORKER,
-    HostReport,
-    Question,
-    ReadPiece,
-    ReportRequest,
-    WritePiece,
-)
+from orchestr8.rpc.methods import expect
+from orchestr8.upgrade.inbox import UPGRADE_HOST, UpgradeHost
+from orchestr8.upgrade.messages import MASTER, WORKER, HostReport, Question, ReadPiece, ReportRequest, WritePiece
 
 _RESPONSE_TIMEOUT_SECONDS = 60.0
 _REPORT_SECONDS = 5.0
@@ -43,14 +34,13 @@ class ClusterHosts:
         self._store = store
         self._sessions = sessions
 
-    async def ask(self, target: Target, question: Question) -> Any:
+    async def ask(self, target: Target, question: Question) -> HostReport | bytes | None:
         """Return the host's response. Raise the host's error, or Unavailable."""
         if target == (MASTER, self._store.node_id):
             return await self.own.answer(question)
         open_stream = self._sessions.open_master_stream if target.role == MASTER else self._sessions.open_stream
-        params = msgspec.to_builtins(question, builtin_types=(bytes,))
         with trio.move_on_after(_RESPONSE_TIMEOUT_SECONDS), contextlib.suppress(trio.EndOfChannel):
-            async with open_stream(target.name, STREAM, params) as stream:
+            async with UPGRADE_HOST.open(partial(open_stream, target.name), question) as stream:
                 return await stream.receive()
         raise Unavailable(f"{target} is not responding")
 
@@ -59,8 +49,8 @@ class ClusterHosts:
         offset = 0
         while True:
             try:
-                data = msgspec.convert(await self.ask(copy.source, ReadPiece(copy.version, offset)), bytes)
-            except (Orchestr8Error, msgspec.ValidationError) as error:
+                data = expect(await self.ask(copy.source, ReadPiece(copy.version, offset)), bytes)
+            except Orchestr8Error as error:
                 raise Unavailable(f"cannot read the file from {copy.source}: {error}") from error
             await self.ask(target, WritePiece(copy.version, offset, data))
             if not data:
@@ -74,10 +64,10 @@ class ClusterHosts:
         async def ask(target: Target) -> None:
             with trio.move_on_after(_REPORT_SECONDS):
                 try:
-                    reports[target] = msgspec.convert(await self.ask(target, ReportRequest()), HostReport)
+                    reports[target] = expect(await self.ask(target, ReportRequest()), HostReport)
                 except (NotFound, Forbidden):
                     reports[target] = _TOO_OLD
-                except (Orchestr8Error, msgspec.ValidationError):
+                except Orchestr8Error:
                     return
 
         async with trio.open_nursery() as nursery:

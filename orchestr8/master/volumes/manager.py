@@ -15,22 +15,15 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.transfer_messages import (
-    ArchiveNotes,
-    ReadRequest,
-    ReplaceRequest,
-    UndeleteRequest,
-    WriteResult,
-)
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.backup.restic.messages import BackupRecord, Repository, RestoreRequest
+from orchestr8.backup.restic.messages import BACKUP_RESTORE, BackupRecord, Repository, RestoreConsent, RestoreRequest
 from orchestr8.errors import Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.master.apiserver.deps import ApiStore, Sessions
+from orchestr8.master.apiserver.deps import ApiStore
 from orchestr8.master.volumes import listing, lock_steps, placement
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.locks import VolumeLocks
@@ -38,7 +31,10 @@ from orchestr8.master.volumes.placement import Destination
 from orchestr8.master.volumes.progress import Progress
 from orchestr8.master.volumes.serving_nodes import NO_NFS_NODE, known_exports
 from orchestr8.master.volumes.sizing import sized_for_move
-from orchestr8.master.volumes.streams import call_node, read_usage, receive_response
+from orchestr8.master.volumes.streams import call_node, read_usage, receive_after_progress, receive_response
+from orchestr8.rpc.methods import StreamOpener
+from orchestr8.rpc.methods import volumes as volume_rpc
+from orchestr8.rpc.methods.volumes import ReadRequest, ReplaceRequest, UndeleteRequest, UploadEnd, WriteResult
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
@@ -56,7 +52,7 @@ class VolumeDataManager:
     With ``stop_pods``, an operation stops the pods that use the volume. Otherwise it raises Conflict if there are any.
     """
 
-    def __init__(self, store: ApiStore, sessions: Sessions, clock: Clock, names: NameGenerator) -> None:
+    def __init__(self, store: ApiStore, sessions: StreamOpener, clock: Clock, names: NameGenerator) -> None:
         self._store = store
         self._sessions = sessions
         self._clock = clock
@@ -93,15 +89,15 @@ class VolumeDataManager:
         """Stream a claim's current data as an archive, even while pods use it. An older node sends no notes."""
         request = ReadRequest(name=bound.volume.metadata.name, layout=layout_of(bound.volume), with_notes=True)
         node = bound.node.metadata.name
-        async with self._sessions.open_stream(node, "volume.read", msgspec.to_builtins(request)) as stream:
+        async with volume_rpc.VOLUME_READ.open_on(self._sessions, node, request) as stream:
 
             async def read_chunk() -> bytes | None:
                 try:
-                    while isinstance(message := await stream.receive(), Mapping):
-                        on_notes(msgspec.convert(message, ArchiveNotes))
+                    while isinstance(message := await stream.receive(), ArchiveNotes):
+                        on_notes(message)
                 except trio.EndOfChannel:
                     return None
-                return bytes(message)
+                return message
 
             yield read_chunk
 
@@ -146,18 +142,18 @@ class VolumeDataManager:
         """
         node, (repository, backup) = to.node.metadata.name, source
         fields = msgspec.structs.asdict(_replace_request(volume, to)) | {"data_is_missing": data_is_missing}
-        request = msgspec.to_builtins(RestoreRequest(**fields, repository=repository, backup=backup))
+        request = RestoreRequest(**fields, repository=repository, backup=backup)
 
         async def fill(free_volume: FreeVolume) -> FileNotes:
-            async with self._sessions.open_stream(node, "backup.restore", request) as stream:
-                await receive_response(stream, node, progress.report)
+            async with BACKUP_RESTORE.open_on(self._sessions, node, request) as stream:
+                await receive_after_progress(stream, node, progress.report)
                 if not data_is_missing:
                     await free_volume()
                 try:
-                    await stream.send({"commit": True})
+                    await stream.send(RestoreConsent(commit=True))
                 except trio.BrokenResourceError as error:
                     raise Unavailable(f"node {node} abandoned the restore; the volume was not changed") from error
-                return msgspec.convert((await receive_response(stream, node)).get("leftOut", {}), FileNotes)
+                return (await receive_after_progress(stream, node)).left_out or FileNotes()
 
         return await self._replace(volume, to, "restore", fill, progress, stop_pods=None if data_is_missing else True)
 
@@ -167,7 +163,7 @@ class VolumeDataManager:
 
         async def fill(free_volume: FreeVolume) -> None:
             await free_volume()
-            await call_node(self._sessions, to.node.metadata.name, "volume.undelete", request)
+            await call_node(self._sessions, to.node.metadata.name, volume_rpc.VOLUME_UNDELETE, request)
 
         await self._replace(volume, to, "restore", fill, progress, stop_pods=True)
 
@@ -225,8 +221,8 @@ class VolumeDataManager:
         progress: Progress,
         free_volume: FreeVolume,
     ) -> WriteResult:
-        node, request = to.node.metadata.name, msgspec.to_builtins(_replace_request(volume, to))
-        async with self._sessions.open_stream(node, "volume.write", request) as stream:
+        node, request = to.node.metadata.name, _replace_request(volume, to)
+        async with volume_rpc.VOLUME_WRITE.open_on(self._sessions, node, request) as stream:
             sent = 0
             try:
                 while (data := await read_chunk()) is not None:
@@ -234,10 +230,10 @@ class VolumeDataManager:
                     sent += len(data)
                     await progress.report(sent, 0)
                 await free_volume()
-                await stream.send({"end": True})
+                await stream.send(UploadEnd())
             except trio.BrokenResourceError:
                 pass  # the node's response contains the error
-            return msgspec.convert(await receive_response(stream, node), WriteResult)
+            return await receive_response(stream, node)
 
     async def _commit(self, volume: PersistentVolume, to: Destination, mark: str) -> None:
         """Record the new data in one transaction. If the outcome is unknown, read the state to find out."""
@@ -258,7 +254,9 @@ class VolumeDataManager:
             return
         with trio.move_on_after(_CLEANUP_SECONDS, shield=True):
             try:
-                await call_node(self._sessions, to.node.metadata.name, "volume.remove", _replace_request(volume, to))
+                await call_node(
+                    self._sessions, to.node.metadata.name, volume_rpc.VOLUME_REMOVE, _replace_request(volume, to)
+                )
             except Orchestr8Error as error:
                 get_logger().warning(
                     "cannot discard the copy from a failed move", volume=volume.metadata.name, why=error.message

@@ -6,18 +6,15 @@ delays only its own volumes.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import NFS_FINALIZER, NfsExport, volume_export
-from orchestr8.api.storage.transfer_messages import ReplaceRequest
 from orchestr8.api.storage.trash_entry import DELETED, origin_of
 from orchestr8.api.storage.trash_messages import TRASH_CHECK_SECONDS, TrashListRequest
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume
@@ -31,6 +28,8 @@ from orchestr8.master.state.volume_backups import claim_of
 from orchestr8.master.volumes.locks import VolumeLocks
 from orchestr8.master.volumes.serving_nodes import NO_NFS_NODE, known_exports, node_for_export, node_serving
 from orchestr8.master.volumes.streams import call_node
+from orchestr8.rpc.methods import Params, Received, RpcStream
+from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.store.command import Delete, Key
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
@@ -51,7 +50,7 @@ async def run_nfs_volumes(deps: FeatureDeps) -> None:
                 break
         if trio.current_time() >= expire_at.setdefault(export.address, trio.current_time() + TRASH_CHECK_SECONDS):
             try:
-                await _call(deps, node, "trash.expire", TrashListRequest(export=export))
+                await _call(deps, node, volume_rpc.TRASH_EXPIRE, TrashListRequest(export=export))
                 del expire_at[export.address]
             except Orchestr8Error as error:
                 get_logger().warning("cannot expire the trash of an export", export=export.address, why=error.message)
@@ -77,7 +76,7 @@ async def check_export(deps: FeatureDeps, export: NfsExport) -> dict[str, Any]:
 
     async def check(node: Node) -> None:
         try:
-            has_root.append((await _call(deps, node, "volume.check_export", export))["hasRootAccess"])
+            has_root.append((await _call(deps, node, volume_rpc.VOLUME_CHECK_EXPORT, export)).has_root_access)
         except Orchestr8Error as error:
             failures[node.metadata.name] = error.message
 
@@ -97,12 +96,12 @@ def _unsettled_volumes(view: View, export: NfsExport) -> list[PersistentVolume]:
     ]
 
 
-def _next_call(volume: PersistentVolume) -> str:
+def _next_call(volume: PersistentVolume) -> RpcStream[volume_rpc.ReplaceRequest, None, None] | None:
     meta = volume.metadata
     if meta.deletion_timestamp is None:
-        return "" if DIRECTORY_CREATED in meta.annotations else "volume.create"
+        return None if DIRECTORY_CREATED in meta.annotations else volume_rpc.VOLUME_CREATE
     is_due = meta.finalizers == (NFS_FINALIZER,) and volume.spec.persistent_volume_reclaim_policy != "Retain"
-    return "volume.remove" if is_due else ""
+    return volume_rpc.VOLUME_REMOVE if is_due else None
 
 
 async def _settle(deps: FeatureDeps, volume: PersistentVolume, backoff: RetryBackoff) -> bool:
@@ -118,11 +117,11 @@ async def _settle(deps: FeatureDeps, volume: PersistentVolume, backoff: RetryBac
         created = with_metadata(current, annotations={**current.metadata.annotations, DIRECTORY_CREATED: "yes"})
         return TransactionStep((unchanged(current),), (put(created),))
 
-    request = ReplaceRequest(name=meta.name, layout=layout_of(volume), origin=origin_of(volume, DELETED))
+    request = volume_rpc.ReplaceRequest(name=meta.name, layout=layout_of(volume), origin=origin_of(volume, DELETED))
     why = ""
     with backoff.attempt(meta.name, "the provisioning of an NFS volume", None, volume=meta.name) as boundary:
         try:
-            if record(deps.store.view()) is not None:  # the volume may have changed while others were being settled
+            if method and record(deps.store.view()) is not None:  # it may have changed while others were being settled
                 await _call(deps, node_serving(deps.store.view(), volume), method, request)
                 await VolumeLocks(deps.store, deps.clock, deps.names).propose(record)
             return True
@@ -135,7 +134,9 @@ async def _settle(deps: FeatureDeps, volume: PersistentVolume, backoff: RetryBac
     return False
 
 
-async def _call(deps: FeatureDeps, node: Node | None, method: str, request: msgspec.Struct) -> Mapping[str, Any]:
+async def _call(
+    deps: FeatureDeps, node: Node | None, method: RpcStream[Params, None, Received], request: Params
+) -> Received:
     if node is None:
         raise Unavailable(NO_NFS_NODE)
     return await call_node(deps.sessions, node.metadata.name, method, request)

@@ -24,7 +24,7 @@ from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.backup.restic.messages import BackupRecord, RefillRequest
+from orchestr8.backup.restic.messages import BACKUP_REFILL, BackupRecord, RefillRequest, RestoreConsent
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.controllers.storage.volume_growth import choose_class
@@ -42,7 +42,7 @@ from orchestr8.master.volumes.manager import VolumeDataManager
 from orchestr8.master.volumes.placement import Destination
 from orchestr8.master.volumes.progress import Progress
 from orchestr8.master.volumes.sizing import sized_for_backup, sized_for_data
-from orchestr8.master.volumes.streams import receive_response
+from orchestr8.master.volumes.streams import receive_after_progress, receive_response
 from orchestr8.master.volumes.trash.survey import survey_trash
 from orchestr8.store.view import View
 
@@ -218,15 +218,14 @@ class ClaimRestore:
             request = RefillRequest(
                 repository=repository, backup=backup, name=volume.metadata.name, mounted_by=pod.metadata.uid
             )
-            async with deps.sessions.open_stream(node, "backup.refill", msgspec.to_builtins(request)) as stream:
+            async with BACKUP_REFILL.open_on(deps.sessions, node, request) as stream:
                 await receive_response(stream, node)  # the lock comes later, because it would also block the mount pod
 
                 async def write(mark: str) -> tuple[str, FileNotes]:
                     lock_steps.check_unused(deps.store.view(), (volume,))
                     with suppress(trio.BrokenResourceError):  # the node's response contains the error
-                        await stream.send({"locked": True})
-                    response = await receive_response(stream, node, progress.report)
-                    return node, msgspec.convert(response.get("leftOut", {}), FileNotes)
+                        await stream.send(RestoreConsent(locked=True))
+                    return node, (await receive_after_progress(stream, node, progress.report)).left_out or FileNotes()
 
                 return await VolumeLocks(deps.store, deps.clock, deps.names).held((volume,), "restore", write)
 

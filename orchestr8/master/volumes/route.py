@@ -27,8 +27,8 @@ import msgspec
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status
 from orchestr8.api.storage.archive_suffixes import encode_failure, encode_notes
+from orchestr8.api.storage.file_notes import ArchiveNotes
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.transfer_messages import ArchiveNotes
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin

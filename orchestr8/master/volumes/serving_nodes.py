@@ -10,7 +10,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.layout import RESTIC_FEATURE
-from orchestr8.api.storage.nas import NFS_FEATURE, NfsExport, class_export, server_label, volume_export
+from orchestr8.api.storage.nas import NFS_FEATURE, NfsExport, class_export, volume_export
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.api.well_known import DRIVER_PROBLEM_CONDITION
 from orchestr8.master.scheduler.volume_matching import allows_node, is_reachable_from, node_holding
@@ -56,8 +56,7 @@ def node_for_export(export: NfsExport, nodes: Iterable[Node]) -> Node | None:
     """Return a ready node, preferably one that has not just failed to reach the server."""
 
     def rank(node: Node) -> tuple[bool, bool]:
-        problems = find_condition(node, DRIVER_PROBLEM_CONDITION)
-        return problems is not None and server_label(export.server) in (problems.message or ""), _lacks_restic(node)
+        return _cannot_reach(node, export.server), _lacks_restic(node)
 
     capable = (node for node in nodes if node.is_ready and NFS_FEATURE in node.status.declared_features)
     return min(capable, key=rank, default=None)
@@ -74,6 +73,14 @@ def known_exports(view: View) -> list[tuple[NfsExport, Node | None]]:
         if (export := volume_export(volume)) is not None and export.address not in found:
             found[export.address] = export, node_serving(view, volume)
     return list(found.values())
+
+
+def _cannot_reach(node: Node, server: str) -> bool:
+    if node.status.unreachable_nfs_servers is not None:
+        return server in node.status.unreachable_nfs_servers
+    # Release 961f5a10 lacks the field: its workers do not set it, and its masters drop it.
+    problems = find_condition(node, DRIVER_PROBLEM_CONDITION)
+    return problems is not None and f"NFS server {server} " in (problems.message or "")
 
 
 def _lacks_restic(node: Node) -> bool:

@@ -13,12 +13,12 @@ from orchestr8.api.storage.trash_messages import data_uids
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.errors import BadRequest
-from orchestr8.master.apiserver.deps import Sessions
 from orchestr8.master.controllers.storage.volume_growth import SizeLimits
 from orchestr8.master.scheduler.volume_matching import with_class
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.placement import Destination
 from orchestr8.master.volumes.streams import read_usage
+from orchestr8.rpc.methods import StreamOpener
 from orchestr8.store.view import View
 
 
@@ -56,7 +56,7 @@ def sized_for_backup(view: View, volume: PersistentVolume, to: Destination, back
         raise
 
 
-async def sized_for_move(view: View, sessions: Sessions, bound: BoundClaim, to: Destination) -> Destination:
+async def sized_for_move(view: View, sessions: StreamOpener, bound: BoundClaim, to: Destination) -> Destination:
     """Like ``sized_for_data``, for a directory that becomes a file system, because it may exceed its claim."""
     if layout_of(bound.volume).fs_type or not to.layout.fs_type:
         return to

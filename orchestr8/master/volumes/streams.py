@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
-import msgspec
 import trio
 
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.transfer_messages import USAGE_PAGE_NAMES, UsageRequest
+from orchestr8.backup.restic.messages import ResticProgress, ResticResponse
 from orchestr8.errors import Unavailable
-from orchestr8.master.apiserver.deps import Sessions, WorkerStream
+from orchestr8.rpc.methods import Params, Received, Response, RpcStream, Sent, StreamOpener, TypedStream
+from orchestr8.rpc.methods.volumes import USAGE_PAGE_NAMES, VOLUME_USAGE, UsageRequest
 
+_Message = TypeVar("_Message", bound=ResticProgress)
 ReportProgress = Callable[[int, int], Awaitable[None]]  # bytes done, and the total or 0 if it is unknown
 _SILENT_SECONDS = 600.0
 _USAGE_PAGES_MAX = 100
@@ -23,19 +24,34 @@ async def ignore_progress(done_bytes: int, total_bytes: int) -> None:
 
 
 async def call_node(
-    sessions: Sessions, node: str, method: str, request: msgspec.Struct, report: ReportProgress = ignore_progress
-) -> Mapping[str, Any]:
-    """Open a stream and return its first message that is not progress. Raises the node's error, or Unavailable."""
-    async with sessions.open_stream(node, method, msgspec.to_builtins(request)) as stream:
-        return await receive_response(stream, node, report)
+    sessions: StreamOpener, node: str, method: RpcStream[Params, None, Received], request: Params
+) -> Received:
+    """Open a stream and return its only message. Raises the node's error, or Unavailable."""
+    async with method.open_on(sessions, node, request) as stream:
+        return await receive_response(stream, node)
 
 
-async def read_usage(sessions: Sessions, node: str, export: NfsExport | None = None) -> dict[str, int]:
+async def call_restic(
+    sessions: StreamOpener,
+    node: str,
+    method: RpcStream[Params, None, ResticResponse[Response]],
+    request: Params,
+    report: ReportProgress = ignore_progress,
+) -> Response:
+    """Open a backup stream and return its result. Raises the node's error, or Unavailable."""
+    async with method.open_on(sessions, node, request) as stream:
+        result = (await receive_after_progress(stream, node, report)).result
+    if result is None:
+        raise Unavailable(f"node {node} sent no result for {method.name}")
+    return result
+
+
+async def read_usage(sessions: StreamOpener, node: str, export: NfsExport | None = None) -> dict[str, int]:
     """Return the bytes of every volume on the node or the export. Raises rather than return an incomplete list."""
     used: dict[str, int] = {}
     for _ in range(_USAGE_PAGES_MAX):
         after = max(used, default="")
-        page = await call_node(sessions, node, "volume.usage", UsageRequest(export, after))
+        page = await call_node(sessions, node, VOLUME_USAGE, UsageRequest(export, after))
         if page and min(page) <= after:
             raise Unavailable(f"node {node} reports only its first {USAGE_PAGE_NAMES} volumes: upgrade it")
         used.update(page)
@@ -44,23 +60,26 @@ async def read_usage(sessions: Sessions, node: str, export: NfsExport | None = N
     raise Unavailable(f"node {node} reports more than {len(used)} volumes")
 
 
-async def has_volume_data(sessions: Sessions, node: str, volume_name: str) -> bool:
+async def has_volume_data(sessions: StreamOpener, node: str, volume_name: str) -> bool:
     """Ask a node whether its disk has the volume. Raises the node's error, or Unavailable."""
     return volume_name in await read_usage(sessions, node)
 
 
-async def receive_response(
-    stream: WorkerStream, node: str, report: ReportProgress = ignore_progress
-) -> Mapping[str, Any]:
-    """Return the next message that is not ``{bytes, total}``. Raises the node's error, or Unavailable."""
-    while True:
-        try:
-            with trio.fail_after(_SILENT_SECONDS):
-                message: Mapping[str, Any] = await stream.receive()
-        except trio.EndOfChannel as error:
-            raise Unavailable(f"node {node} closed the stream without a response") from error
-        except trio.TooSlowError as error:
-            raise Unavailable(f"node {node} has not responded for {_SILENT_SECONDS:.0f} s") from error
-        if message.keys() != {"bytes", "total"}:
-            return message
-        await report(message["bytes"], message["total"])
+async def receive_response(stream: TypedStream[Sent, Received], node: str) -> Received:
+    """Return the next message. Raises the node's error, or Unavailable."""
+    try:
+        with trio.fail_after(_SILENT_SECONDS):
+            return await stream.receive()
+    except trio.EndOfChannel as error:
+        raise Unavailable(f"node {node} closed the stream without a response") from error
+    except trio.TooSlowError as error:
+        raise Unavailable(f"node {node} has not responded for {_SILENT_SECONDS:.0f} s") from error
+
+
+async def receive_after_progress(
+    stream: TypedStream[Sent, _Message], node: str, report: ReportProgress = ignore_progress
+) -> _Message:
+    """Report the node's progress, and return its next other message."""
+    while (message := await receive_response(stream, node)).total is not None:
+        await report(message.bytes or 0, message.total)
+    return message

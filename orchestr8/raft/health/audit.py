@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping
-from typing import Any
 
 import msgspec
 import structlog
@@ -31,10 +30,9 @@ from orchestr8.raft.files.log import AUDIT_ENTRY
 from orchestr8.raft.health.stats import AuditStatus
 from orchestr8.raft.transport import PeerTransport
 from orchestr8.raft.watch import Signal
-from orchestr8.rpc.service import RpcPeer
+from orchestr8.rpc.methods import Empty, RpcCall
+from orchestr8.rpc.service import MASTERS, RpcPeer
 
-DIGEST = "raft.digest"
-RESULT = "raft.verdict"
 REMEDY = (
     "its data is moved aside and it fetches a fresh copy; if that fails, run orchestr8 master remove and add it again"
 )
@@ -44,9 +42,7 @@ _log = structlog.get_logger("orchestr8.raft")
 
 
 class DigestRequest(msgspec.Struct, frozen=True):
-    """Request for the digest of the state at ``index``."""
-
-    index: int
+    index: int  # of the state whose digest is requested
 
 
 class MasterDigest(msgspec.Struct, frozen=True):
@@ -72,6 +68,10 @@ class AuditResult(msgspec.Struct, frozen=True):
     @property
     def clean(self) -> bool:
         return not self.odd and not self.undecided
+
+
+DIGEST = RpcCall[DigestRequest, MasterDigest]("raft.digest", MASTERS)
+RESULT = RpcCall[AuditResult, Empty]("raft.verdict", MASTERS)
 
 
 def compare_digests(index: int, answers: Mapping[str, MasterDigest], voters: Collection[str]) -> AuditResult:
@@ -143,10 +143,7 @@ class StateAuditor:
             return limits.AUDIT_SOON_SECONDS
         answers = {self._me: self._local_digest(index)}
 
-        def record(peer: str, answer: Any) -> None:
-            answers[peer] = msgspec.convert(answer, MasterDigest)
-
-        await self._transport.call_all(DIGEST, DigestRequest(index), _RESPONSE_TIMEOUT_SECONDS, record)
+        await self._transport.call_all(DIGEST, DigestRequest(index), _RESPONSE_TIMEOUT_SECONDS, answers.__setitem__)
         result = compare_digests(index, answers, self._driver.replica.members.voters)
         if not self._driver.replica.leads:
             return limits.AUDIT_SOON_SECONDS
@@ -165,19 +162,16 @@ class StateAuditor:
         return None
 
     # -- on every master ---------------------------------------------------------------------------------------
-    async def serve_digest(self, peer: RpcPeer, params: Any) -> Any:
+    async def serve_digest(self, peer: RpcPeer, params: DigestRequest) -> MasterDigest:
         self._transport.check_is_member(peer)
-        index = msgspec.convert(params, DigestRequest).index
-        await self._driver.applied.wait(index)
-        return msgspec.to_builtins(self._local_digest(index))
+        await self._driver.applied.wait(params.index)
+        return self._local_digest(params.index)
 
-    async def serve_result(self, peer: RpcPeer, params: Any) -> Any:
+    async def serve_result(self, peer: RpcPeer, result: AuditResult) -> None:
         self._transport.check_is_member(peer)
-        result = msgspec.convert(params, AuditResult)
         if self._driver.replica.leader != peer.short_name:
             raise Unavailable(f"this master does not recognise {peer.short_name} as the leader")
         self._record_result(result)
-        return {}
 
     def _local_digest(self, index: int) -> MasterDigest:
         return MasterDigest(dict(self._driver.replica.audit_digests).get(index, ""), __version__)

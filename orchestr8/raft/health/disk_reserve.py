@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
-from typing import Any
 
 import msgspec
 import structlog
@@ -28,10 +27,10 @@ from orchestr8.raft.driver import Driver
 from orchestr8.raft.files.disk import Disk, DiskSpace
 from orchestr8.raft.membership.founding import ASIDE
 from orchestr8.raft.transport import PeerTransport
-from orchestr8.rpc.service import RpcPeer
+from orchestr8.rpc.methods import Empty, RpcCall
+from orchestr8.rpc.service import MASTERS, RpcPeer
 from orchestr8.util.wakeup import next_tick
 
-REPORT = "raft.room"
 RESERVE = "reserve"
 _REPORT_SECONDS = 5.0  # how often a master repeats that it is low on space; a report expires after three intervals
 _CHECK_SECONDS = 5.0
@@ -41,9 +40,10 @@ _log = structlog.get_logger("orchestr8.raft")
 
 
 class DiskReport(msgspec.Struct, frozen=True):
-    """A master's report of whether it is low on space."""
+    short: bool  # the master is low on space
 
-    short: bool
+
+REPORT = RpcCall[DiskReport, Empty]("raft.room", MASTERS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,12 +168,11 @@ class DiskReserve:
             {self._me} if self.low_on_space else set()
         )
 
-    async def serve_report(self, peer: RpcPeer, params: Any) -> Any:
+    async def serve_report(self, peer: RpcPeer, params: DiskReport) -> None:
         self._transport.check_is_member(peer)
         self._low_space_reported_at.pop(peer.short_name, None)
-        if msgspec.convert(params, DiskReport).short:
+        if params.short:
             self._low_space_reported_at[peer.short_name] = trio.current_time()
-        return {}
 
     async def _report(self) -> None:
         await self._transport.call_all(REPORT, DiskReport(self.low_on_space), limits.ELECTION_SECONDS_MIN)

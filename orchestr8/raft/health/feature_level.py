@@ -14,9 +14,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import Any
 
-import msgspec
 import structlog
 import trio
 
@@ -77,11 +75,11 @@ class FeatureLevel:
     async def _raise_if_supported(self) -> None:
         ready = {self._me}
 
-        def answered(peer: str, answer: Any) -> None:
-            if msgspec.convert(answer, int) >= kinds.LEVEL:
+        def answered(peer: str, level: int) -> None:
+            if level >= kinds.LEVEL:
                 ready.add(peer)
 
-        await self._transport.call_all(LEVEL, {}, _RESPONSE_TIMEOUT_SECONDS, answered)
+        await self._transport.call_all(LEVEL, None, _RESPONSE_TIMEOUT_SECONDS, answered)
         replica, now = self._driver.replica, trio.current_time()
         self._unready = set(replica.members.members) - ready
         if self._unready:

@@ -6,8 +6,6 @@ survivor that loses the fewest writes. Pre-votes carry the same information, but
 
 from __future__ import annotations
 
-from typing import Any
-
 import msgspec
 import trio
 
@@ -15,15 +13,18 @@ from orchestr8 import limits
 from orchestr8.raft.core.durability import LogEnd
 from orchestr8.raft.driver import Driver
 from orchestr8.raft.transport import PeerTransport
-from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
+from orchestr8.rpc.methods import RpcCall
+from orchestr8.rpc.service import MASTERS, RpcPeer
 
-LOG_END = "raft.log_end"
 _POLL_SECONDS = 1.0
 
 
 class _LogPosition(msgspec.Struct, frozen=True):
     cluster: str  # logs of different histories cannot be compared
     end: LogEnd
+
+
+LOG_END = RpcCall[None, _LogPosition]("raft.log_end", MASTERS)
 
 
 class LongerLogFinder:
@@ -33,9 +34,6 @@ class LongerLogFinder:
         self._driver = driver
         self._transport = transport
         self._positions: dict[str, _LogPosition] = {}
-
-    def service(self) -> RpcService:
-        return RpcService({LOG_END: self._serve}, roles=(MASTERS,))
 
     def find(self) -> str:
         """Return the connected master with the longest log, or "" if no log is longer than the local log."""
@@ -54,15 +52,12 @@ class LongerLogFinder:
                 await self._driver.changed.wait()
             await trio.sleep(_POLL_SECONDS)  # a normal election is over before the first poll
             if self._driver.replica.leader is None:
-                await self._transport.call_all(LOG_END, None, limits.ELECTION_SECONDS_MIN, self._record)
-
-    def _record(self, peer: str, answer: Any) -> None:
-        self._positions[peer] = msgspec.convert(answer, _LogPosition)
+                await self._transport.call_all(LOG_END, None, limits.ELECTION_SECONDS_MIN, self._positions.__setitem__)
 
     def _own_position(self) -> _LogPosition:
         replica = self._driver.replica
         return _LogPosition(replica.members.cluster, (replica.core.last_term(), replica.core.last_index()))
 
-    async def _serve(self, peer: RpcPeer, _params: Any) -> Any:
+    async def serve(self, peer: RpcPeer, _params: None) -> _LogPosition:
         self._transport.check_is_member(peer)
-        return msgspec.to_builtins(self._own_position())
+        return self._own_position()

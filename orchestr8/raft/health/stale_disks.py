@@ -5,8 +5,6 @@ raft/core/durability.py explains why that is dangerous and how a master detects 
 
 from __future__ import annotations
 
-from typing import Any
-
 import msgspec
 import structlog
 import trio
@@ -17,9 +15,9 @@ from orchestr8.raft.driver import Driver
 from orchestr8.raft.health.stats import StaleDisk
 from orchestr8.raft.transport import PeerTransport
 from orchestr8.raft.watch import Signal
-from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
+from orchestr8.rpc.methods import RpcCall
+from orchestr8.rpc.service import MASTERS, RpcPeer
 
-REPORT = "raft.old_copy"
 _REPORT_SECONDS = 5.0
 _REPORTED_SECONDS = 600.0  # the master catches up quickly, but keeps reporting so that an operator notices
 
@@ -30,6 +28,9 @@ class _Report(msgspec.Struct, frozen=True):
     ended: int
     had: int
     behind: bool
+
+
+REPORT = RpcCall[_Report, None]("raft.old_copy", MASTERS)
 
 
 class StaleDisks:
@@ -43,9 +44,6 @@ class StaleDisks:
         self._reports: dict[str, tuple[_Report, float]] = {}  # each report with its expiry time
         self._is_stale = trio.Event()
         transport.on_log_end_reported = self.log_end_reported
-
-    def service(self) -> RpcService:
-        return RpcService({REPORT: self._serve}, roles=(MASTERS,))
 
     def status(self) -> tuple[StaleDisk, ...]:
         now = trio.current_time()
@@ -89,9 +87,9 @@ class StaleDisks:
                 await self._transport.call_all(REPORT, report, limits.ELECTION_SECONDS_MIN)
                 await trio.sleep(_REPORT_SECONDS)
 
-    async def _serve(self, peer: RpcPeer, params: Any) -> None:
+    async def serve(self, peer: RpcPeer, params: _Report) -> None:
         self._transport.check_is_member(peer)
-        self._record(peer.short_name, msgspec.convert(params, _Report), 3 * _REPORT_SECONDS)
+        self._record(peer.short_name, params, 3 * _REPORT_SECONDS)
 
     def _record(self, name: str, report: _Report, seconds: float) -> None:
         before = self._reports.get(name)

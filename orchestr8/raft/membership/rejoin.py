@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from random import Random
-from typing import Any
 
 import msgspec
 import structlog
@@ -25,12 +24,11 @@ from orchestr8.raft.core.quorum import is_majority
 from orchestr8.raft.membership.founding import Founding, ReopenStore, new_id
 from orchestr8.raft.membership.members import MemberChange, Members, ReplaceMember, checked_address
 from orchestr8.rpc.connection import connect
+from orchestr8.rpc.methods import RpcCall
 from orchestr8.rpc.network import Network
-from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
+from orchestr8.rpc.service import MASTERS, RpcPeer
 from orchestr8.util.retries import Backoff
 
-FOUNDED = "raft.founded"
-REPLACE = "raft.replace"
 _REQUEST_TIMEOUT_SECONDS = 5.0
 _FIRST_PAUSE_SECONDS = (0.2, 0.5)
 _REPLACEMENT_BACKOFF, _POLL_BACKOFF = Backoff(0.2, 5.0), Backoff(0.2, 2.0)
@@ -51,10 +49,12 @@ async def run_and_reopen(serve: Callable[[], Awaitable[None]]) -> None:
 
 
 class ReplacementRequest(msgspec.Struct, frozen=True):
-    """Request to be replaced with incarnation ``id``. The requester chooses the ID, so a retry is idempotent."""
-
-    id: str
+    id: str  # of the new incarnation; the requester chooses it, so a retry is idempotent
     address: str
+
+
+FOUNDED = RpcCall[None, bool]("raft.founded", MASTERS)
+REPLACE = RpcCall[ReplacementRequest, Members]("raft.replace", MASTERS)
 
 
 class RejoinService:
@@ -70,14 +70,10 @@ class RejoinService:
         self._members = members
         self._change = change
 
-    def service(self) -> RpcService:
-        return RpcService(methods={FOUNDED: self._serve_founded, REPLACE: self._replace}, roles=(MASTERS,))
-
-    async def _serve_founded(self, _peer: RpcPeer, _params: Any) -> bool:
+    async def serve_founded(self, _peer: RpcPeer, _params: None) -> bool:
         return self._founded()
 
-    async def _replace(self, peer: RpcPeer, params: Any) -> Any:
-        request = msgspec.convert(params, ReplacementRequest)
+    async def serve_replace(self, peer: RpcPeer, request: ReplacementRequest) -> Members:
         name = peer.short_name
         if not self._founded():
             raise Unavailable("this master has no data either")
@@ -85,16 +81,14 @@ class RejoinService:
             raise Forbidden(f"{name} is not a member of this cluster: let it join with a token")
         if not request.id:
             raise Forbidden("the id of a founding member cannot be reused")
-        members = await self._change(ReplaceMember(name, request.id, checked_address(request.address)))
-        return msgspec.to_builtins(members)
+        return await self._change(ReplaceMember(name, request.id, checked_address(request.address)))
 
 
 async def request_replacement(network: Network, address: str, own_address: str, id: str) -> Founding:
     """Ask the master at ``address`` to replace this master in the membership. Raise an Orchestr8Error."""
     with trio.move_on_after(_REQUEST_TIMEOUT_SECONDS):
         async with connect(network, address) as connection:
-            answer = await connection.call(REPLACE, msgspec.to_builtins(ReplacementRequest(id, own_address)))
-            return Founding(id=id, members=msgspec.convert(answer, Members))
+            return Founding(id=id, members=await REPLACE.call(connection, ReplacementRequest(id, own_address)))
     raise Unavailable(f"{address} is not responding")
 
 
@@ -145,7 +139,7 @@ async def _is_founded(network: Network, address: str) -> bool | None:
     try:
         with trio.move_on_after(_REQUEST_TIMEOUT_SECONDS):
             async with connect(network, address) as connection:
-                return msgspec.convert(await connection.call(FOUNDED), bool)
+                return await FOUNDED.call(connection, None)
     except NotFound:
         return False
     except (Unavailable, OutcomeUnknown):

@@ -22,13 +22,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from random import Random
-from typing import Any, TypeVarTuple
+from typing import TypeVarTuple
 
 import trio
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.error_boundary import ErrorBoundary, run_with_restarts
+from orchestr8.rpc.methods.nodes import AssignmentsMessage, NodeRegistration
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.clock import Clock
@@ -232,13 +233,13 @@ class _Agent:
         self._core.store.use_static(pods)
         self.reconcile(before, confirmed=False)
 
-    def on_assignments(self, message: Mapping[str, Any]) -> None:
+    def on_assignments(self, message: AssignmentsMessage) -> None:
         before = self._core.store.assignments()
         if self._core.store.accept(message):
             self.reconcile(before, confirmed=True)
 
-    def on_registered(self, response: Mapping[str, Any]) -> None:
-        self._networking.network.use(service_cidr=str(response.get("service_cidr") or ""))
+    def on_registered(self, response: NodeRegistration) -> None:
+        self._networking.network.use(service_cidr=response.service_cidr)
         self._node.status.resend()
 
     def on_session(self) -> None:

@@ -7,7 +7,7 @@ part arrives. The set is also saved to disk, so that a worker can start its pods
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Self
+from typing import Self
 
 import msgspec
 import trio
@@ -32,6 +32,7 @@ from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.pki.encryption_keys import FIRST
+from orchestr8.rpc.methods.nodes import AssignmentsMessage
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
@@ -86,7 +87,7 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
     undecodable: Mapping[ObjectKey, str] = {}
     static: Mapping[str, Pod] = {}
 
-    def accept(self, message: Mapping[str, Any]) -> Assignments:
+    def accept(self, message: AssignmentsMessage) -> Assignments:
         """Return the assignments that result from applying one stream message.
 
         An object that fails to decode keeps its previous version: masters may be newer than this node, and one such
@@ -99,9 +100,9 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
                 continue
             try:
                 with raising(BadRequest, "decoding an object", BadRequest, kind=item["kind"]):
-                    obj = codec.decode(item["kind"], bytes(item["data"]))
+                    obj = codec.decode(item["kind"], item["data"])
             except BadRequest as error:
-                name, obj = self._previous_version(item["kind"], bytes(item["data"]))
+                name, obj = self._previous_version(item["kind"], item["data"])
                 undecodable[name] = error.message
             else:
                 name = (item["kind"], obj.metadata.namespace, obj.metadata.name)
@@ -109,8 +110,8 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
                 base.pop(name, None)
             else:
                 base[name] = obj
-        for kind, namespace, name in message.get("gone") or ():
-            base.pop((kind, namespace, name), None)
+        for gone in message.get("gone") or ():
+            base.pop(gone, None)
         if message.get("more"):
             return msgspec.structs.replace(self, pending=base, undecodable=undecodable)
         revision = int(message.get("revision") or 0)
@@ -287,7 +288,7 @@ def load(data: bytes) -> Assignments:
             raise CorruptState(
                 f"the saved assignments have format {saved.get('format')!r}, but this version supports only format 1"
             )
-        return Assignments().accept({**saved, "full": True})
+        return Assignments().accept(msgspec.convert({**saved, "full": True}, AssignmentsMessage))
     except (msgspec.DecodeError, AttributeError, KeyError, TypeError, Orchestr8Error) as error:
         raise CorruptState(f"cannot read the saved assignments: {error}") from error
 
@@ -315,7 +316,7 @@ class AssignmentStore:
     def assignments(self) -> Assignments:
         return self._assignments
 
-    def accept(self, message: Mapping[str, Any]) -> bool:
+    def accept(self, message: AssignmentsMessage) -> bool:
         """Apply a message from a master. Return whether the set is complete, with no more parts pending."""
         self._assignments = self._assignments.accept(message)
         for (kind, namespace, name), why in self._assignments.undecodable.items():

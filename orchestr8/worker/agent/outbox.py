@@ -8,16 +8,18 @@ then send it again.
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Mapping
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.core.events import EventReport, EventSubject
 from orchestr8.api.pods.pod import Pod
 from orchestr8.error_boundary import UNFORESEEN_ERROR, Report
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
+from orchestr8.rpc.methods import RpcCaller
+from orchestr8.rpc.methods import nodes as node_rpc
 from orchestr8.util.workqueue import Generation, WorkQueue
 
 EVENTS_KEPT = 1_000
@@ -35,48 +37,25 @@ class PodName(NamedTuple):
         return cls(pod.metadata.namespace, pod.metadata.name, pod.metadata.uid)
 
 
-class PodStatusReport(NamedTuple):
-    """A pod status as sent to a master.
-
-    ``deleted`` means that the pod is terminating because it was deleted. If it turns out not to be deleted, its
-    termination is meaningless.
-    """
-
-    status: bytes
-    deleted: bool
-
-
-class VolumeReport(NamedTuple):
-    """A change to a volume's directory. ``what`` is "made", "removed" or "left" (a move's source was removed)."""
-
-    name: str
-    uid: str
-    what: str
-
-
-class Caller(Protocol):
-    async def call(self, method: str, params: Any = None) -> Any: ...
-
-
 class Outbox:
     """Queues reports for the masters and sends them while a session lasts."""
 
     def __init__(self) -> None:
-        self._statuses: dict[PodName, PodStatusReport] = {}
+        self._statuses: dict[PodName, node_rpc.PodReport] = {}
         self._unsent = WorkQueue[PodName]()
         self._finished = WorkQueue[PodName]()
         self._node_status: bytes | None = None
         self._node = Generation(current=0)  # tracks whether the latest node status has been sent
-        self._volumes = WorkQueue[VolumeReport]()
-        self._usage: Mapping[str, Any] | None = None
-        self._events: deque[dict[str, Any]] = deque()
+        self._volumes = WorkQueue[node_rpc.VolumeDirectoryReport]()
+        self._usage: node_rpc.NodeUsage | None = None
+        self._events: deque[EventReport] = deque()
         self._woken = trio.Event()
         self._urgent = trio.Event()
 
     def pod_status(self, pod: PodName, status: bytes, *, deleted: bool = False, urgent: bool = False) -> None:
         """Queue a pod's status. ``urgent`` skips the batching delay; set it when the phase or readiness changed."""
         self._finished.forget(pod)  # the pod is back on this node
-        if self._statuses.get(pod) != (report := PodStatusReport(status, deleted)):
+        if self._statuses.get(pod) != (report := node_rpc.PodReport(*pod, status, deleted)):
             self._statuses[pod] = report
             self._unsent.add(pod)
             self._woken.set()
@@ -107,28 +86,27 @@ class Outbox:
         self._node_status, self._node = status, self._node.next()
         self._woken.set()
 
-    def usage(self, report: Mapping[str, Any]) -> None:
+    def usage(self, report: node_rpc.NodeUsage) -> None:
         """Queue the resource usage. Only the newest is sent, once."""
         self._usage = report
         self._woken.set()
 
-    def volume(self, report: VolumeReport) -> None:
+    def volume(self, report: node_rpc.VolumeDirectoryReport) -> None:
         self._volumes.add(report)
         self._woken.set()
 
-    def event(self, regarding: Mapping[str, str], type_: str, reason: str, message: str) -> None:
+    def event(self, regarding: EventSubject, type_: str, reason: str, message: str) -> None:
         """Queue an Event. If the queue is full, the namespace with the most events loses its oldest."""
         if len(self._events) >= EVENTS_KEPT:
-            namespaces = [event["regarding"].get("namespace") for event in self._events]
+            namespaces = [event.regarding.namespace for event in self._events]
             ((noisiest, _),) = Counter(namespaces).most_common(1)
             del self._events[namespaces.index(noisiest)]
-        self._events.append({"regarding": dict(regarding), "type": type_, "reason": reason, "message": message})
+        self._events.append(EventReport(regarding, type_, reason, message))
         self._woken.set()
 
     def node_warning(self, node_name: str, reason: str, message: str) -> None:
         """Queue a warning about this node."""
-        regarding = {"apiVersion": "v1", "kind": "Node", "name": node_name, "uid": node_name}
-        self.event(regarding, "Warning", reason, message)
+        self.event(EventSubject("Node", node_name, uid=node_name), "Warning", reason, message)
 
     def pod_error_reporter(self, pod: Pod) -> Report:
         """Return the function with which an error boundary reports on a pod."""
@@ -149,7 +127,7 @@ class Outbox:
             self._unsent.add(pod)
         self._woken.set()
 
-    async def send(self, master: Caller) -> None:
+    async def send(self, master: RpcCaller) -> None:
         """Send queued reports until the session fails, then raise its error."""
         self._woken.set()  # the previous session may have ended in the middle of a batch
         while True:
@@ -163,51 +141,51 @@ class Outbox:
             if self._events:
                 await self._send_events(master)
             if self._usage is not None:
-                await self._send_usage(master)
+                await self._send_usage(master, self._usage)
             with trio.move_on_at(started_at + limits.STATUS_BATCH_SECONDS):
                 await self._urgent.wait()
 
-    async def _send_statuses(self, master: Caller) -> None:
+    async def _send_statuses(self, master: RpcCaller) -> None:
         unsent, finished = self._unsent.get(limits.STATUS_BATCH_PODS), self._finished.get(limits.STATUS_BATCH_PODS)
         node = self._node
-        params = {
-            "node_status": self._node_status if node.is_pending else None,
-            "pods": [{**pod._asdict(), **self._statuses[pod]._asdict()} for pod in unsent],
-            "finished": [pod._asdict() for pod in finished],
-        }
+        params = node_rpc.StatusParams(
+            self._node_status if node.is_pending else None,
+            tuple(self._statuses[pod] for pod in unsent),
+            tuple(node_rpc.PodIdentity(*pod) for pod in finished),
+        )
         with trio.fail_after(_CALL_SECONDS):
-            response = await master.call("node.status", params)
-        for rejected in response.get("refused") or ():
-            get_logger().info("the master rejected a pod status", uid=rejected.get("uid"), why=rejected.get("message"))
+            response = await node_rpc.NODE_STATUS.call(master, params)
+        for rejected in response.refused:
+            get_logger().info("the master rejected a pod status", uid=rejected.uid, why=rejected.message)
         self._unsent.done(unsent)
         self._finished.done(finished)
         self._node = self._node.done(node)
         if not self.is_empty:
             self._woken.set()
 
-    async def _send_usage(self, master: Caller) -> None:
-        report, self._usage = self._usage, None
+    async def _send_usage(self, master: RpcCaller, report: node_rpc.NodeUsage) -> None:
+        self._usage = None
         try:
             with trio.fail_after(_CALL_SECONDS):
-                await master.call("node.usage", report)
+                await node_rpc.NODE_USAGE.call(master, report)
         except Orchestr8Error as error:  # older masters lack this call, and a newer report follows soon
             get_logger().debug("failed to report resource usage", why=error.message)
 
-    async def _send_volumes(self, master: Caller) -> None:
+    async def _send_volumes(self, master: RpcCaller) -> None:
         """Send volume reports without retrying. Their producers repeat them until the assignments reflect them."""
         reports = self._volumes.get(len(self._volumes))
         try:
             with trio.fail_after(_CALL_SECONDS):
-                await master.call("node.volumes", {"words": [report._asdict() for report in reports]})
+                await node_rpc.NODE_VOLUMES.call(master, node_rpc.VolumeDirectoryReportsParams(list(reports)))
         except Orchestr8Error as error:
             get_logger().info("failed to report volume changes", why=error.message, volumes=len(reports))
         self._volumes.done(reports)
 
-    async def _send_events(self, master: Caller) -> None:
+    async def _send_events(self, master: RpcCaller) -> None:
         batch = [self._events[index] for index in range(min(len(self._events), _EVENTS_IN_CALL))]
         try:
             with trio.fail_after(_CALL_SECONDS):
-                await master.call("node.events", {"events": batch})
+                await node_rpc.NODE_EVENTS.call(master, node_rpc.EventsParams(tuple(batch)))
         except Orchestr8Error as error:
             # Events are informational, so unlike statuses they are dropped after one attempt.
             get_logger().info("failed to send events", why=error.message, events=len(batch))
@@ -228,15 +206,7 @@ def pod_event_recorder(outbox: Outbox) -> RecordPodEvent:
     """Return a function that records Events about pods in the outbox."""
 
     def record(pod: Pod, type_: str, reason: str, message: str, container: str = "") -> None:
-        regarding = {
-            "apiVersion": "v1",
-            "kind": "Pod",
-            "namespace": pod.metadata.namespace,
-            "name": pod.metadata.name,
-            "uid": pod.metadata.uid,
-        }
-        if container:
-            regarding["fieldPath"] = f"spec.containers{{{container}}}"
-        outbox.event(regarding, type_, reason, message)
+        meta, field_path = pod.metadata, f"spec.containers{{{container}}}" if container else ""
+        outbox.event(EventSubject("Pod", meta.name, meta.namespace, meta.uid, field_path), type_, reason, message)
 
     return record

@@ -8,12 +8,12 @@ import tempfile
 import time
 import tracemalloc
 from pathlib import Path
-from typing import Any
 
 import trio
 
 from orchestr8 import limits
 from orchestr8.api.pods.log_lines import LineReader, LogSearch
+from orchestr8.rpc.methods.nodes import ContainerUsage, NodeUsage, PodUsage
 from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.node.usage_history import FILE, UsageHistory
@@ -84,6 +84,8 @@ def _assigned(pods: int) -> Assignments:
     return Assignments(objects={("Pod", "default", each.metadata.name): each for each in made})
 
 
-def _report(assignments: Assignments, at: float, rng: random.Random) -> dict[str, Any]:
-    used = [(uid, [("main", rng.getrandbits(33), rng.getrandbits(33))]) for uid in assignments.pods()]
-    return {"at": at, "cpu_nanocores": 1, "memory_bytes": 1, "pods": used}
+def _report(assignments: Assignments, at: float, rng: random.Random) -> NodeUsage:
+    used = [
+        PodUsage(uid, (ContainerUsage("main", rng.getrandbits(33), rng.getrandbits(33)),)) for uid in assignments.pods()
+    ]
+    return NodeUsage(at, limits.USAGE_SECONDS, 1, 1, tuple(used))

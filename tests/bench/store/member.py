@@ -31,6 +31,7 @@ from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.store.command import Txn, decode_batch
 from tests.bench.store.pipes import NAMESPACE
 from tests.cluster.raft.master import execute, tell
+from tests.support.rpc.services import untyped_service
 
 
 class CountingDisk(DirectoryDisk):
@@ -49,7 +50,7 @@ class Desk:
 
     def service(self) -> RpcService:
         methods = {"bench.write": self._write, "bench.put": self._put, "bench.read": self._read}
-        return RpcService(methods=methods, streams={"bench.watch": self._watch}, roles=(MASTERS,))
+        return untyped_service(methods=methods, streams={"bench.watch": self._watch}, roles=(MASTERS,))
 
     async def _write(self, _peer: RpcPeer, params: Any) -> Any:
         return msgspec.to_builtins(await self._store.proposer.commit_all(params["commands"]))

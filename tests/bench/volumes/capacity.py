@@ -15,8 +15,8 @@ from pathlib import Path
 import trio
 
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout
-from orchestr8.api.storage.snapshot_messages import SnapshotRequest
 from orchestr8.limits import MIB
+from orchestr8.rpc.methods.volumes import SnapshotRequest
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
 from tests.support.disks import FullDatabase, ReleasedWorker, keeping, start

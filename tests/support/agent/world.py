@@ -30,6 +30,7 @@ from tests.fakes.names import FakeNames
 from tests.fakes.network import FakeNetwork
 from tests.fakes.runtime import FakeRuntime
 from tests.simulation.network import SimNetwork
+from tests.support.rpc.services import untyped_service
 
 IMAGE = "localhost/web:1"
 EPOCH_SECONDS = 1_800_000_000.0
@@ -127,7 +128,7 @@ class Master:
         self.service = RpcService()  # replaced by serve(); tests add their own methods to it
 
     async def serve(self, network: Any, *, task_status: trio.TaskStatus[str]) -> None:
-        service = RpcService(
+        service = untyped_service(
             {
                 "node.register": self._register,
                 "node.heartbeat": self._heartbeat,

@@ -18,7 +18,7 @@ from orchestr8.api.workloads.autoscaling import (
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.autoscaler.adapters import AdapterAnswers
 from orchestr8.master.autoscaler.decide import ScalingHistory, decide
-from orchestr8.master.nodes.usage import ContainerUsage, NodeUsage, PodUsage
+from orchestr8.rpc.methods.nodes import ContainerUsage, NodeUsage, PodUsage
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from tests.support.controllers.cluster import World, deployment, pod

@@ -8,8 +8,6 @@ import datetime as dt
 import random
 from contextlib import suppress
 
-import msgspec
-
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.errors import Unauthenticated
@@ -20,6 +18,7 @@ from orchestr8.master.dashboard import live
 from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.pki.ca import BACKDATED
 from tests.support.apiserver.local_api import EPOCH_SECONDS, Api
+from tests.support.rpc.services import ServiceCaller
 
 SESSION = "/orchestr8/v1/session"
 HOST = "m.example:6443"
@@ -46,9 +45,8 @@ def masters(count: int = 2, **further_deps) -> list[Api]:
     for number in range(count):
 
         async def ask_others(method, params, number=number):
-            sent = msgspec.msgpack.decode(msgspec.msgpack.encode(params))
-            others = (each for index, each in enumerate(all_sessions) if index != number)
-            return [await each.service().methods[method](None, sent) for each in others]
+            others = (each.service() for index, each in enumerate(all_sessions) if index != number)
+            return [await method.call(ServiceCaller(each), params) for each in others]
 
         api = copy.copy(first)
         deps = dataclasses.replace(first.deps, verifier=verify, **further_deps)

@@ -9,6 +9,7 @@ import trio
 from orchestr8.errors import NotFound
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from tests.support.nodes.fakes import Masters
+from tests.support.rpc.services import untyped_service
 
 
 async def logs(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
@@ -26,7 +27,7 @@ async def echo(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
 
 
 def worker_service(**streams: Any) -> RpcService:
-    return RpcService(streams={"pod.logs": logs, "pod.exec": echo, **streams}, roles=(MASTERS,))
+    return untyped_service(streams={"pod.logs": logs, "pod.exec": echo, **streams}, roles=(MASTERS,))
 
 
 async def settled(cluster: Masters) -> None:

@@ -94,7 +94,7 @@ async def cluster(directory, *masters):
             metadata = {"name": name, "labels": {"rack": "1"}}
             await api.request("POST", NODES, {"apiVersion": "v1", "kind": "Node", "metadata": metadata})
             await hosts.set_status(name)
-        object.__setattr__(api.deps, "routes", {"whatif": WhatIf("10.70.0.0/16").answer})
+        object.__setattr__(api.deps, "routes", {**api.deps.routes, "whatif": WhatIf("10.70.0.0/16").answer})
         template = {"metadata": {"labels": {"app": "web"}}, "spec": pod()["spec"]}
         spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
         owner = await api.request("POST", SETS, {"metadata": {"name": "o"}, "spec": spec})
@@ -185,7 +185,7 @@ async def test_a_lagging_master_catches_up_before_it_stops_a_removed_master(tmp_
 
         monkeypatch.setattr(hosts.api.store, "read_barrier", apply_removal)
         await hosts.api.request("POST", "/orchestr8/v1/nodes/w1/stop-master", {})
-        assert worker.opened == [("w1", "host.control", {"action": "stop-master", "members": ["m1"]})]
+        assert worker.opened == [("w1", "host.control", {"action": "stop-master", "members": ("m1",)})]
 
 
 async def bare_pod(hosts):

@@ -29,12 +29,13 @@ from orchestr8.pki.trust import Trust
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.server import serve
-from orchestr8.rpc.service import MASTERS, NODES, RpcPeer, RpcService
+from orchestr8.rpc.service import MASTERS, NODES, RpcPeer
 from orchestr8.store.command import Key, Put, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 from tests.support.pki.identities import identity, today
+from tests.support.rpc.services import untyped_service
 
 STRANGER = RpcPeer("", frozenset(), "10.0.0.66:4000")
 
@@ -176,7 +177,7 @@ async def test_concurrent_masters_never_exceed_the_token_use_count(cluster):
 
     async def one(number):
         try:
-            await desks[number % 3].join(STRANGER, request(token, f"w{number}"))
+            await desks[number % 3].service().methods["node.join"](STRANGER, request(token, f"w{number}"))
             accepted.append(number)
         except (Unauthenticated, Unavailable):
             pass
@@ -191,7 +192,7 @@ async def test_concurrent_masters_never_exceed_the_token_use_count(cluster):
 async def test_lost_response_spends_only_one_use(cluster):
     token = cluster.token(uses=2)
     cluster.store.lose_answers = 1
-    await cluster.desk.join(STRANGER, request(token))
+    await cluster.desk.service().methods["node.join"](STRANGER, request(token))
     assert cluster.tokens_left()[0].data["uses"] == b"1"
 
 
@@ -217,7 +218,7 @@ async def test_token_cannot_take_over_an_existing_node(cluster):
 async def test_rejected_join_does_not_spend_the_token(cluster, changes, error, reason):
     token = cluster.token()
     with pytest.raises(error, match=reason):
-        await cluster.desk.join(STRANGER, {**request(token), **changes})
+        await cluster.desk.service().methods["node.join"](STRANGER, {**request(token), **changes})
     assert len(cluster.tokens_left()) == 1
 
 
@@ -230,10 +231,10 @@ async def test_token_guessing_is_rate_limited_by_address(cluster):
     token = cluster.token()
     for _ in range(5):
         with pytest.raises(Unauthenticated):
-            await cluster.desk.join(STRANGER, {**request(token), "secret": "x" * 26})
+            await cluster.desk.service().methods["node.join"](STRANGER, {**request(token), "secret": "x" * 26})
     with pytest.raises(TooManyRequests):
-        await cluster.desk.join(STRANGER, request(token))
-    await cluster.desk.join(RpcPeer("", frozenset(), "10.0.0.9:1"), request(token))
+        await cluster.desk.service().methods["node.join"](STRANGER, request(token))
+    await cluster.desk.service().methods["node.join"](RpcPeer("", frozenset(), "10.0.0.9:1"), request(token))
 
 
 async def test_a_master_joins_before_there_is_a_quorum_and_gets_the_ca(cluster):
@@ -276,7 +277,7 @@ async def test_a_token_for_one_master_admits_no_other(cluster):
 
 
 async def test_worker_never_gets_the_ca_key(cluster):
-    answer = await cluster.desk.join(STRANGER, request(cluster.token()))
+    answer = await cluster.desk.service().methods["node.join"](STRANGER, request(cluster.token()))
     assert set(answer) == {"certificate_pem", "ca_pem", "masters"}
 
 
@@ -340,7 +341,7 @@ async def test_a_stolen_certificate_without_its_key_does_not_renew(cluster):
     old = old_identity(cluster, 10)
     csr_pem = certificates.signing_request(ca.new_key(), certificates.node("w1"))
     with pytest.raises(Unauthenticated, match="signed by the key"):
-        await cluster.desk.renew(STRANGER, {"certificate_pem": old.certificate_pem, "csr_pem": csr_pem})
+        await cluster.desk.renew(STRANGER, join.RenewRequest(certificate_pem=old.certificate_pem, csr_pem=csr_pem))
 
 
 async def test_a_certificate_of_another_ca_does_not_renew(cluster):
@@ -392,7 +393,7 @@ async def test_only_the_pinned_one_of_several_offered_cas_is_trusted(cluster, nu
 
     master = identity(other, certificates.master("m1", []))
     network = TlsNetwork(client=tls_contexts.rpc_client(master.ca_pem), server=tls_contexts.rpc_server(master))
-    address = await nursery.start(serve, network, "127.0.0.1:0", RpcService({"pki.ca": offer}, public=["pki.ca"]))
+    address = await nursery.start(serve, network, "127.0.0.1:0", untyped_service({"pki.ca": offer}, public=["pki.ca"]))
     with pytest.raises(Unauthenticated, match="not a master of this cluster"):
         await join.join_as_worker([address], cluster.token(), "w1")
 

@@ -20,6 +20,7 @@ from orchestr8.rpc.connection import open_connection
 from orchestr8.rpc.frame import CALL, encode
 from orchestr8.rpc.service import RpcService
 from tests.support.rpc.memory import MASTER, NODE, STRANGER, pair
+from tests.support.rpc.services import untyped_service
 
 
 async def echo(peer, params):
@@ -31,12 +32,12 @@ async def forever(peer, params):
 
 
 async def test_a_call_returns_what_the_handler_returns():
-    async with pair(RpcService({"echo": echo})) as (asking, _):
+    async with pair(untyped_service({"echo": echo})) as (asking, _):
         assert await asking.call("echo", {"data": b"\x00\xff", "n": None}) == ["w1", {"data": b"\x00\xff", "n": None}]
 
 
 async def test_both_sides_call_over_one_connection():
-    async with pair(RpcService({"echo": echo}), RpcService({"echo": echo})) as (asking, serving):
+    async with pair(untyped_service({"echo": echo}), untyped_service({"echo": echo})) as (asking, serving):
         assert await asking.call("echo", 1) == ["w1", 1]
         assert await serving.call("echo", 2) == ["m1", 2]
 
@@ -48,7 +49,7 @@ async def test_errors_are_transmitted_by_code_with_their_details(error):
     async def fail(peer, params):
         raise error
 
-    async with pair(RpcService({"fail": fail})) as (asking, _):
+    async with pair(untyped_service({"fail": fail})) as (asking, _):
         with pytest.raises(type(error)) as caught:
             await asking.call("fail")
     assert vars(caught.value) == vars(error)
@@ -60,7 +61,7 @@ async def test_expected_error_inside_a_handlers_nursery_is_transmitted():
             nursery.start_soon(trio.sleep_forever)
             raise Conflict("changed meanwhile")
 
-    async with pair(RpcService({"fail": fail})) as (asking, _):
+    async with pair(untyped_service({"fail": fail})) as (asking, _):
         with pytest.raises(Conflict, match="changed meanwhile"):
             await asking.call("fail")
 
@@ -74,7 +75,7 @@ async def test_params_of_the_wrong_shape_get_bad_request():
     async def strict(peer, params):
         msgspec.convert(params, Shape)
 
-    async with pair(RpcService({"strict": strict})) as (asking, _):
+    async with pair(untyped_service({"strict": strict})) as (asking, _):
         with pytest.raises(BadRequest, match="name"):
             await asking.call("strict", {"name": 3})
 
@@ -91,7 +92,7 @@ async def test_bug_in_a_handler_fails_only_its_call_or_stream(unexpected_errors)
     async def unencodable(peer, params):
         return object()
 
-    service = RpcService({"bug": bug, "unencodable": unencodable, "echo": echo}, {"grouped": grouped})
+    service = untyped_service({"bug": bug, "unencodable": unencodable, "echo": echo}, {"grouped": grouped})
     async with pair(service) as (asking, _):
         with pytest.raises(Orchestr8Error, match=r"internal error occurred in bug \(KeyError\)"):
             await asking.call("bug")
@@ -106,27 +107,27 @@ async def test_bug_in_a_handler_fails_only_its_call_or_stream(unexpected_errors)
 
 async def test_bug_in_a_critical_handler_propagates_through_the_nursery():
     service = RpcService()
-    service.include(RpcService({"bug": bug}), critical=True)
+    service.include(untyped_service({"bug": bug}), critical=True)
     with pytest.raises(KeyError):
         async with pair(service) as (asking, _):
             await asking.call("bug")
 
 
 async def test_unknown_method_is_forbidden():
-    async with pair(RpcService({"echo": echo})) as (asking, _):
+    async with pair(untyped_service({"echo": echo})) as (asking, _):
         with pytest.raises(Forbidden):
             await asking.call("nothing")
 
 
 async def test_only_public_methods_work_without_a_certificate():
-    async with pair(RpcService({"echo": echo, "join": echo}, public=["join"]), asker=STRANGER) as (asking, _):
+    async with pair(untyped_service({"echo": echo, "join": echo}, public=["join"]), asker=STRANGER) as (asking, _):
         assert await asking.call("join", 1) == ["", 1]
         with pytest.raises(Forbidden, match="join the cluster first"):
             await asking.call("echo", 1)
 
 
 async def test_role_not_listed_by_the_service_is_forbidden():
-    async with pair(RpcService({"echo": echo}, roles=["system:masters-internal"])) as (asking, _):
+    async with pair(untyped_service({"echo": echo}, roles=["system:masters-internal"])) as (asking, _):
         with pytest.raises(Forbidden, match="w1 may not use echo"):
             await asking.call("echo", 1)
 
@@ -140,7 +141,7 @@ async def test_cancelling_the_caller_cancels_the_handler(autojump_clock):
         finally:
             cancelled.set()
 
-    async with pair(RpcService({"slow": slow, "echo": echo})) as (asking, _):
+    async with pair(untyped_service({"slow": slow, "echo": echo})) as (asking, _):
         with trio.move_on_after(1):
             await asking.call("slow")
         await cancelled.wait()
@@ -153,7 +154,7 @@ async def test_the_callers_deadline_reaches_the_handler(autojump_clock):
     async def look(peer, params):
         deadlines.append(trio.current_effective_deadline() - trio.current_time())
 
-    async with pair(RpcService({"look": look})) as (asking, _):
+    async with pair(untyped_service({"look": look})) as (asking, _):
         with trio.fail_after(7):
             await asking.call("look")
         await asking.call("look")
@@ -161,14 +162,14 @@ async def test_the_callers_deadline_reaches_the_handler(autojump_clock):
 
 
 async def test_call_without_a_deadline_times_out_at_the_maximum(autojump_clock):
-    async with pair(RpcService({"forever": forever})) as (asking, _):
+    async with pair(untyped_service({"forever": forever})) as (asking, _):
         with pytest.raises(DeadlineExceeded):
             await asking.call("forever")
         assert trio.current_time() == limits.RPC_CALL_SECONDS_MAX
 
 
 async def test_a_lost_connection_leaves_the_outcome_of_sent_calls_unknown(autojump_clock):
-    async with pair(RpcService({"forever": forever})) as (asking, serving):
+    async with pair(untyped_service({"forever": forever})) as (asking, serving):
         async with trio.open_nursery() as nursery:
 
             @nursery.start_soon
@@ -195,7 +196,7 @@ async def test_lost_connection_cancels_its_handlers(autojump_clock):
             cancelled.set()
 
     client_end, server_end = trio.testing.memory_stream_pair()
-    async with open_connection(server_end, NODE, RpcService({"slow": slow})):
+    async with open_connection(server_end, NODE, untyped_service({"slow": slow})):
         async with open_connection(client_end, MASTER, RpcService()) as asking:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(asking.call, "slow")
@@ -214,7 +215,7 @@ async def test_unresponsive_peer_is_pinged_and_then_dropped(autojump_clock):
 
 
 async def test_an_idle_connection_stays_alive(autojump_clock):
-    async with pair(RpcService({"echo": echo})) as (asking, _):
+    async with pair(untyped_service({"echo": echo})) as (asking, _):
         await trio.sleep(3600)
         assert await asking.call("echo", 1) == ["w1", 1]
 
@@ -229,7 +230,7 @@ async def test_calls_above_the_in_flight_limit_are_queued(autojump_clock):
         await trio.sleep(1)
         running -= 1
 
-    async with pair(RpcService({"count": count})) as (asking, _), trio.open_nursery() as nursery:
+    async with pair(untyped_service({"count": count})) as (asking, _), trio.open_nursery() as nursery:
         for _ in range(limits.RPC_CALLS_IN_FLIGHT * 2):
             nursery.start_soon(asking.call, "count")
     assert most == limits.RPC_CALLS_IN_FLIGHT
@@ -240,7 +241,7 @@ async def test_oversized_value_fails_only_its_own_call():
     async def twice(peer, params):
         return params * 2
 
-    async with pair(RpcService({"echo": echo, "twice": twice})) as (asking, _):
+    async with pair(untyped_service({"echo": echo, "twice": twice})) as (asking, _):
         with pytest.raises(LimitExceeded):
             await asking.call("echo", bytes(limits.RPC_FRAME_BYTES + 1))
         with pytest.raises(LimitExceeded):
@@ -255,7 +256,7 @@ async def test_stream_messages_go_both_ways_in_order():
         async for word in stream:
             await stream.send(params + word.upper())
 
-    async with pair(RpcService(streams={"upper": upper})) as (asking, _):
+    async with pair(untyped_service(streams={"upper": upper})) as (asking, _):
         async with asking.stream("upper", "> ") as stream:
             for word in ("a", "b", "c"):
                 await stream.send(word)
@@ -272,7 +273,7 @@ async def test_sender_blocks_when_the_message_window_is_full(autojump_clock):
             await stream.send(b"x")
             sent += 1
 
-    async with pair(RpcService(streams={"flood": flood})) as (asking, _):
+    async with pair(untyped_service(streams={"flood": flood})) as (asking, _):
         async with asking.stream("flood") as stream:
             await trio.sleep(1)
             assert sent == limits.RPC_STREAM_WINDOW_MESSAGES
@@ -289,7 +290,7 @@ async def test_bytes_buffered_for_a_slow_reader_are_bounded(autojump_clock):
             await stream.send(bytes(300 * limits.KIB))
             sent += 1
 
-    async with pair(RpcService(streams={"flood": flood})) as (asking, _):
+    async with pair(untyped_service(streams={"flood": flood})) as (asking, _):
         async with asking.stream("flood") as stream:
             await trio.sleep(1)
             assert sent == 4
@@ -302,7 +303,7 @@ async def test_an_error_ends_a_stream_after_its_messages():
         await stream.send(1)
         raise Conflict("no more")
 
-    async with pair(RpcService(streams={"half": half})) as (asking, _):
+    async with pair(untyped_service(streams={"half": half})) as (asking, _):
         async with asking.stream("half") as stream:
             assert await stream.receive() == 1
             with pytest.raises(Conflict, match="no more"):
@@ -315,7 +316,7 @@ async def test_lost_connection_fails_stream_senders_and_readers(autojump_clock):
     async def silent(peer, params, stream):
         await trio.sleep_forever()
 
-    async with pair(RpcService(streams={"silent": silent})) as (asking, serving):
+    async with pair(untyped_service(streams={"silent": silent})) as (asking, serving):
         async with asking.stream("silent") as full, asking.stream("silent") as empty:
             async with trio.open_nursery() as nursery:
 
@@ -346,7 +347,7 @@ async def test_lost_connection_stops_a_multi_task_handler_without_crashing(autoj
             await trio.sleep_forever()
 
     client_end, server_end = trio.testing.memory_stream_pair()
-    async with open_connection(server_end, NODE, RpcService(streams={"relay": relay})) as serving:
+    async with open_connection(server_end, NODE, untyped_service(streams={"relay": relay})) as serving:
         async with open_connection(client_end, MASTER, RpcService()) as asking:
             async with asking.stream("relay"):
                 await started.wait()
@@ -360,7 +361,7 @@ async def test_sending_to_a_finished_handler_raises_broken_resource(autojump_clo
     async def done(peer, params, stream):
         pass
 
-    async with pair(RpcService(streams={"done": done})) as (asking, _):
+    async with pair(untyped_service(streams={"done": done})) as (asking, _):
         async with asking.stream("done") as stream:
             with pytest.raises(trio.EndOfChannel):
                 await stream.receive()
@@ -372,7 +373,7 @@ async def test_stream_that_ends_too_early_gets_bad_request():
     async def needs_one(peer, params, stream):
         await stream.receive()
 
-    async with pair(RpcService(streams={"needs_one": needs_one})) as (asking, _):
+    async with pair(untyped_service(streams={"needs_one": needs_one})) as (asking, _):
         async with asking.stream("needs_one") as stream:
             await stream.send_eof()
             with pytest.raises(BadRequest, match="ended before"):
@@ -390,7 +391,7 @@ async def test_leaving_the_block_cancels_the_streams_handler(autojump_clock):
         finally:
             cancelled.set()
 
-    async with pair(RpcService({"echo": echo}, {"tail": tail})) as (asking, _):
+    async with pair(untyped_service({"echo": echo}, {"tail": tail})) as (asking, _):
         async with asking.stream("tail") as stream:
             await stream.receive()
         await cancelled.wait()
@@ -401,7 +402,7 @@ async def test_streams_above_the_limit_are_queued(autojump_clock):
     async def wait(peer, params, stream):
         await trio.sleep(1)
 
-    async with pair(RpcService(streams={"wait": wait})) as (asking, _):
+    async with pair(untyped_service(streams={"wait": wait})) as (asking, _):
 
         async def use():
             async with asking.stream("wait") as stream:
@@ -415,7 +416,7 @@ async def test_streams_above_the_limit_are_queued(autojump_clock):
 
 async def test_garbage_closes_the_connection_with_a_reason(autojump_clock):
     client_end, server_end = trio.testing.memory_stream_pair()
-    async with open_connection(server_end, NODE, RpcService({"echo": echo})) as serving:
+    async with open_connection(server_end, NODE, untyped_service({"echo": echo})) as serving:
         async with open_connection(client_end, MASTER, RpcService()) as asking:
             asking._protocol._queue(b"\x00\x00\x00\x03abc")
             asking._wake_writer()
@@ -451,7 +452,7 @@ async def test_peer_that_never_reads_responses_is_disconnected(autojump_clock):
                 await client_end.send_all(encode([CALL, number, "tell", None, 0]))
 
     client_end, server_end = trio.testing.lockstep_stream_pair()
-    offered = RpcService({"tell": tell}, public=["tell"])
+    offered = untyped_service({"tell": tell}, public=["tell"])
     async with trio.open_nursery() as nursery:
         async with open_connection(server_end, STRANGER, offered, limits.RPC_FRAME_BYTES_BEFORE_LOGIN) as serving:
             nursery.start_soon(flood)

@@ -23,15 +23,16 @@ from orchestr8.pki.files import TlsIdentity
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.network import TlsNetwork, split_address
 from orchestr8.rpc.server import serve
-from orchestr8.rpc.service import MASTERS, NODES, RpcService
+from orchestr8.rpc.service import MASTERS, NODES
 from tests.support.pki.identities import NOW, identity, today
+from tests.support.rpc.services import untyped_service
 
 
 async def whoami(peer, params):
     return {"name": peer.name, "roles": sorted(peer.roles)}
 
 
-SERVICE = RpcService({"whoami": whoami, "hello": whoami}, public=["hello"])
+SERVICE = untyped_service({"whoami": whoami, "hello": whoami}, public=["hello"])
 
 
 @pytest.fixture

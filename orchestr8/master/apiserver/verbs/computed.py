@@ -20,7 +20,7 @@ from orchestr8.master.apiserver.messages import Request, Response
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs.options import warning_headers
 from orchestr8.master.apiserver.verbs.selection import ObjectSelection, parse_selection
-from orchestr8.master.nodes.usage import NodeUsage
+from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.store.view import View
 
 _MEASURED_KINDS = {"NodeMetrics": by_name("Node"), "PodMetrics": by_name("Pod")}

@@ -10,7 +10,7 @@ import msgspec
 from orchestr8.api.cluster.limit_range import LimitRange
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.resource_quota import ResourceQuota
-from orchestr8.api.core.events import Event
+from orchestr8.api.core.events import Event, EventReport, EventSubject
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.machinery import quantity
 from orchestr8.api.meta import Object, with_metadata
@@ -22,12 +22,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
 from orchestr8.api.storage.layout import TRASH_FEATURE, is_managed
 from orchestr8.api.storage.nas import NfsExport, class_export, volume_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication
-from orchestr8.api.storage.volume import (
-    PersistentVolume,
-    PersistentVolumeStatus,
-    StorageClass,
-    class_of,
-)
+from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeStatus, StorageClass, class_of
 from orchestr8.api.validation.unsupported_fields import find_unsupported
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.storage.new_volumes import provision_local_volume, provision_nfs_volume
@@ -38,7 +33,7 @@ from orchestr8.master.controllers.storage.volume_growth import choose_class, gra
 from orchestr8.master.policy.namespace_limits.quota_enforcement import LIMIT_KINDS, QuotaCharges
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler import volume_space
-from orchestr8.master.state.events import EventReport, EventSubject, event_name
+from orchestr8.master.state.events import event_name
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, Update, UpdateQuota, Write
 from orchestr8.store.view import Change, View

@@ -17,6 +17,7 @@ from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.own_routes import OWN_API
+from orchestr8.rpc.methods.workers import POD_EXEC, ExecParams, ProcessOutput
 from orchestr8.store.view import View
 
 _COMMAND_SECONDS = 3_600.0
@@ -57,17 +58,16 @@ async def run_command(
     deps: FeatureDeps, claim: PersistentVolumeClaim, pod: Pod, container: str, policy: BackupPolicy
 ) -> None:
     """Run the command to its end. Raises BadRequest or Unavailable unless it exits with code 0."""
-    channels = dict.fromkeys(("stdin", "stdout", "stderr", "tty"), False)
-    params = {"uid": pod.metadata.uid, "container": container, "command": list(policy.command), **channels}
+    params = ExecParams(uid=pod.metadata.uid, container=container, command=policy.command, stdout=False, stderr=False)
     subject = f"the backup command in pod {pod.metadata.name}, container {container},"
     if deps.audit is not None:
         deps.audit.record(_audit_entry(deps, claim, pod))
-    message = {}
+    message = ProcessOutput()
     with trio.move_on_after(_COMMAND_SECONDS) as timeout, suppress(trio.EndOfChannel):
-        async with deps.sessions.open_stream(pod.spec.node_name or "", "pod.exec", params) as stream:
-            while "channel" in (message := await stream.receive()):
+        async with POD_EXEC.open_on(deps.sessions, pod.spec.node_name or "", params) as stream:
+            while (message := await stream.receive()).channel:
                 pass
-    code = message.get("exit_code")
+    code = message.exit_code
     if code is None:
         why = "did not finish within an hour" if timeout.cancelled_caught else "could not start or was interrupted"
         raise Unavailable(f"{subject} {why}: check the pod and the claim's annotation {COMMAND}")

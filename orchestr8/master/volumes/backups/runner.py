@@ -25,15 +25,8 @@ from orchestr8.api.storage.csi_volume import allows_many_nodes
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
+from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.backup.restic.messages import (
-    BackupRecord,
-    BackupRequest,
-    PruneRequest,
-    Repository,
-    TrialReport,
-    VerifyRequest,
-)
 from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
@@ -47,7 +40,7 @@ from orchestr8.master.volumes.backups.catalog import check_has_restic, read_repo
 from orchestr8.master.volumes.csi_access import current_user, with_mount_pod
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.progress import Progress
-from orchestr8.master.volumes.streams import call_node
+from orchestr8.master.volumes.streams import call_restic
 from orchestr8.store.command import Result, Txn
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.util.retries import OUTDATED_VIEW, Attempts
@@ -87,7 +80,7 @@ class BackupRunner:
 
     async def back_up(
         self, progress: Progress, *, is_manual: bool, prepared_at: dt.datetime | None = None
-    ) -> BackupRecord:
+    ) -> restic_rpc.BackupRecord:
         """Back up the volume, after ``prepare`` unless that has run, and record the outcome. Raises a failure."""
         started = prepared_at or await self.prepare(progress)
         async with self._recording_failure():
@@ -120,14 +113,14 @@ class BackupRunner:
             repository = self._repository()
             policy = read_policy(bound.claim.metadata.annotations)
             keep = plan.retention(policy, await self._own_backups(repository), self._deps.clock.now())
-            request = PruneRequest(repository=repository, volume_uid=bound.volume.metadata.uid, keep=keep)
-            await call_node(self._deps.sessions, self._node, "backup.prune", request)
+            request = restic_rpc.PruneRequest(repository=repository, volume_uid=bound.volume.metadata.uid, keep=keep)
+            await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_PRUNE, request)
         except Orchestr8Error as error:
             await self._emit("Warning", "BackupPruneFailed", f"Cannot remove old backups: {error.message}")
 
     async def verify(self) -> None:
         """Have the node restore the newest backup to spare space and check it, and record the outcome."""
-        why, report, last = "", TrialReport(), status_in(self._target, self._bound.volume).last
+        why, report, last = "", restic_rpc.TrialReport(), status_in(self._target, self._bound.volume).last
         try:
             check_has_restic(self._bound.node)
             repository = self._repository()
@@ -135,9 +128,10 @@ class BackupRunner:
             if not backups or plan.is_gone(last, backups):
                 raise NotFound("the target no longer has this volume's last backup: run `orchestr8 volume backup`")
             has_command = last is not None and last.had_command
-            request = VerifyRequest(repository=repository, backup=backups[-1], has_backup_command=has_command)
-            response = await call_node(self._deps.sessions, self._node, "backup.verify", request)
-            report = msgspec.convert(response["result"], TrialReport)
+            request = restic_rpc.VerifyRequest(
+                repository=repository, backup=backups[-1], has_backup_command=has_command
+            )
+            report = await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_VERIFY, request)
             event = "Normal", "BackupVerified", _describe_trial(backups[-1], report)
         except Unavailable as error:  # losing the node says nothing about the backup, so the verification stays due
             await self._emit("Warning", "BackupVerificationInterrupted", f"The trial restore stopped: {error.message}")
@@ -155,7 +149,7 @@ class BackupRunner:
         await self._record(lambda status: with_verification(status, trial))
         await self._emit(*event)
 
-    async def request_trial(self, listed: Sequence[BackupRecord]) -> None:
+    async def request_trial(self, listed: Sequence[restic_rpc.BackupRecord]) -> None:
         """Make a trial restore due at once, unless ``listed`` has the last backup or the last trial has failed."""
         uid, last = self._bound.volume.metadata.uid, status_in(self._target, self._bound.volume).last
         if not plan.is_gone(last, [each for each in listed if each.volume_uid == uid]):
@@ -177,13 +171,13 @@ class BackupRunner:
             await self._emit("Warning", "BackupFailed", f"The backup failed: {why}")
             raise
 
-    async def _create(self, progress: Progress, is_manual: bool) -> BackupRecord:
+    async def _create(self, progress: Progress, is_manual: bool) -> restic_rpc.BackupRecord:
         claim, volume, repository = self._bound.claim, self._bound.volume.metadata, self._repository()
 
-        async def read_from(pod: Pod | None) -> BackupRecord:
+        async def read_from(pod: Pod | None) -> restic_rpc.BackupRecord:
             if pod is not None:  # its node also prunes, because no other node may have the password
                 self._node = pod.spec.node_name or ""
-            request = BackupRequest(
+            request = restic_rpc.BackupRequest(
                 repository=repository,
                 name=volume.name,
                 volume_uid=volume.uid,
@@ -191,8 +185,9 @@ class BackupRunner:
                 export=volume_export(self._bound.volume),
                 mounted_by=pod.metadata.uid if pod is not None else "",
             )
-            response = await call_node(self._deps.sessions, self._node, "backup.create", request, progress.report)
-            return msgspec.convert(response["result"], BackupRecord)
+            return await call_restic(
+                self._deps.sessions, self._node, restic_rpc.BACKUP_CREATE, request, progress.report
+            )
 
         if self._bound.volume.spec.csi is None:
             return await read_from(None)
@@ -212,14 +207,14 @@ class BackupRunner:
             raise Conflict(f'cannot back up "{meta.name}" now, because {why}: try again later')
         return bound
 
-    def _repository(self) -> Repository:
+    def _repository(self) -> restic_rpc.Repository:
         meta = self._bound.claim.metadata
         repository = target_repository(self._deps.store.view(), volume_repository(meta.namespace, meta.name))
         if repository.address != self._target.address:
             raise Conflict("the backup target has just changed: try again")
         return repository
 
-    async def _own_backups(self, repository: Repository) -> list[BackupRecord]:
+    async def _own_backups(self, repository: restic_rpc.Repository) -> list[restic_rpc.BackupRecord]:
         backups = await read_repository(self._deps.sessions, self._node, repository)
         return [each for each in backups if each.volume_uid == self._bound.volume.metadata.uid]
 
@@ -247,7 +242,9 @@ class BackupRunner:
                 await self._propose(txn)
 
 
-async def doubt_backups(deps: FeatureDeps, namespace: str, claim: str, listed: Sequence[BackupRecord] = ()) -> None:
+async def doubt_backups(
+    deps: FeatureDeps, namespace: str, claim: str, listed: Sequence[restic_rpc.BackupRecord] = ()
+) -> None:
     """Request a trial restore after a failed restore, or if a listing of the target lacks the claim's last backup.
 
     Either may be the first sign of a damaged target, which must not stay green until the next scheduled run.
@@ -257,7 +254,7 @@ async def doubt_backups(deps: FeatureDeps, namespace: str, claim: str, listed: S
         await BackupRunner(deps, deps.store.propose, bound).request_trial(listed)
 
 
-def _describe_trial(backup: BackupRecord, report: TrialReport) -> str:
+def _describe_trial(backup: restic_rpc.BackupRecord, report: restic_rpc.TrialReport) -> str:
     sound = f". Sound SQLite databases: {report.sound_count}" if report.sound_count else ""
     lists = {"Corrupt": report.corrupt, "Not checked": report.unchecked, "Left out": report.left_out}
     return f"Read backup {backup.id} back{sound}" + "".join(_list_files(*each) for each in lists.items())

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
 
-import msgspec
 import trio
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of
-from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotQuery, SnapshotRequest
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
@@ -19,6 +16,8 @@ from orchestr8.master.state.events import record_events
 from orchestr8.master.volumes import listing
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.streams import call_node
+from orchestr8.rpc.methods import Params, Received, RpcStream
+from orchestr8.rpc.methods.volumes import SNAPSHOT_CREATE, SNAPSHOT_LIST, SnapshotInfo, SnapshotQuery, SnapshotRequest
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
 
@@ -48,12 +47,12 @@ def snapshot_claims(view: View, namespace: str) -> tuple[list[BoundClaim], Failu
 async def call_nodes(
     deps: FeatureDeps,
     claims: Sequence[BoundClaim],
-    method: str,
-    request: Callable[[str], msgspec.Struct],
+    method: RpcStream[Params, None, Received],
+    request: Callable[[str], Params],
     seconds: float,
-) -> tuple[dict[str, Mapping[str, Any]], Failures]:
+) -> tuple[dict[str, Received], Failures]:
     """Send ``request(volume name)`` to the node of each claim. Return the responses and failures by claim name."""
-    responses: dict[str, Mapping[str, Any]] = {}
+    responses: dict[str, Received] = {}
     failures: Failures = {}
     limiter = trio.CapacityLimiter(_CONCURRENT_REQUESTS)
 
@@ -81,9 +80,9 @@ async def list_snapshots(
     deps: FeatureDeps, claims: Sequence[BoundClaim], seconds: float
 ) -> tuple[dict[str, list[SnapshotInfo]], Failures]:
     responses, failures = await call_nodes(
-        deps, claims, "snapshot.list", lambda volume: SnapshotQuery(volume=volume), seconds
+        deps, claims, SNAPSHOT_LIST, lambda volume: SnapshotQuery(volume=volume), seconds
     )
-    return {name: msgspec.convert(each["snapshots"], list[SnapshotInfo]) for name, each in responses.items()}, failures
+    return {name: each.snapshots for name, each in responses.items()}, failures
 
 
 async def create_snapshots(
@@ -95,7 +94,7 @@ async def create_snapshots(
     def request(volume: str) -> SnapshotRequest:
         return SnapshotRequest(volume=volume, id=snapshot, automatic=True, note=note)
 
-    _, failures = await call_nodes(deps, claims, "snapshot.create", request, seconds)
+    _, failures = await call_nodes(deps, claims, SNAPSHOT_CREATE, request, seconds)
     return snapshot, failures
 
 

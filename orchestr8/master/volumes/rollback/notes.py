@@ -13,11 +13,11 @@ from collections.abc import Iterable, Sequence
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import PodSpec
-from orchestr8.api.storage.snapshot_messages import SnapshotInfo
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import Revision, revisions_among
 from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.store.view import View
 
 Workload = Deployment | StatefulSet | DaemonSet

@@ -9,7 +9,6 @@ from typing import Any
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotReference
 from orchestr8.api.storage.volume import BUSY, PersistentVolume
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.revision_list import Revision, revision_by_number
@@ -28,6 +27,7 @@ from orchestr8.master.volumes.rollback.claims import (
     snapshot_claims,
 )
 from orchestr8.master.volumes.rollback.notes import Workload
+from orchestr8.rpc.methods.volumes import SNAPSHOT_CHANGES, SnapshotInfo, SnapshotReference
 from orchestr8.store.view import View
 
 _LIST_SECONDS = 15.0
@@ -97,7 +97,7 @@ async def describe_plan(deps: FeatureDeps, plan: RollbackPlan) -> dict[str, Any]
     changes, failures = await call_nodes(
         deps,
         plan.claims,
-        "snapshot.changes",
+        SNAPSHOT_CHANGES,
         lambda volume: SnapshotReference(volume=volume, id=plan.snapshot.id),
         _CHANGES_SECONDS,
     )

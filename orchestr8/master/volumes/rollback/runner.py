@@ -20,7 +20,6 @@ import trio
 from orchestr8.api.encoding import codec
 from orchestr8.api.patch import JSON_PATCH, STRATEGIC_MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.storage.snapshot_messages import SnapshotReference
 from orchestr8.api.workloads.revision_list import rollback_patch
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import Conflict, Orchestr8Error, Unavailable
@@ -34,6 +33,7 @@ from orchestr8.master.volumes.rollback import notes, steps
 from orchestr8.master.volumes.rollback.claims import call_nodes, create_snapshots, describe_failures, record_event
 from orchestr8.master.volumes.rollback.notes import Workload
 from orchestr8.master.volumes.rollback.plan import RollbackPlan
+from orchestr8.rpc.methods.volumes import SNAPSHOT_ROLL_BACK, SnapshotReference
 from orchestr8.store.plan import PlannedEvent
 
 _NODE_SECONDS = 120.0
@@ -142,7 +142,7 @@ class DataRollback:
         _, failures = await call_nodes(
             self._deps,
             self._plan.claims,
-            "snapshot.roll_back",
+            SNAPSHOT_ROLL_BACK,
             lambda volume: SnapshotReference(volume=volume, id=snapshot),
             _NODE_SECONDS,
         )

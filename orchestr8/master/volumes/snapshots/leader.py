@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from typing import Any
 
-import msgspec
 import trio
 
 from orchestr8.error_boundary import raising
@@ -40,7 +40,7 @@ class _Runner:
         self._leadership = leadership
         self._deps = deps
         self._changed = Wakeup()
-        self._running: dict[Key, tuple[Operation, trio.CancelScope]] = {}
+        self._running: dict[Key, tuple[Operation[Any], trio.CancelScope]] = {}
         self._limiters: dict[tuple[str, str], trio.CapacityLimiter] = {}
 
     async def run(self) -> None:
@@ -56,7 +56,7 @@ class _Runner:
                 for subject in sorted(pending.keys() - self._running.keys()):
                     self._running[subject] = (pending[subject], trio.CancelScope())
                     nursery.start_soon(self._complete, *self._running[subject])
-                in_use = {(operation.node, operation.method) for operation, _ in self._running.values()}
+                in_use = {(operation.node, operation.method.name) for operation, _ in self._running.values()}
                 self._limiters = {key: each for key, each in self._limiters.items() if key in in_use}
 
     async def _watch(self, topic: Key) -> None:
@@ -68,7 +68,7 @@ class _Runner:
                         self._changed.set()
             await trio.lowlevel.checkpoint()
 
-    async def _complete(self, operation: Operation, scope: trio.CancelScope) -> None:
+    async def _complete(self, operation: Operation[Any], scope: trio.CancelScope) -> None:
         delay_seconds = _BACKOFF.first_seconds
         with scope:
             while operations.operation_for(self._deps.store.view(), operation.subject) == operation:
@@ -78,21 +78,19 @@ class _Runner:
         del self._running[operation.subject]
         self._changed.set()
 
-    async def _attempt(self, operation: Operation) -> None:
-        key = (operation.node, operation.method)
+    async def _attempt(self, operation: Operation[Any]) -> None:
+        key = (operation.node, operation.method.name)
         try:
-            with raising(
-                Orchestr8Error, "a volume operation", (Orchestr8Error, msgspec.ValidationError), key=operation.subject
-            ):
+            with raising(Orchestr8Error, "a volume operation", Orchestr8Error, key=operation.subject):
                 async with self._limiters.setdefault(key, trio.CapacityLimiter(_REQUESTS_PER_METHOD)):
                     response = await call_node(self._deps.sessions, operation.node, operation.method, operation.request)
                 await self._record(operation, lambda view: operations.plan_success(view, operation, response))
-        except (Orchestr8Error, msgspec.ValidationError) as error:
-            reason, now = error.message if isinstance(error, Orchestr8Error) else str(error), self._deps.clock.now()
+        except Orchestr8Error as error:
+            reason, now = error.message, self._deps.clock.now()
             with suppress(Orchestr8Error):  # the next attempt reports it
                 await self._record(operation, lambda view: operations.plan_failure(view, operation, reason, now))
 
-    async def _record(self, operation: Operation, decide: Callable[[View], Plan]) -> None:
+    async def _record(self, operation: Operation[Any], decide: Callable[[View], Plan]) -> None:
         """Apply the plan, unless the operation became obsolete while the node worked on it."""
         deps = self._deps
         attempts = Attempts(_WRITE_ATTEMPTS)

@@ -19,6 +19,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.volumes.serving_nodes import known_exports
 from orchestr8.master.volumes.streams import call_node
 from orchestr8.master.volumes.trash.survey import survey_trash
+from orchestr8.rpc.methods.volumes import TRASH_PURGE
 
 
 async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
@@ -42,6 +43,6 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
                 raise BadRequest(f"node {name} has no trash because its version is too old: upgrade it")
             exports = {export.address: export for export, _ in known_exports(view)}
             purge = TrashPurgeRequest(entry=entry, export=exports.get(call.request.query.text("export")))
-            await call_node(deps.sessions, name, "trash.purge", purge)
+            await call_node(deps.sessions, name, TRASH_PURGE, purge)
             return json_response({})
     raise NotFound(NO_SUCH_RESOURCE)

@@ -7,25 +7,19 @@ import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.trash_messages import (
-    TRASH_PAGE_ITEMS,
-    TrashItem,
-    TrashListRequest,
-    TrashListResponse,
-    TrashSurvey,
-    has_trash,
-)
+from orchestr8.api.storage.trash_messages import TRASH_PAGE_ITEMS, TrashItem, TrashListRequest, TrashSurvey, has_trash
 from orchestr8.errors import Orchestr8Error
-from orchestr8.master.apiserver.deps import Sessions
 from orchestr8.master.volumes.serving_nodes import NO_NFS_NODE, known_exports
 from orchestr8.master.volumes.streams import receive_response
+from orchestr8.rpc.methods import StreamOpener
+from orchestr8.rpc.methods.volumes import TRASH_LIST
 from orchestr8.store.view import View
 
 _LIST_SECONDS, _MEASURE_SECONDS = 5.0, 30.0  # for each page
 _PAGES_MAX = 100
 
 
-async def survey_trash(view: View, sessions: Sessions, query: TrashListRequest) -> TrashSurvey:
+async def survey_trash(view: View, sessions: StreamOpener, query: TrashListRequest) -> TrashSurvey:
     """Return the entries that ``query`` selects. A place whose list is incomplete is reported as a problem."""
     items: list[TrashItem] = []
     problems: dict[str, str] = {}
@@ -33,10 +27,9 @@ async def survey_trash(view: View, sessions: Sessions, query: TrashListRequest) 
 
     async def read_pages(node: str, export: NfsExport | None, timeout: trio.CancelScope) -> str:
         """Return why the list is incomplete, or ""."""
-        request = msgspec.to_builtins(msgspec.structs.replace(query, export=export))
-        async with sessions.open_stream(node, "trash.list", request) as stream:
+        async with TRASH_LIST.open_on(sessions, node, msgspec.structs.replace(query, export=export)) as stream:
             for _ in range(_PAGES_MAX):
-                page = msgspec.convert(await receive_response(stream, node), TrashListResponse)
+                page = await receive_response(stream, node)
                 timeout.deadline = trio.current_time() + seconds
                 selected = (item for item in page.items if query.selects(item.entry))  # a released worker sends all
                 items.extend(msgspec.structs.replace(item, node=node, export=export) for item in selected)
@@ -52,8 +45,6 @@ async def survey_trash(view: View, sessions: Sessions, query: TrashListRequest) 
                 problem = await read_pages(node, export, timeout)
         except trio.TooSlowError:
             problem = f"no response within {seconds:.0f} s"
-        except msgspec.ValidationError as error:
-            problem = f"invalid response: {error}"
         except Orchestr8Error as error:
             problem = error.message
         if problem:

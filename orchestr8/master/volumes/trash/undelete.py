@@ -22,7 +22,6 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication, without_replication
-from orchestr8.api.storage.transfer_messages import UndeleteRequest
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
 from orchestr8.api.storage.trash_messages import (
     UNDELETE,
@@ -44,6 +43,7 @@ from orchestr8.master.state.events import record_events
 from orchestr8.master.volumes.serving_nodes import node_serving
 from orchestr8.master.volumes.streams import call_node
 from orchestr8.master.volumes.trash.survey import survey_trash
+from orchestr8.rpc.methods.volumes import VOLUME_UNDELETE, UndeleteRequest
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
 
@@ -180,7 +180,7 @@ class Undeleter:
             request = UndeleteRequest(name=meta.name, layout=layout_of(volume), origin=origin, entry=entry)
             try:
                 with trio.fail_after(_UNDELETE_SECONDS):
-                    await call_node(self._deps.sessions, node.metadata.name, "volume.undelete", request)
+                    await call_node(self._deps.sessions, node.metadata.name, VOLUME_UNDELETE, request)
             except (Orchestr8Error, trio.TooSlowError) as error:
                 why = error.message if isinstance(error, Orchestr8Error) else "the request timed out"
                 await self._warn(volume, f"node {node.metadata.name} cannot restore the deleted data: {why}")

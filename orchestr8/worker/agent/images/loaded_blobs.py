@@ -11,31 +11,20 @@ from __future__ import annotations
 
 import tarfile
 from collections.abc import AsyncIterator, Callable, Collection
-from typing import Annotated, Any
 
 import msgspec
 
 from orchestr8.api.images.loaded_image import ImageBlob, LoadedImage
 from orchestr8.errors import BadRequest
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream, TypedStream
+from orchestr8.rpc.methods.nodes import FetchParams
+from orchestr8.rpc.methods.workers import IMAGE_BLOB_GET, IMAGE_BLOB_PUT, BlobProgress, PutParams
+from orchestr8.rpc.service import RpcService
 from orchestr8.worker.agent.host.blobs import BlobStore
 
 _MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 _REF_NAME = "org.opencontainers.image.ref.name"
 _BLOCK = 512
-
-
-class PutParams(msgspec.Struct, frozen=True, kw_only=True):
-    """Parameters of a blob upload. ``size_bytes`` is the total size, and ``offset`` is where the first chunk goes."""
-
-    digest: str
-    size_bytes: Annotated[int, msgspec.Meta(ge=1)]
-    offset: Annotated[int, msgspec.Meta(ge=0)] = 0
-
-
-class GetParams(msgspec.Struct, frozen=True, kw_only=True):
-    digest: str
-    offset: Annotated[int, msgspec.Meta(ge=0)] = 0
 
 
 def blob_service(blobs: BlobStore, received: Callable[[str, int], None]) -> RpcService:
@@ -44,24 +33,22 @@ def blob_service(blobs: BlobStore, received: Callable[[str, int], None]) -> RpcS
     ``received(digest, bytes)`` is called for every stored chunk, and with 0 bytes at the start of each upload or query.
     """
 
-    async def put(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, PutParams)
+    async def put(request: PutParams, stream: TypedStream[BlobProgress, bytes]) -> None:
         received(request.digest, 0)
         blob, offset = await blobs.stat(request.digest), request.offset
         async for chunk in stream:
-            blob = await blobs.append(request.digest, offset, bytes(chunk), request.size_bytes)
+            blob = await blobs.append(request.digest, offset, chunk, request.size_bytes)
             offset += len(chunk)
             received(request.digest, len(chunk))
-        await stream.send({"bytes": blob.here_bytes, "complete": blob.complete})
+        await stream.send(BlobProgress(blob.here_bytes, blob.complete))
 
-    async def get(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, GetParams)
+    async def get(request: FetchParams, stream: ReplyStream[bytes]) -> None:
         offset = request.offset
         while chunk := await blobs.read(request.digest, offset):
             await stream.send(chunk)
             offset += len(chunk)
 
-    return RpcService(streams={"image.blob.put": put, "image.blob.get": get}, roles=(MASTERS,))
+    return RpcService(IMAGE_BLOB_PUT.streamed_by(put), IMAGE_BLOB_GET.streamed_by(get))
 
 
 class _Manifest(msgspec.Struct, rename="camel"):

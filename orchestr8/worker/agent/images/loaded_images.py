@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Mapping
-from typing import Any
 
 import msgspec
 import trio
@@ -20,6 +19,7 @@ from orchestr8.error_boundary import raising
 from orchestr8.errors import Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.methods.nodes import IMAGE_CHECK, IMAGE_FETCH, IMAGE_LOADED, CheckParams, FetchParams, LoadedParams
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.images.loaded_blobs import archive
@@ -181,12 +181,12 @@ class LoadedImages:
         received = await blobs.stat(blob.digest)
         if received.complete:
             return
-        params = {"digest": blob.digest, "offset": received.here_bytes}
-        async with self._connection().stream("image.fetch", params) as stream:
+        params = FetchParams(digest=blob.digest, offset=received.here_bytes)
+        async with IMAGE_FETCH.open(self._connection().stream, params) as stream:
             while not received.complete:
                 with trio.fail_after(_IDLE_TIMEOUT_SECONDS):
                     try:
-                        chunk = bytes(await stream.receive())
+                        chunk = await stream.receive()
                     except trio.EndOfChannel:
                         raise Unavailable(
                             f"the transfer of {blob.digest} stopped after {received.here_bytes} bytes"
@@ -213,9 +213,8 @@ class LoadedImages:
         if state == LOADED:
             entry = self._loaded.get(image.metadata.name, entry)
         try:
-            params = {"image": image.metadata.name, "on": msgspec.to_builtins(entry)}
             with trio.fail_after(_CALL_SECONDS):
-                await self._connection().call("image.loaded", params)
+                await IMAGE_LOADED.call(self._connection(), LoadedParams(image=image.metadata.name, on=entry))
         except (Orchestr8Error, trio.TooSlowError) as error:
             get_logger().info("failed to report a loaded image's state", why=str(error) or "timed out")
             return False
@@ -237,8 +236,8 @@ class LoadedImages:
             return True
         try:
             with trio.fail_after(_CALL_SECONDS):
-                response: Any = await self._connection().call("image.check", {"images": unassigned})
-            for name in response["gone"]:
+                response = await IMAGE_CHECK.call(self._connection(), CheckParams(images=tuple(unassigned)))
+            for name in response.gone:
                 record = self._records[name]
                 assigned_names = {each for image in assigned.values() for each in image.spec.normalized_names}
                 removed = [

@@ -19,6 +19,7 @@ from orchestr8 import limits
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import connect
+from orchestr8.rpc.methods.nodes import NODE_HEARTBEAT, HeartbeatParams
 from orchestr8.rpc.network import Network
 
 _LATE_PERIODS = 2  # the thread takes over after this many periods without a heartbeat from the loop
@@ -76,7 +77,7 @@ class HeartbeatThread:
                 async with connect(self._network, beat.master) as connection:
                     while self._overdue() is not None:
                         timeout.deadline = trio.current_time() + _TIMEOUT_SECONDS
-                        await connection.call("node.heartbeat", {"boot_id": beat.boot_id, "sequence": beat.sequence})
+                        await NODE_HEARTBEAT.call(connection, HeartbeatParams(beat.boot_id, beat.sequence))
                         await trio.sleep(self._period_seconds)
         except (Orchestr8Error, trio.TooSlowError) as error:
             get_logger().info("failed to send a heartbeat from the thread", why=str(error))

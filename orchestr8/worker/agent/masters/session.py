@@ -9,7 +9,7 @@ so that logs and exec keep working, and checks every two seconds whether another
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from random import Random
 from typing import Any
 
@@ -21,6 +21,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.errors import NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection, connect
+from orchestr8.rpc.methods import nodes as node_rpc
 from orchestr8.rpc.network import Network
 from orchestr8.rpc.service import RpcService
 from orchestr8.util.retries import Backoff
@@ -36,8 +37,8 @@ _BACKOFF = Backoff(0.1, 2.0)  # short enough to reach recovering masters well be
 _STABLE_SESSION_SECONDS = 5.0
 _PROBE_SECONDS = 2.0
 
-Deliver = Callable[[Mapping[str, Any]], None]
-Registered = Callable[[Mapping[str, Any]], None]
+Deliver = Callable[[node_rpc.AssignmentsMessage], None]
+Registered = Callable[[node_rpc.NodeRegistration], None]
 
 
 class Session:
@@ -148,14 +149,14 @@ class Session:
         return reasons[0] if reasons else "closed"
 
     async def _register(self, connection: RpcConnection) -> None:
-        params = {"node": codec.encode(self._node()), "local_ip": connection.peer.local_ip}
-        response = await connection.call("node.register", params)
+        params = node_rpc.RegisterParams(codec.encode(self._node()), connection.peer.local_ip)
+        response = await node_rpc.NODE_REGISTER.call(connection, params)
         self._update_addresses(response)
         self._on_registered(response)
 
-    def _update_addresses(self, response: Mapping[str, Any]) -> None:
+    def _update_addresses(self, response: node_rpc.NodeRegistration | node_rpc.HeartbeatResult) -> None:
         """Update the list of master addresses from a response."""
-        if self._book.update(response.get("masters")):
+        if self._book.update(response.masters):
             self._addresses_changed.set()
 
     async def _save_addresses(self) -> None:
@@ -174,7 +175,7 @@ class Session:
                     response = await self._send_heartbeat(connection)
                 self._update_addresses(response)
                 self._link.answered(started_at)
-                if response.get("apart"):
+                if response.apart:
                     self._on_heartbeat(Heartbeat(self._book.current, self._context.facts.boot_id, self._sequence))
                 self._failed_masters.clear()
                 self._in_touch.set()
@@ -198,11 +199,10 @@ class Session:
             with trio.move_on_after(_HEARTBEAT_TIMEOUT_SECONDS), contextlib.suppress(Orchestr8Error):
                 await self._send_heartbeat(connection, leaving=True)
 
-    async def _send_heartbeat(self, connection: RpcConnection, *, leaving: bool = False) -> Mapping[str, Any]:
+    async def _send_heartbeat(self, connection: RpcConnection, *, leaving: bool = False) -> node_rpc.HeartbeatResult:
         self._sequence += 1
-        params = {"boot_id": self._context.facts.boot_id, "sequence": self._sequence, "leaving": leaving}
-        response: Mapping[str, Any] = await connection.call("node.heartbeat", params)
-        return response
+        params = node_rpc.HeartbeatParams(self._context.facts.boot_id, self._sequence, leaving)
+        return await node_rpc.NODE_HEARTBEAT.call(connection, params)
 
     async def _check_other_masters(self) -> None:
         """Probe all other masters concurrently. If one has quorum, raise Unavailable to end this session."""
@@ -235,9 +235,9 @@ class Session:
             self._context.outbox.resend_all()
 
     async def _receive_assignments(self, connection: RpcConnection) -> None:
-        params = {"revision": self._context.assignments().revision}
+        params = node_rpc.AssignmentsParams(self._context.assignments().revision)
         self._link.assignments_are_current(False)
-        async with connection.stream("node.assignments", params) as stream:
+        async with node_rpc.NODE_ASSIGNMENTS.open(connection.stream, params) as stream:
             async for message in stream:
                 self._deliver(message)
                 self._link.assignments_are_current(not message.get("more"))

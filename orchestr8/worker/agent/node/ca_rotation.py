@@ -1,25 +1,18 @@
-"""Applies a cluster CA rotation to this node's certificate, the kubelet API and the pods' files.
-
-    pki.trust               {ca_pem, signer, key_id}   -> a description of what is pending; "" confirms the step
-    pki.certificate         {}                         -> the details of the node's certificate
-    kubelet.forget_clients  {}                         -> {}; called after a certificate is revoked
-
-Each is a stream with a single message, so that any master can relay it.
-"""
+"""Applies a cluster CA rotation to this node's certificate, the kubelet API and the pods' files."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Protocol
+from typing import Protocol
 
-import msgspec
 import trio
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.token_volume import ROOT_CA, ROOT_CA_ENTRY
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.rpc.connection import RpcConnection
-from orchestr8.rpc.service import MASTERS, MessageStream, PeerCertificate, RpcPeer, RpcService
+from orchestr8.rpc.methods.workers import KUBELET_FORGET_CLIENTS, PKI_CERTIFICATE, PKI_TRUST, TrustParams
+from orchestr8.rpc.service import PeerCertificate, RpcService
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.node.kubelet_api.server import KubeletServer
 from orchestr8.worker.agent.pods.pod_task import PodTask
@@ -35,14 +28,6 @@ class NodeIdentity(Protocol):
     @property
     def certificate(self) -> PeerCertificate: ...
     async def follow(self, connection: RpcConnection, ca_pem: bytes, signer: str) -> None: ...
-
-
-class _TrustParams(msgspec.Struct, frozen=True):
-    """The CAs to trust, and the name and key ID of the signing CA."""
-
-    ca_pem: bytes
-    signer: str
-    key_id: str
 
 
 class NodeTrust:
@@ -63,30 +48,27 @@ class NodeTrust:
         self._tokens = tokens
         self._tasks = tasks
         self._connection = connection
-        streams = {
-            "pki.trust": self._handle_trust,
-            "pki.certificate": self._handle_certificate,
-            "kubelet.forget_clients": self._handle_forget_clients,
-        }
-        self.service = RpcService(streams=streams, roles=(MASTERS,))
+        self.service = RpcService(
+            PKI_TRUST.answered_by(self._handle_trust),
+            PKI_CERTIFICATE.answered_by(self._handle_certificate),
+            KUBELET_FORGET_CLIENTS.answered_by(self._handle_forget_clients),
+        )
 
-    async def _handle_certificate(self, _peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
-        await stream.send(msgspec.to_builtins(self._identity.certificate) if self._identity is not None else {})
+    async def _handle_certificate(self, _params: None) -> PeerCertificate | None:
+        return self._identity.certificate if self._identity is not None else None
 
-    async def _handle_forget_clients(self, _peer: RpcPeer, _params: Any, stream: MessageStream) -> None:
+    async def _handle_forget_clients(self, _params: None) -> None:
         self._kubelet.forget_clients()
-        await stream.send({})
 
-    async def _handle_trust(self, _peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async def _handle_trust(self, params: TrustParams) -> str:
         try:
-            problem = await self._apply_trust(msgspec.convert(params, _TrustParams))
+            return await self._apply_trust(params)
         except Orchestr8Error as error:
-            problem = error.message
+            return error.message
         except OSError as error:
-            problem = f"cannot write to its key directory: {error.strerror or error}"
-        await stream.send(problem)
+            return f"cannot write to its key directory: {error.strerror or error}"
 
-    async def _apply_trust(self, wanted: _TrustParams) -> str:
+    async def _apply_trust(self, wanted: TrustParams) -> str:
         if (connection := self._connection()) is None:
             raise Unavailable("it has no session with a master")
         if self._identity is not None:
@@ -105,7 +87,7 @@ class NodeTrust:
             await trio.sleep(_POLL_SECONDS)
         return ""
 
-    async def _is_outdated(self, task: PodTask, wanted: _TrustParams) -> bool:
+    async def _is_outdated(self, task: PodTask, wanted: TrustParams) -> bool:
         """Return whether a pod's token or ca.crt is outdated, and trigger renewal of an outdated token."""
         pod = task.pod
         if pod.has_finished or pod.metadata.deletion_timestamp is not None:

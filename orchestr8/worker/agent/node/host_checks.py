@@ -10,7 +10,6 @@ address.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 import msgspec
 import trio
@@ -18,9 +17,10 @@ import trio
 from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
 from orchestr8.errors import NotFound
 from orchestr8.logs import get_logger
+from orchestr8.rpc.methods.workers import HOST_PING, PingAnswer, PingParams
 from orchestr8.rpc.network import split_address
 from orchestr8.rpc.ping import reachable_address
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.service import RpcService
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host
@@ -95,19 +95,14 @@ def message(problems: tuple[HostProblem, ...]) -> str:
     return "\n".join(each.message for each in problems)
 
 
-class PingParams(msgspec.Struct, frozen=True):
-    node: str
-
-
 def peer_service(host: Host, assignments: Callable[[], Assignments]) -> RpcService:
     """Return the RPC service through which masters ping other nodes."""
 
-    async def ping(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        name = msgspec.convert(params, PingParams).node
-        node = assignments().node(name)
+    async def ping(params: PingParams) -> PingAnswer:
+        node = assignments().node(params.node)
         ip = reachable_address(node) if node is not None else ""
         if not ip:
-            raise NotFound(f"this node has no address for node {name}")
-        await stream.send({"answers": await host.answers_ping(ip)})
+            raise NotFound(f"this node has no address for node {params.node}")
+        return PingAnswer(await host.answers_ping(ip))
 
-    return RpcService(streams={"host.ping": ping}, roles=(MASTERS,))
+    return RpcService(HOST_PING.answered_by(ping))

@@ -25,6 +25,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.methods.nodes import NODE_MIRROR_PODS, MirrorPodsParams
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
@@ -91,14 +92,14 @@ class StaticPods:
     async def _request_mirrors(self, assignments: Assignments) -> None:
         if (connection := self._connection()) is None:
             return
-        pods = [codec.encode(pod) for pod in assignments.static.values()]
+        pods = tuple(codec.encode(pod) for pod in assignments.static.values())
         try:
             with trio.fail_after(_CALL_SECONDS):
-                response = await connection.call("node.mirror_pods", {"pods": pods})
+                response = await NODE_MIRROR_PODS.call(connection, MirrorPodsParams(pods))
         except (Orchestr8Error, trio.TooSlowError) as error:
             get_logger().info("failed to sync mirror pods; will retry", why=str(error))
             return
-        for why in response["refused"]:
+        for why in response.refused:
             get_logger().warning("a static pod is running without a mirror pod", why=why)
 
 

@@ -167,7 +167,8 @@ class NodeStatusManager:
             has_haproxy=has_haproxy,
             volume_features=volume_features,
             plugin_devices=self._plugins.device_counts(),
-            driver_problems=(*self._plugins.problems(), *self._devices.problems, *context.host.volumes.problems()),
+            driver_problems=(*self._plugins.problems(), *self._devices.problems),
+            nfs_problems=context.host.volumes.problems(),
             volumes_in_use=self._plugins.volumes_in_use(),
             before=self._status,
             now=context.clock.now(),
@@ -210,6 +211,7 @@ def node_status(
     volume_features: tuple[str, ...] = (),
     plugin_devices: Mapping[str, tuple[int, int]] = MappingProxyType({}),
     driver_problems: Sequence[str] = (),
+    nfs_problems: Mapping[str, str] = MappingProxyType({}),
     volumes_in_use: tuple[str, ...] = (),
     before: NodeStatus,
     now: dt.datetime,
@@ -221,7 +223,8 @@ def node_status(
     the allocatable device units by resource, and ``plugin_devices`` has each capacity and allocatable amount.
     """
     offered = {resource: str(len(unit_ids)) for resource, unit_ids in devices.items()}
-    lines = "\n".join(" ".join(each.split())[:_PROBLEM_CHARS] for each in driver_problems[:_PROBLEMS_MAX])
+    problems = (*driver_problems, *sorted(nfs_problems.values()))
+    lines = "\n".join(" ".join(each.split())[:_PROBLEM_CHARS] for each in problems[:_PROBLEMS_MAX])
     rows = (*network.conditions, *([(DRIVER_PROBLEM_CONDITION, True, "DriverFailing", lines)] if lines else []))
     return NodeStatus(
         addresses=(
@@ -247,6 +250,7 @@ def node_status(
         devices=dict(devices),
         volumes_in_use=volumes_in_use,  # only for released masters, which would otherwise clear the stored list
         newest_images=newest,
+        unreachable_nfs_servers=tuple(sorted(nfs_problems)) if problems else None,
         overlay=network.overlay,
         node_info=NodeSystemInfo(
             architecture=facts.architecture,

@@ -6,13 +6,13 @@ CPU rates are the difference between two samples. A container that started betwe
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any
 
 import msgspec
 import trio
 
 from orchestr8 import limits
 from orchestr8.logs import get_logger
+from orchestr8.rpc.methods.nodes import ContainerUsage, NodeUsage, PodUsage
 from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.node.usage_history import UsageHistory
@@ -34,8 +34,8 @@ class UsageSample(msgspec.Struct, frozen=True, kw_only=True):
     disk_bytes: int = 0
 
 
-def report(before: UsageSample, after: UsageSample) -> dict[str, Any]:
-    """Return the params of ``node.usage`` (docs/development/design/wire-protocol.md)."""
+def report(before: UsageSample, after: UsageSample) -> NodeUsage:
+    """Return the usage between two samples."""
     window = max(after.monotonic_seconds - before.monotonic_seconds, 0.001)
     pods: dict[str, list[tuple[str, int, int]]] = {}
     for container in after.containers.values():
@@ -43,13 +43,13 @@ def report(before: UsageSample, after: UsageSample) -> dict[str, Any]:
         since = earlier.cpu_nanoseconds if earlier is not None else 0
         rate = _rate(since, container.cpu_nanoseconds, window)
         pods.setdefault(container.pod_uid, []).append((container.name, rate, container.memory_bytes))
-    return {
-        "at": after.wall_seconds,
-        "window_seconds": window,
-        "cpu_nanocores": _rate(before.cpu_nanoseconds, after.cpu_nanoseconds, window),
-        "memory_bytes": after.memory_bytes,
-        "pods": [[uid, [list(each) for each in sorted(containers)]] for uid, containers in sorted(pods.items())],
-    }
+    return NodeUsage(
+        at=after.wall_seconds,
+        window_seconds=window,
+        cpu_nanocores=_rate(before.cpu_nanoseconds, after.cpu_nanoseconds, window),
+        memory_bytes=after.memory_bytes,
+        pods=tuple(PodUsage(uid, tuple(ContainerUsage(*each) for each in sorted(pods[uid]))) for uid in sorted(pods)),
+    )
 
 
 def _rate(before: int, after: int, window_seconds: float) -> int:
@@ -73,7 +73,7 @@ class UsageReporter:
     ) -> None:
         self._history = history
         self._api_uid = api_uid
-        self.latest: Mapping[str, Any] | None = None
+        self.latest: NodeUsage | None = None
         self._host = host
         self._runtime = runtime
         self._outbox = outbox
@@ -92,8 +92,8 @@ class UsageReporter:
                 if before is not None and fresh:
                     self.latest = report(before, sample)
                     self._history.add(self.latest, sample.disk_bytes)
-                    pods = [[self._api_uid(uid), containers] for uid, containers in self.latest["pods"]]
-                    self._outbox.usage({**self.latest, "pods": pods})
+                    pods = tuple(PodUsage(self._api_uid(pod.uid), pod.containers) for pod in self.latest.pods)
+                    self._outbox.usage(msgspec.structs.replace(self.latest, pods=pods))
                     pause_seconds = limits.USAGE_SECONDS
                 before = sample
             await trio.sleep(pause_seconds)

@@ -11,8 +11,7 @@ from __future__ import annotations
 import math
 import struct
 import zlib
-from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Any
+from collections.abc import Callable, Sequence
 
 import msgspec
 import trio
@@ -20,7 +19,10 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import CorruptState
 from orchestr8.logs import get_logger
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream
+from orchestr8.rpc.methods.nodes import NodeUsage
+from orchestr8.rpc.methods.workers import USAGE_HISTORY, HistoryParams, UsageSeries
+from orchestr8.rpc.service import RpcService
 from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
@@ -86,14 +88,6 @@ class Ring(msgspec.Struct, array_like=True, gc=False):
         return series
 
 
-class HistoryParams(msgspec.Struct, frozen=True):
-    """Parameters of ``usage.history``. ``uids`` are pod UIDs; an empty one selects the node."""
-
-    uids: tuple[str, ...]
-    points: Annotated[int, msgspec.Meta(ge=1, le=_SLOTS)]
-    step_minutes: Annotated[int, msgspec.Meta(ge=1, le=_SLOTS)]
-
-
 class UsageHistory:
     """The ring buffers, keyed by local pod UID."""
 
@@ -102,17 +96,17 @@ class UsageHistory:
         self._clock = clock
         self._assignments = assignments
         self._rings: dict[str, Ring] = {}
-        self.service = RpcService(streams={"usage.history": self._serve}, roles=(MASTERS,))
+        self.service = RpcService(USAGE_HISTORY.streamed_by(self._serve))
 
-    def add(self, report: Mapping[str, Any], disk_bytes: int) -> None:
+    def add(self, report: NodeUsage, disk_bytes: int) -> None:
         """Add a report from usage.py."""
-        minute, assigned = int(report["at"] // 60), self._assignments().pods()
+        minute, assigned = int(report.at // 60), self._assignments().pods()
         self._rings = {uid: ring for uid, ring in self._rings.items() if uid == NODE or uid in assigned}
-        self._add(NODE, minute, report["cpu_nanocores"], (report["memory_bytes"], disk_bytes))
-        for uid, containers in report["pods"]:
-            if uid in assigned:
-                _, nanocores, memory_bytes = zip(*containers, strict=True)
-                self._add(uid, minute, sum(nanocores), (sum(memory_bytes),))
+        self._add(NODE, minute, report.cpu_nanocores, (report.memory_bytes, disk_bytes))
+        for pod in report.pods:
+            if pod.uid in assigned:
+                nanocores = sum(each.cpu_nanocores for each in pod.containers)
+                self._add(pod.uid, minute, nanocores, (sum(each.memory_bytes for each in pod.containers),))
 
     def _add(self, uid: str, minute: int, nanocores: int, amounts_bytes: Sequence[int]) -> None:
         if uid not in self._rings:
@@ -144,13 +138,12 @@ class UsageHistory:
         except VolumeFailed as error:
             get_logger().info("failed to save the usage history", why=error.message)
 
-    async def _serve(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async def _serve(self, request: HistoryParams, stream: ReplyStream[UsageSeries]) -> None:
         """Send one message for each requested uid that has history. The last point includes the current minute."""
-        request = msgspec.convert(params, HistoryParams)
         minute = int(self._clock.now().timestamp() // 60)
         first = (minute // request.step_minutes + 1 - request.points) * request.step_minutes
         rings = {self._assignments().api_uid(uid): ring for uid, ring in self._rings.items()}
         for uid in request.uids:
             if uid in rings:
                 series = rings[uid].read(first, request.points, request.step_minutes)
-                await stream.send({"uid": uid, "start": first * 60, "series": series})
+                await stream.send(UsageSeries(uid, first * 60, series))

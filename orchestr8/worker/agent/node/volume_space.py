@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-import msgspec
 import trio
 
 from orchestr8.api.cluster.node_settings import NodeSettings
@@ -17,6 +16,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.methods.nodes import NODE_SPACE
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.eviction.thresholds import thresholds
@@ -121,7 +121,7 @@ class SpaceReporter:
             return
         with trio.move_on_after(_CALL_SECONDS):
             try:
-                await connection.call(growth.SPACE_METHOD, msgspec.to_builtins(params))
+                await NODE_SPACE.call(connection, params)
             except Orchestr8Error as error:  # older masters lack this call
                 get_logger().debug("failed to report free space", why=error.message)
                 await trio.sleep(1)

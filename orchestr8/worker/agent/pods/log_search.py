@@ -11,16 +11,24 @@ import datetime as dt
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Any
 
-import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.pods.log_lines import LineReader, LogLine, LogNote, LogSearch, LogSource, default_container
+from orchestr8.api.pods.log_lines import (
+    LineReader,
+    LogLine,
+    LogMessage,
+    LogNote,
+    LogSearch,
+    LogSource,
+    default_container,
+)
 from orchestr8.errors import BadRequest, Orchestr8Error
 from orchestr8.rpc.log_merge import LogMerger, MergeSource
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream
+from orchestr8.rpc.methods.workers import POD_LOG_LINES
+from orchestr8.rpc.service import RpcService
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.deleted_logs import DeletedLogs, DeletedPod, KeptLog
 from orchestr8.worker.agent.pods.pod_task import PodTask
@@ -40,10 +48,10 @@ class _Log:
 
 
 def log_search_service(context: AgentContext, tasks: Mapping[str, PodTask], deleted: DeletedLogs) -> RpcService:
-    async def serve(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        await _Search(context, tasks, deleted, msgspec.convert(params, LogSearch), stream).run()
+    async def serve(params: LogSearch, stream: ReplyStream[LogMessage]) -> None:
+        await _Search(context, tasks, deleted, params, stream).run()
 
-    return RpcService(streams={"pod.log_lines": serve}, roles=(MASTERS,))
+    return RpcService(POD_LOG_LINES.streamed_by(serve))
 
 
 class _Search:
@@ -53,7 +61,7 @@ class _Search:
         tasks: Mapping[str, PodTask],
         deleted: DeletedLogs,
         search: LogSearch,
-        stream: MessageStream,
+        stream: ReplyStream[LogMessage],
     ) -> None:
         self._context = context
         self._tasks = tasks
@@ -72,7 +80,7 @@ class _Search:
         async with trio.open_nursery() as nursery:
             for log in logs:
                 nursery.start_soon(self._read, log, self._merger.add(is_behind=True))
-            nursery.start_soon(self._merger.run, self._send, lambda: self._stream.send({"live": True}))
+            nursery.start_soon(self._merger.run, self._send, lambda: self._stream.send(LogMessage(live=True)))
             if self._search.follow:
                 await self._follow(nursery)
             self._merger.finish()
@@ -194,10 +202,10 @@ class _Search:
         return count + len(reader.flush())
 
     async def _send(self, lines: list[LogLine]) -> None:
-        await self._stream.send({"lines": [list(line) for line in lines]})
+        await self._stream.send(LogMessage(lines=tuple(lines)))
 
     async def _announce(self, *events: LogSource | LogNote) -> None:
-        await self._stream.send({"events": msgspec.to_builtins(events)})
+        await self._stream.send(LogMessage(events=events))
 
 
 def _started_attempts(task: PodTask, container: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""Serves ``backup.catalog`` (api/storage/catalog_messages.py) to a master that cannot read a directory target itself.
+"""Serves ``backup.catalog`` to a master that cannot read a directory target itself.
 
 The files stay encrypted, so the node needs no password for a volume that it does not hold.
 """
@@ -10,25 +10,24 @@ import itertools
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
-import msgspec
 import trio
 
-from orchestr8.api.storage.catalog_messages import CATALOG_FILE, CatalogRequest
 from orchestr8.backup.restic.address import CLUSTER_REPOSITORY
+from orchestr8.backup.restic.messages import BACKUP_CATALOG, CATALOG_FILE, CatalogPage, CatalogRequest
 from orchestr8.errors import BadRequest
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream
+from orchestr8.rpc.service import RpcService
 
 _PAGE_FILES, _FILE_BYTES_MAX = 50, 16 << 10  # restic's files of these kinds have a few hundred bytes
 
 
 def backup_catalog_service() -> RpcService:
-    return RpcService({}, {"backup.catalog": _send_catalog}, roles=(MASTERS,))
+    return RpcService(BACKUP_CATALOG.streamed_by(_send_catalog))
 
 
-async def _send_catalog(peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-    files = _read_files(msgspec.convert(params, CatalogRequest))
+async def _send_catalog(params: CatalogRequest, stream: ReplyStream[CatalogPage]) -> None:
+    files = _read_files(params)
     while True:
         try:  # a dead NFS server blocks forever
             page = await trio.to_thread.run_sync(
@@ -36,7 +35,7 @@ async def _send_catalog(peer: RpcPeer, params: Any, stream: MessageStream) -> No
             )
         except OSError as error:
             raise BadRequest(f"cannot read the backup target: {error}") from error
-        await stream.send({"files": page})
+        await stream.send(CatalogPage(files=page))
         if not page:
             return
 

@@ -9,12 +9,12 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import TypeVar
 
-import msgspec
 import trio
 
 from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.messages import (
     BackupRecord,
     BackupRequest,
@@ -22,7 +22,10 @@ from orchestr8.backup.restic.messages import (
     PruneRequest,
     RefillRequest,
     Repository,
+    ResticResponse,
+    RestoreConsent,
     RestoreRequest,
+    RestoreUpdate,
     TrialReport,
     VerifyRequest,
 )
@@ -30,7 +33,9 @@ from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.program import remove_abandoned_files, trim_cache
 from orchestr8.backup.restic.runner import OnProgress, Restic, open_restic
 from orchestr8.backup.restic.trial import try_restore
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.errors import BadRequest
+from orchestr8.rpc.methods import Received, ReplyStream, Sent, TypedStream
+from orchestr8.rpc.service import RpcService
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
 from orchestr8.worker.agent.plugins.manager import PluginManager
@@ -57,19 +62,16 @@ class VolumeBackupService:
         self._lists = trio.CapacityLimiter(_LISTS_MAX)
         self._cleaning = trio.Lock()
         self._is_clean = False
-        streams = {
-            "backup.create": self._create,
-            "backup.list": self._list,
-            "backup.prune": self._prune,
-            "backup.verify": self._verify,
-            "backup.restore": self._restore,
-            "backup.refill": self._refill,
-        }
-        self.service = RpcService({}, streams, roles=(MASTERS,))
+        self.service = RpcService(
+            restic_rpc.BACKUP_CREATE.streamed_by(self._create),
+            restic_rpc.BACKUP_LIST.answered_by(self._list),
+            restic_rpc.BACKUP_PRUNE.streamed_by(self._prune),
+            restic_rpc.BACKUP_VERIFY.streamed_by(self._verify),
+            restic_rpc.BACKUP_RESTORE.streamed_by(self._restore),
+            restic_rpc.BACKUP_REFILL.streamed_by(self._refill),
+        )
 
-    async def _create(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, BackupRequest)
-
+    async def _create(self, request: BackupRequest, stream: ReplyStream[ResticResponse[BackupRecord]]) -> None:
         async def work(on_progress: OnProgress) -> BackupRecord:
             async with self._turn(self._background, request.repository) as restic:
                 await trio.to_thread.run_sync(trim_cache, self._work_directory)
@@ -85,7 +87,7 @@ class VolumeBackupService:
                 await restic.check(with_cache=True)
                 return backup
 
-        await stream.send({"result": msgspec.to_builtins(await _with_progress(stream, work))})
+        await stream.send(ResticResponse(result=await _with_progress(stream, ResticResponse, work)))
 
     @contextlib.asynccontextmanager
     async def _files_to_back_up(self, request: BackupRequest) -> AsyncIterator[FrozenFiles]:
@@ -96,24 +98,19 @@ class VolumeBackupService:
             async with self._volumes.opened(request.export) as volumes, volumes.frozen(request.name) as files:
                 yield files
 
-    async def _list(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        async with self._turn(self._lists, msgspec.convert(params, ListRequest).repository) as restic:
-            backups = await restic.list_backups()
-        await stream.send({"result": msgspec.to_builtins(backups)})
+    async def _list(self, params: ListRequest) -> ResticResponse[list[BackupRecord]]:
+        async with self._turn(self._lists, params.repository) as restic:
+            return ResticResponse(result=await restic.list_backups())
 
-    async def _prune(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, PruneRequest)
-
+    async def _prune(self, request: PruneRequest, stream: ReplyStream[ResticResponse[dict[str, None]]]) -> None:
         async def work(on_progress: OnProgress) -> None:
             async with self._turn(self._background, request.repository) as restic:
                 await restic.prune(request.volume_uid, request.keep)
 
-        await _with_progress(stream, work)
-        await stream.send({"result": {}})
+        await _with_progress(stream, ResticResponse, work)
+        await stream.send(ResticResponse(result={}))
 
-    async def _verify(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, VerifyRequest)
-
+    async def _verify(self, request: VerifyRequest, stream: ReplyStream[ResticResponse[TrialReport]]) -> None:
         async def work(on_progress: OnProgress) -> TrialReport:
             async with self._turn(self._background, request.repository) as restic:
                 try:
@@ -122,7 +119,7 @@ class VolumeBackupService:
                 finally:
                     await self._remove_trial()
 
-        report = await _with_progress(stream, work)
+        report = await _with_progress(stream, ResticResponse, work)
         # This is an error and not a result, so that a master of an earlier release also reports it.
         if report.corrupt and not _is_replaced_by_dump(request, report):
             advice = "" if request.backup.has_changed_database else ". Repair or delete it in the volume"
@@ -131,31 +128,37 @@ class VolumeBackupService:
             raise ResticFailed(
                 f"backup {request.backup.id} has a corrupt database: {report.corrupt.describe()}{advice}"
             )
-        await stream.send({"result": msgspec.to_builtins(report)})
+        await stream.send(ResticResponse(result=report))
 
-    async def _restore(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request, reporting = msgspec.convert(params, RestoreRequest), _ReportingStream(stream)
-        async with self._replacer.replacing(request, cast(MessageStream, reporting)) as directory:
+    async def _restore(self, request: RestoreRequest, stream: TypedStream[RestoreUpdate, RestoreConsent]) -> None:
+        async def confirm() -> None:
+            await stream.send(RestoreUpdate(staged=True, left_out=left_out))
+            try:
+                await stream.receive()
+            except trio.EndOfChannel:
+                raise BadRequest("the master did not confirm the restore; the volume was not changed") from None
+
+        async with self._replacer.replacing(request, confirm) as directory:
 
             async def work(on_progress: OnProgress) -> FileNotes:
                 async with self._turn(self._restores, request.repository) as restic:
                     return await restic.restore(request.backup.id, Path(directory), on_progress=on_progress)
 
-            reporting.left_out = await _with_progress(stream, work)
+            left_out = await _with_progress(stream, RestoreUpdate, work)
+        await stream.send(RestoreUpdate(left_out=left_out))
 
-    async def _refill(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, RefillRequest)
+    async def _refill(self, request: RefillRequest, stream: TypedStream[RestoreUpdate, RestoreConsent]) -> None:
         with reporting_failures():
             async with mounted_files(self._plugins, request.mounted_by, request.name) as root:
-                await stream.send({"mounted": True})
+                await stream.send(RestoreUpdate(mounted=True))
                 await stream.receive()
 
                 async def work(on_progress: OnProgress) -> FileNotes:
                     async with self._turn(self._restores, request.repository) as restic, replacing_files(root) as path:
                         return await restic.restore(request.backup.id, path, on_progress=on_progress)
 
-                left_out = await _with_progress(stream, work)
-        await stream.send({"leftOut": msgspec.to_builtins(left_out)})
+                left_out = await _with_progress(stream, RestoreUpdate, work)
+        await stream.send(RestoreUpdate(left_out=left_out))
 
     @contextlib.asynccontextmanager
     async def _turn(self, limiter: trio.CapacityLimiter, repository: Repository) -> AsyncIterator[Restic]:
@@ -172,20 +175,6 @@ class VolumeBackupService:
             await trio.to_thread.run_sync(lambda: remove_tree(self._trial, ignore_errors=True))
 
 
-class _ReportingStream:
-    """Adds what a restore left out to the later messages of a stream. Masters of earlier releases ignore the field."""
-
-    def __init__(self, stream: MessageStream) -> None:
-        self._stream = stream
-        self.left_out = FileNotes()
-
-    async def send(self, value: dict[str, Any]) -> None:
-        await self._stream.send({**value, "leftOut": msgspec.to_builtins(self.left_out)})
-
-    async def receive(self) -> Any:
-        return await self._stream.receive()
-
-
 def _is_replaced_by_dump(request: VerifyRequest, report: TrialReport) -> bool:
     """Return whether only the live copy damaged the databases, and the backup command has left a sound one."""
     changed = request.backup.changed
@@ -195,14 +184,16 @@ def _is_replaced_by_dump(request: VerifyRequest, report: TrialReport) -> bool:
     return request.has_backup_command and were_changing and report.has_sound_copies
 
 
-async def _with_progress(stream: MessageStream, work: Callable[[OnProgress], Awaitable[T]]) -> T:
+async def _with_progress(
+    stream: TypedStream[Sent, Received], message: Callable[[int, int], Sent], work: Callable[[OnProgress], Awaitable[T]]
+) -> T:
     """Run ``work`` and send its latest progress every second, which also shows that a waiting request is alive."""
     progress = {"bytes": 0, "total": 0}
 
     async def report() -> None:
         while True:
             await trio.sleep(_PROGRESS_SECONDS)
-            await stream.send(dict(progress))
+            await stream.send(message(progress["bytes"], progress["total"]))
 
     try:
         async with trio.open_nursery() as nursery:

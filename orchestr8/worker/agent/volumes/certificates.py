@@ -18,10 +18,11 @@ from orchestr8.api.access.trust_projections import certificate_projections
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volumes import PodCertificateProjection
 from orchestr8.error_boundary import raising
-from orchestr8.errors import Orchestr8Error, Unavailable
+from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.pki.pod_certificates import new_key_and_stub
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.methods.nodes import NODE_POD_CERTIFICATE, PodCertificateParams, call_master
 from orchestr8.util.clock import Clock
 from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import Wakeup
@@ -136,15 +137,10 @@ class PodCredentials:
         return True
 
     async def _call(self, certificate: _Certificate, stub: bytes) -> tuple[str, str, str, float]:
-        connection, meta = self._connection(), certificate.pod.metadata
-        if connection is None:
-            raise Unavailable("no master is connected")
-        pod = {"namespace": meta.namespace, "name": meta.name, "uid": meta.uid}
-        params = {**pod, "volume": certificate.volume, "source": certificate.source, "stub": stub}
-        with trio.move_on_after(_CALL_SECONDS):
-            response = await connection.call("node.pod_certificate", params)
-            return response["state"], response["message"], response["chain"], response["refresh_seconds"]
-        raise Unavailable("the request to the master timed out")
+        meta = certificate.pod.metadata
+        params = PodCertificateParams(meta.namespace, meta.name, meta.uid, certificate.volume, certificate.source, stub)
+        response = await call_master(self._connection(), NODE_POD_CERTIFICATE, params, _CALL_SECONDS)
+        return response.state, response.message, response.chain, response.refresh_seconds
 
 
 async def _new_key(key_type: str) -> tuple[bytes, bytes]:

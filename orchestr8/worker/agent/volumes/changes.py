@@ -11,8 +11,7 @@ import os
 import stat
 from collections.abc import Iterator
 
-import msgspec
-
+from orchestr8.rpc.methods.volumes import ChangeSummary
 from orchestr8.util.confinement import ConfinedDirectory
 
 _MAX_ENTRIES = 100_000
@@ -22,16 +21,6 @@ _PATH_CHARS = 200
 
 _Side = ConfinedDirectory | None  # None if the directory does not exist on that side
 _Path = tuple[str, ...]
-
-
-class ChangeSummary(msgspec.Struct, kw_only=True, rename="camel"):
-    """Numbers of changed files, and some of their paths. They are lower bounds unless ``complete`` is set."""
-
-    added: int = 0
-    modified: int = 0
-    deleted: int = 0
-    examples: list[tuple[str, str]] = []
-    complete: bool = True
 
 
 def summarize_changes(snapshot_path: str, live_path: str, max_entries: int = _MAX_ENTRIES) -> ChangeSummary:

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import trio
 
+from orchestr8.api.core.events import EventSubject
 from orchestr8.api.storage.layout import CURRENT_LAYOUT, OUTDATED_LAYOUT, layout_of, outdated_layout_nodes
-from orchestr8.api.storage.snapshot_messages import TrimmedSnapshot
 from orchestr8.api.storage.volume import BUSY, PersistentVolume
 from orchestr8.error_boundary import raising
 from orchestr8.logs import get_logger
+from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
+from orchestr8.rpc.methods.volumes import TrimmedSnapshot
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.outbox import VolumeReport
 
 _RESYNC_SECONDS = 5.0
 
@@ -59,11 +60,11 @@ class DiskKeeper:
         is_recorded = self._context.settings.node_name in outdated_layout_nodes(volume)
         if is_outdated is not None and is_outdated != is_recorded:
             what = OUTDATED_LAYOUT if is_outdated else CURRENT_LAYOUT
-            self._context.outbox.volume(VolumeReport(meta.name, meta.uid, what))
+            self._context.outbox.volume(VolumeDirectoryReport(meta.name, meta.uid, what))
 
     def _record_deletion(self, volume: PersistentVolume, trimmed: TrimmedSnapshot) -> None:
         meta = volume.metadata
-        regarding = {"kind": "PersistentVolume", "name": meta.name, "uid": meta.uid, "apiVersion": "v1"}
+        regarding = EventSubject("PersistentVolume", meta.name, uid=meta.uid)
         kind, reason = "Normal", "the volume has too many"
         if trimmed.for_space:
             kind, reason = (

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable
 import msgspec
 import trio
 
+from orchestr8.api.core.events import EventSubject
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.trash_entry import DELETED, MOVED, origin_of
@@ -19,40 +20,39 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.error_boundary import raising
 from orchestr8.logs import get_logger
+from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
-from orchestr8.worker.agent.outbox import VolumeReport
 
 _RESYNC_SECONDS = 30.0
-_NAMES_MAX = 1_000
 
 
 class VolumeDirectoryTasks(msgspec.Struct, frozen=True, kw_only=True):
     """Pending work on volume directories: those to ``remove``, and completed changes to ``report`` to the masters."""
 
-    remove: tuple[VolumeReport, ...] = ()
-    report: tuple[VolumeReport, ...] = ()
+    remove: tuple[VolumeDirectoryReport, ...] = ()
+    report: tuple[VolumeDirectoryReport, ...] = ()
 
 
 def volume_directory_tasks(
     volumes: Iterable[PersistentVolume], directories: Collection[str], node: str, hostname: str
 ) -> VolumeDirectoryTasks:
     """Compare the volumes known to this node with the directories on its disk, and return the pending work."""
-    remove: list[VolumeReport] = []
-    unreported: list[VolumeReport] = []
+    remove: list[VolumeDirectoryReport] = []
+    unreported: list[VolumeDirectoryReport] = []
     for volume in volumes:
         meta = volume.metadata
         is_here = storage.node_of(volume) == hostname
         if node in storage.stale_nodes(volume) and not is_here:
             if storage.BUSY not in meta.annotations:  # otherwise the volume may be moving back to this node
-                remove.append(VolumeReport(meta.name, meta.uid, "left"))
+                remove.append(VolumeDirectoryReport(meta.name, meta.uid, "left"))
         elif not storage.is_locally_provisioned(volume) or not is_here:
             continue
         elif meta.deletion_timestamp is not None and meta.finalizers == (storage.NODE_FINALIZER,):
-            remove.append(VolumeReport(meta.name, meta.uid, "removed"))
+            remove.append(VolumeDirectoryReport(meta.name, meta.uid, "removed"))
         elif meta.name in directories and storage.DIRECTORY_CREATED not in meta.annotations:
-            unreported.append(VolumeReport(meta.name, meta.uid, "made"))
+            unreported.append(VolumeDirectoryReport(meta.name, meta.uid, "made"))
     return VolumeDirectoryTasks(remove=tuple(remove), report=tuple(unreported))
 
 
@@ -90,7 +90,7 @@ class VolumeDirectoryCleanup:
         verified = [each for each, record in records if record is None or record.is_verified(assignments.revision)]
         return volume_directory_tasks(verified, directories, name, hostname)
 
-    async def _remove(self, report: VolumeReport) -> None:
+    async def _remove(self, report: VolumeDirectoryReport) -> None:
         volume = self._context.assignments().volume(report.name)
         # Earlier removals may have taken long enough for the volume to return to this node.
         if volume is None or report not in self._tasks((volume,), ()).remove:
@@ -100,7 +100,7 @@ class VolumeDirectoryCleanup:
                 await self._context.host.volumes.remove(origin_of(volume, MOVED if report.what == "left" else DELETED))
         except VolumeFailed as error:
             get_logger().error("failed to remove a volume directory", volume=report.name, why=error.message)
-            regarding = {"kind": "PersistentVolume", "name": report.name, "uid": report.uid, "apiVersion": "v1"}
+            regarding = EventSubject("PersistentVolume", report.name, uid=report.uid)
             self._context.outbox.event(regarding, "Warning", "VolumeFailedDelete", error.message)
             return
         get_logger().info("removed a volume directory", volume=report.name, why=report.what)

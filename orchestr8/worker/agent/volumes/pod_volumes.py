@@ -16,11 +16,12 @@ from orchestr8.api.pods.docker_options import container_options
 from orchestr8.api.pods.pod import Container, ImageVolumeSource, Pod, VolumeMount
 from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.well_known import FILL_FROM_IMAGE
+from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.environment import expand
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import DEVICE, FsGroupOwnership, VolumeFailed, VolumePending
-from orchestr8.worker.agent.outbox import Outbox, VolumeReport
+from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.plugins.csi.mounts import CsiMount
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.volumes import plan
@@ -292,7 +293,7 @@ class PodVolumes:
                     raise VolumePending(f"waiting for this node to become the primary of volume {need.name!r}")
                 path = await host.volumes.ensure_directory(need.volume, make=not need.made, layout=need.layout)
                 if not need.made:
-                    self._outbox.volume(VolumeReport(need.volume, need.uid, "made"))
+                    self._outbox.volume(VolumeDirectoryReport(need.volume, need.uid, "made"))
                 await self._apply_fs_group(pod, need.name, path, read_only=need.read_only, outlives=True)
             case plan.LocalVolumeDirectory():
                 path = need.path

@@ -21,6 +21,7 @@ from orchestr8.api.pods.token_volume import TOKEN_SECONDS
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.methods.nodes import NODE_TOKEN, TokenParams, call_master
 from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.host.base import Host
@@ -148,17 +149,10 @@ class ServiceAccountTokens:
         return now - self._unreachable_since.setdefault(pod_uid, now) >= _WAIT_FOR_MASTER_SECONDS
 
     async def _request_token(self, pod: Pod, request: PodTokenRequest) -> _IssuedToken:
-        connection, meta = self._connection(), pod.metadata
-        if connection is None:
-            raise Unavailable("no master is connected")
-        params = {"namespace": meta.namespace, "name": meta.name, "uid": meta.uid}
-        requested_at = self._clock.monotonic_seconds()
-        with trio.move_on_after(_CALL_SECONDS):
-            response = await connection.call(
-                "node.token", {**params, "audience": request.audience, "seconds": request.seconds}
-            )
-            return _IssuedToken(response["token"].encode(), requested_at + RENEWED_AFTER * response["seconds"])
-        raise Unavailable("the request to the master timed out")
+        meta, requested_at = pod.metadata, self._clock.monotonic_seconds()
+        params = TokenParams(meta.namespace, meta.name, meta.uid, request.audience, request.seconds)
+        response = await call_master(self._connection(), NODE_TOKEN, params, _CALL_SECONDS)
+        return _IssuedToken(response.token.encode(), requested_at + RENEWED_AFTER * response.seconds)
 
     async def _saved_token(self, pod_uid: str, request: PodTokenRequest) -> _IssuedToken | None:
         """Return the token that a previous run of the agent wrote."""

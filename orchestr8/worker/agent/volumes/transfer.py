@@ -1,40 +1,24 @@
 """Transfers the data of this node's volumes for the masters.
 
-    volume.usage     UsageRequest     the node responds with a page of {name: bytes} of its own or the export's volumes
-    volume.create    ReplaceRequest   the node creates the directory of a new volume on an export and responds with {}
-    volume.read      ReadRequest      the node sends the archive in chunks, and then ArchiveNotes
-    volume.write     ReplaceRequest   the master sends chunks, then {end: true}; the node responds with a WriteResult
-    volume.undelete  UndeleteRequest  the node replaces the volume's data with a trash entry and responds with {}
-    volume.remove    ReplaceRequest   the node moves the volume's data to the trash and responds with {}
-    volume.check_export  NfsExport    the node writes to the export and responds with {hasRootAccess}
-
-The caller must lock the volume and stop its pods before the data is replaced. If a pod on this node still uses the
-volume, the stream fails and names the pod. Replaced data goes to the trash.
+If a pod on this node still uses a volume whose data is to be replaced, the stream fails and names the pod.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterator
-from typing import Any
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
-import msgspec
 import trio
 
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.file_notes import ArchiveNotes
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.transfer_messages import (
-    USAGE_PAGE_NAMES,
-    ArchiveNotes,
-    ReadRequest,
-    ReplaceRequest,
-    UndeleteRequest,
-    UsageRequest,
-)
 from orchestr8.api.storage.trash_entry import MOVED, REPLACED, TrashOrigin, origin_of
 from orchestr8.errors import BadRequest, Conflict
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import Params, ReplyStream, Response, RpcStream, TypedStream
+from orchestr8.rpc.methods import volumes as volume_rpc
+from orchestr8.rpc.service import RpcBinding, RpcService
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost
 
@@ -50,6 +34,18 @@ def reporting_failures() -> Iterator[None]:
         raise BadRequest(error.message) from error
 
 
+def bind_volume_request(
+    method: RpcStream[Params, None, Response], handle: Callable[[Params], Awaitable[Response]]
+) -> RpcBinding:
+    """Serve a stream with one response, and report a VolumeFailed to the master."""
+
+    async def answer(params: Params) -> Response:
+        with reporting_failures():
+            return await handle(params)
+
+    return method.answered_by(answer)
+
+
 class VolumeReplacer:
     """The checks and steps that all streams which replace a volume's data share."""
 
@@ -59,11 +55,13 @@ class VolumeReplacer:
         self._node = node
 
     @contextlib.asynccontextmanager
-    async def replacing(self, request: ReplaceRequest, stream: MessageStream) -> AsyncIterator[str]:
+    async def replacing(
+        self, request: volume_rpc.ReplaceRequest, confirm: Callable[[], Awaitable[None]]
+    ) -> AsyncIterator[str]:
         """Yield an empty directory to fill while the volume's pods keep running, then make it the volume's data.
 
-        After the block, the node sends ``{staged: true}``. The master stops the pods and sends ``{commit: true}``, and
-        the node responds with ``{}``. If anything fails before that, the volume is unchanged.
+        After the block, ``confirm`` waits until the master has stopped the pods. If anything fails before that, the
+        volume is unchanged.
         """
         with reporting_failures():
             async with (
@@ -71,17 +69,12 @@ class VolumeReplacer:
                 volumes.stage(request.name, request.layout) as staging,
             ):
                 yield staging.path
-                await stream.send({"staged": True})
-                try:
-                    await stream.receive()
-                except trio.EndOfChannel:
-                    raise BadRequest("the master did not confirm the restore; the volume was not changed") from None
+                await confirm()
                 if not request.data_is_missing:
                     await self.wait_until_replaceable(request.name)
                 await staging.publish(self.origin(request))
-        await stream.send({})
 
-    def origin(self, request: ReplaceRequest, reason: str = REPLACED) -> TrashOrigin:
+    def origin(self, request: volume_rpc.ReplaceRequest, reason: str = REPLACED) -> TrashOrigin:
         if request.origin is not None:
             return request.origin
         volume = self._assignments().volume(request.name)
@@ -120,42 +113,31 @@ class VolumeTransferService:
         self._volumes = volumes
         self._replacer = replacer
         self.service = RpcService(
-            {},
-            {
-                "volume.usage": self._usage,
-                "volume.create": self._create,
-                "volume.check_export": self._check_export,
-                "volume.read": self._read,
-                "volume.write": self._write,
-                "volume.undelete": self._undelete,
-                "volume.remove": self._remove,
-            },
-            roles=(MASTERS,),
+            bind_volume_request(volume_rpc.VOLUME_USAGE, self._usage),
+            bind_volume_request(volume_rpc.VOLUME_CREATE, self._create),
+            bind_volume_request(volume_rpc.VOLUME_CHECK_EXPORT, self._check_export),
+            volume_rpc.VOLUME_READ.streamed_by(self._read),
+            volume_rpc.VOLUME_WRITE.streamed_by(self._write),
+            bind_volume_request(volume_rpc.VOLUME_UNDELETE, self._undelete),
+            bind_volume_request(volume_rpc.VOLUME_REMOVE, self._remove),
         )
 
-    async def _usage(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, UsageRequest)
-        with reporting_failures():
-            async with self._volumes.opened(request.export) as volumes:
-                names = sorted(name for name in await volumes.directories() if name > request.after)[:USAGE_PAGE_NAMES]
-                await stream.send({name: await volumes.directory_bytes(name) for name in names})
+    async def _usage(self, request: volume_rpc.UsageRequest) -> dict[str, int]:
+        async with self._volumes.opened(request.export) as volumes:
+            names = sorted(name for name in await volumes.directories() if name > request.after)
+            return {name: await volumes.directory_bytes(name) for name in names[: volume_rpc.USAGE_PAGE_NAMES]}
 
-    async def _create(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, ReplaceRequest)
-        with reporting_failures():
-            async with self._opened(request) as volumes:
-                await volumes.ensure_directory(request.name, make=True)
-        await stream.send({})
+    async def _create(self, request: volume_rpc.ReplaceRequest) -> None:
+        async with self._opened(request) as volumes:
+            await volumes.ensure_directory(request.name, make=True)
 
-    async def _check_export(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        with reporting_failures():
-            await stream.send({"hasRootAccess": await self._volumes.check_export(msgspec.convert(params, NfsExport))})
+    async def _check_export(self, params: NfsExport) -> volume_rpc.ExportAccess:
+        return volume_rpc.ExportAccess(await self._volumes.check_export(params))
 
-    def _opened(self, request: ReplaceRequest) -> contextlib.AbstractAsyncContextManager[VolumeHost]:
+    def _opened(self, request: volume_rpc.ReplaceRequest) -> contextlib.AbstractAsyncContextManager[VolumeHost]:
         return self._volumes.opened(request.layout.export, request.name)
 
-    async def _read(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, ReadRequest)
+    async def _read(self, request: volume_rpc.ReadRequest, stream: ReplyStream[bytes | ArchiveNotes]) -> None:
         notes: list[ArchiveNotes] = []
         with reporting_failures():
             async with (
@@ -165,36 +147,33 @@ class VolumeTransferService:
                 async for chunk in chunks:
                     await stream.send(chunk)
         if request.with_notes:
-            await stream.send(msgspec.to_builtins(notes[0]))
+            await stream.send(notes[0])
 
-    async def _write(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, ReplaceRequest)
+    async def _write(
+        self,
+        request: volume_rpc.ReplaceRequest,
+        stream: TypedStream[volume_rpc.WriteResult, bytes | volume_rpc.UploadEnd],
+    ) -> None:
         with reporting_failures():
             async with self._opened(request) as volumes, volumes.write(request.name, request.layout) as receiver:
                 async for message in stream:
-                    if not isinstance(message, bytes):
+                    if isinstance(message, volume_rpc.UploadEnd):
                         break
                     await receiver.send(message)
                 else:
                     raise BadRequest("the upload is incomplete; the volume was not changed")
                 await self._replacer.wait_until_replaceable(request.name)
                 result = await receiver.finish(self._replacer.origin(request))
-        await stream.send(msgspec.to_builtins(result))
+        await stream.send(result)
 
-    async def _undelete(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, UndeleteRequest)
-        with reporting_failures():
-            async with self._opened(request) as volumes:
-                # The pods of a reverted claim may already be on this node, where they wait for this very data.
-                if request.name in await volumes.directories():
-                    await self._replacer.wait_until_replaceable(request.name)
-                await volumes.undelete(request.name, request.entry, self._replacer.origin(request))
-        await stream.send({})
+    async def _undelete(self, request: volume_rpc.UndeleteRequest) -> None:
+        async with self._opened(request) as volumes:
+            # The pods of a reverted claim may already be on this node, where they wait for this very data.
+            if request.name in await volumes.directories():
+                await self._replacer.wait_until_replaceable(request.name)
+            await volumes.undelete(request.name, request.entry, self._replacer.origin(request))
 
-    async def _remove(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, ReplaceRequest)
+    async def _remove(self, request: volume_rpc.ReplaceRequest) -> None:
         await self._replacer.wait_until_replaceable(request.name)
-        with reporting_failures():
-            async with self._opened(request) as volumes:
-                await volumes.remove(self._replacer.origin(request, MOVED))
-        await stream.send({})
+        async with self._opened(request) as volumes:
+            await volumes.remove(self._replacer.origin(request, MOVED))

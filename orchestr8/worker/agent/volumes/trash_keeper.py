@@ -1,9 +1,5 @@
 """Expires and evicts the entries of this node's trash, and serves it to the masters.
 
-    trash.list    TrashListRequest    the node responds with pages of {items, more}
-    trash.purge   {entry, export}     the node deletes the entry permanently and responds with {}
-    trash.expire  {export}            the node ages the export's entries by one interval and responds with {}
-
 An entry ages only by the monotonic time during which a worker runs. A wrong or jumping wall clock therefore never
 expires data, and neither does a node's return after a long outage.
 """
@@ -12,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable
-from typing import Any
 
 import msgspec
 import trio
@@ -32,7 +27,9 @@ from orchestr8.api.storage.trash_messages import (
 from orchestr8.error_boundary import raising
 from orchestr8.errors import NotFound
 from orchestr8.logs import get_logger
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream
+from orchestr8.rpc.methods.volumes import TRASH_EXPIRE, TRASH_LIST, TRASH_PURGE
+from orchestr8.rpc.service import RpcService
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumeHost
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.volumes.transfer import reporting_failures
@@ -48,9 +45,9 @@ class TrashKeeper:
         self._outbox = outbox
         self._settings = settings
         self.service = RpcService(
-            {},
-            {"trash.list": self._list, "trash.purge": self._purge, "trash.expire": self._expire_export},
-            roles=(MASTERS,),
+            TRASH_LIST.streamed_by(self._list),
+            TRASH_PURGE.answered_by(self._purge),
+            TRASH_EXPIRE.answered_by(self._expire_export),
         )
 
     async def run(self) -> None:
@@ -114,8 +111,7 @@ class TrashKeeper:
         get_logger().info("deleted a trash entry", entry=entry.id, volume=entry.origin.volume)
         return True
 
-    async def _list(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, TrashListRequest)
+    async def _list(self, request: TrashListRequest, stream: ReplyStream[TrashListResponse]) -> None:
         async with self._keeper_of(request.export) as keeper:
             entries = [each for each in await keeper._trash.entries() if request.selects(each)]
             for end in range(len(entries), 0, -TRASH_PAGE_ITEMS) or (0,):
@@ -125,30 +121,26 @@ class TrashKeeper:
                         msgspec.structs.replace(item, size_bytes=await keeper._trash.size_bytes(item.entry.id))
                         for item in items
                     ]
-                page = TrashListResponse(items=tuple(items), more=end > TRASH_PAGE_ITEMS)
-                await stream.send(msgspec.to_builtins(page))
+                await stream.send(TrashListResponse(items=tuple(items), more=end > TRASH_PAGE_ITEMS))
 
-    async def _purge(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, TrashPurgeRequest)
+    async def _purge(self, request: TrashPurgeRequest) -> None:
         async with self._keeper_of(request.export) as keeper:
             if all(each.id != request.entry for each in await keeper._trash.entries()):
                 place = request.export.address if request.export else f"node {self._node}"
                 raise NotFound(f"the trash of {place} has no such entry: see `orchestr8 volume list --deleted`")
             await keeper._trash.purge(request.entry)
         get_logger().info("purged a trash entry", entry=request.entry)
-        await stream.send({})
 
-    async def _expire_export(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
+    async def _expire_export(self, params: TrashListRequest) -> None:
         """Age the entries that an earlier pass has seen, and delete the expired ones.
 
         Each pass may run on a different node, so a new entry is marked as seen on the export, with an age of 1 s.
         """
-        async with self._keeper_of(msgspec.convert(params, TrashListRequest).export) as keeper:
+        async with self._keeper_of(params.export) as keeper:
             trash = keeper._trash
             seen = {each.id for each in await trash.entries() if await trash.age_seconds(each.id)}
             for entry_id in await keeper._expire(seen) - seen:
                 await trash.add_age(entry_id, 1)
-        await stream.send({})
 
     @contextlib.asynccontextmanager
     async def _keeper_of(self, export: NfsExport | None) -> AsyncIterator[TrashKeeper]:

@@ -31,7 +31,8 @@ _OTHERS = (
 )  # kubectl has no built-in types for these groups
 STORED = [kind for kind in kinds.KINDS if kind.stored and not kind.api_version.startswith(_OTHERS)]
 TARGETS, PATCHES, DEPTH = 12, 3, 7
-PASSED_OVER = ("apiVersion", "kind", "managedFields", "newestImages", "overlay")  # only orchestr8 has the last two
+# Only orchestr8 has the last three.
+PASSED_OVER = ("apiVersion", "kind", "managedFields", "newestImages", "overlay", "unreachableNfsServers")
 TEXTS = ("a", "b", "c", "d")
 SCALARS: dict[str, tuple[Any, ...]] = {
     "integer": (1, 2, 3),

@@ -13,7 +13,7 @@ from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Pod, PodSpec
 from orchestr8.errors import Forbidden
 from orchestr8.master.access import service_accounts
-from orchestr8.master.nodes.tokens import NodeTokenService
+from orchestr8.master.nodes.tokens import node_token_service
 from orchestr8.rpc.service import NODES, RpcPeer
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import PODS, pod
@@ -87,7 +87,7 @@ async def test_node_gets_tokens_only_for_its_own_pods(api: Api) -> None:
     for each in (account(None), own, with_metadata(own, name="q", uid="uid-q")):
         api.store.put(each)
     deps = api.deps
-    ask = NodeTokenService(api.store, deps.trust, deps.clock, deps.names).service.methods["node.token"]
+    ask = node_token_service(api.store, deps.trust, deps.clock, deps.names).methods["node.token"]
     params = {"namespace": "default", "name": "p", "uid": "uid-p", "audience": "", "seconds": 600}
     answer = await ask(RpcPeer("system:node:w1", frozenset({NODES}), ""), params)
     who = service_accounts.verify_token(

@@ -11,7 +11,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.nodes.usage import ContainerUsage, NodeUsage, PodUsage
+from orchestr8.rpc.methods.nodes import ContainerUsage, NodeUsage, PodUsage
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.samples import PODS, pod
 

@@ -12,7 +12,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.autoscaler import loop
 from orchestr8.master.autoscaler.loop import SYNC_PERIOD_SECONDS, run_autoscaler
-from orchestr8.master.nodes.usage import NodeUsage
+from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.util.clock import Clock
 from tests.support.autoscaler.adapters import QUEUE, registered, values
 from tests.support.autoscaler.decide import Cluster

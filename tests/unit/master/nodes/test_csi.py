@@ -13,7 +13,6 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod, Volume
 from orchestr8.api.storage.attachment import VolumeAttachment
 from orchestr8.api.storage.csi import CSIDriver, CSIDriverSpec, CSINode
-from orchestr8.api.storage.csi_messages import CsiReport, DriverReport, VolumeRequest
 from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeSpec
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.errors import Conflict, Forbidden, Orchestr8Error
@@ -23,6 +22,7 @@ from orchestr8.master.nodes.csi_reports import decide_report
 from orchestr8.master.scheduler.volume_matching import claim_reference
 from orchestr8.master.state.batches import transaction
 from orchestr8.master.whatif.volumes import lost_volume_notes
+from orchestr8.rpc.methods.csi import CsiReport, DriverReport, VolumeRequest
 from orchestr8.store.command import Key
 from tests.support.controllers.cluster import node
 from tests.support.volumes.objects import claim, pod

@@ -8,8 +8,9 @@ from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.device_claims import PodResourceClaimStatus
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.nodes.assignments import NodeAssignments
-from orchestr8.master.nodes.reports import PodReport, StatusStep, pod_status_step
+from orchestr8.master.nodes.reports import StatusStep, pod_status_step
 from orchestr8.master.state.batches import transaction
+from orchestr8.rpc.methods.nodes import PodReport
 from orchestr8.worker.agent.assignments import Assignments
 from tests.support.controllers.cluster import World, node
 from tests.support.scheduler.devices import claim, claiming_pod, stored

@@ -15,6 +15,7 @@ from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from tests.support.network.sites import site_node
 from tests.support.nodes.fakes import Masters, masters
+from tests.support.rpc.services import untyped_service
 
 OLDER = None  # an older worker that does not implement host.ping
 
@@ -34,7 +35,7 @@ async def opinion_of(
             assert params == {"node": "w1"}
             await stream.send({"answers": answers})
 
-        return RpcService(streams={"host.ping": ping}, roles=(MASTERS,))
+        return untyped_service(streams={"host.ping": ping}, roles=(MASTERS,))
 
     async def ping(ip: str) -> bool:
         assert ip == "10.0.0.1"

@@ -18,6 +18,7 @@ from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
 from orchestr8.store.command import Key
 from tests.support.nodes.fakes import FakeStore, Masters, masters
 from tests.support.nodes.sessions import settled
+from tests.support.rpc.services import untyped_service
 
 DIGEST = f"sha256:{'a' * 64}"
 PART = bytes(100_000)
@@ -37,7 +38,7 @@ def holder(asked: list[Any], *, lacks: bool = False) -> RpcService:
             raise NotFound("it is not on this node")
         await stream.send(PART[params["offset"] :])
 
-    return RpcService(streams={"image.blob.get": get}, roles=(MASTERS,))
+    return untyped_service(streams={"image.blob.get": get}, roles=(MASTERS,))
 
 
 async def fetched(made: Masters, by: str, at: str, offset: int = 0) -> bytes:
@@ -123,4 +124,4 @@ def test_registry_credentials_are_sent_to_nodes_and_withdrawn() -> None:
     assert [item["kind"] for item in message["objects"]].count("Secret") == 1
     store.delete(cluster_settings)
     (change,) = assigned.changes(store.view(), [Key("ClusterSettings", "", "cluster")])
-    assert ["Secret", "kube-system", "mirror"] in change["gone"]
+    assert ("Secret", "kube-system", "mirror") in change["gone"]

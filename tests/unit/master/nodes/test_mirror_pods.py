@@ -14,7 +14,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Forbidden
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
-from orchestr8.master.nodes.tokens import NodeTokenService
+from orchestr8.master.nodes.tokens import node_token_service
 from orchestr8.rpc.service import NODES, RpcPeer
 from tests.support.apiserver.local_api import Api
 
@@ -39,7 +39,7 @@ async def test_mirror_pod_is_bound_to_the_caller_and_gets_no_token() -> None:
     assert await ask(api, static(nodeName="w2")) == []
     (mirror,) = api.store.view().list(Pod)
     assert (mirror.spec.node_name, mirror.spec.service_account_name, mirror.spec.volumes) == ("w1", None, ())
-    tokens = NodeTokenService(api.store, api.deps.trust, api.deps.clock, api.deps.names).service
+    tokens = node_token_service(api.store, api.deps.trust, api.deps.clock, api.deps.names)
     params = {"namespace": "default", "name": "web-w1", "uid": mirror.metadata.uid, "audience": "", "seconds": 3600}
     with pytest.raises(Forbidden):
         await tokens.methods["node.token"](W1, params)

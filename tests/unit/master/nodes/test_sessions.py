@@ -10,6 +10,7 @@ import trio.testing
 
 from orchestr8 import limits
 from orchestr8.errors import Forbidden, NotFound, Unavailable
+from orchestr8.master.nodes.service import MASTER_USAGE
 from orchestr8.rpc.connection import connect
 from orchestr8.rpc.service import MessageStream, RpcPeer
 from tests.support.nodes.fakes import Masters, master_peer, masters
@@ -233,7 +234,7 @@ async def test_idle_broken_link_is_reconnected(
         await made.network.cut_off(("m2", "m1:7443"))  # m1 keeps sending requests over its own link
         made.network.cut.clear()
         await trio.sleep(10)
-        assert len(await made.nodes["m2"].workers.ask_masters("master.usage")) == 2
+        assert len(await made.nodes["m2"].workers.ask_masters(MASTER_USAGE, None)) == 2
 
 
 async def test_membership_changes_update_master_links_and_workers(autojump_clock: trio.abc.Clock) -> None:

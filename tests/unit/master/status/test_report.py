@@ -17,7 +17,6 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import Service, ServiceSpec
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.status.report import (
     cluster_status,
     has_quorum,
@@ -28,6 +27,7 @@ from orchestr8.master.status.report import (
 )
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.membership.members import INVITED, Member, Members, founding_members
+from orchestr8.rpc.methods.nodes import NodeUsage
 from tests.support.master.status import ALL_THERE, LEADER, MEMBERS, holding
 
 

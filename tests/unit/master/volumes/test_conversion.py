@@ -8,8 +8,9 @@ from msgspec.structs import replace
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.layout import CURRENT_LAYOUT, NOCOW_FEATURE, OUTDATED_LAYOUT
 from orchestr8.master.explain.claims import explain_claim
-from orchestr8.master.nodes.reports import VolumeDirectoryReport, volume_report_step
+from orchestr8.master.nodes.reports import volume_report_step
 from orchestr8.master.status.problems.listing import state_problems
+from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from orchestr8.store.command import Txn
 from tests.support.volumes.protectable import VOLUME, ProtectableClaim, node
 

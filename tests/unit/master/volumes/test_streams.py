@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from orchestr8.backup.restic.messages import BACKUP_LIST, ListRequest, Repository
 from orchestr8.errors import Unavailable
-from orchestr8.master.volumes.streams import has_volume_data
+from orchestr8.master.volumes.streams import call_restic, has_volume_data
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.volumes.transfer import VolumeTransferService
 from tests.support.volumes.streams import LocalSessions
@@ -29,3 +30,19 @@ async def test_truncated_list_of_a_released_worker_does_not_prove_that_data_is_m
     sessions = LocalSessions(w1={"volume.usage": lambda peer, params, stream: send_page(peer, {}, stream)})
     with pytest.raises(Unavailable, match="only its first 1000 volumes: upgrade it"):
         await has_volume_data(sessions, "w1", NAMES[-1])
+
+
+async def test_progress_is_reported_until_the_result_even_with_keys_of_a_newer_worker():
+    reported = []
+
+    async def list_backups(peer, params, stream):
+        for message in ({"bytes": 0, "total": 0}, {"bytes": 1, "total": 2, "files": 3}, {"result": []}):
+            await stream.send(message)
+
+    async def report(done_bytes, total_bytes):
+        reported.append((done_bytes, total_bytes))
+
+    request = ListRequest(repository=Repository(address="file:///backups", path="a", password="secret"))
+    sessions = LocalSessions(w1={"backup.list": list_backups})
+    assert await call_restic(sessions, "w1", BACKUP_LIST, request, report) == []
+    assert reported == [(0, 0), (1, 2)]

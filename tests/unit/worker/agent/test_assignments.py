@@ -30,7 +30,7 @@ def test_snapshot_replaces_assignments_and_changes_update_them() -> None:
     first = Assignments().accept(full(pod("a"), conf("c"), revision=5))
     assert (first.revision, set(first.pods())) == (5, {"uid-a"})
     put = [{"kind": "Pod", "data": codec.encode(pod("b"))}]
-    second = first.accept({"revision": 7, "put": put, "gone": [["Pod", "default", "a"], ["Pod", "default", "never"]]})
+    second = first.accept({"revision": 7, "put": put, "gone": [("Pod", "default", "a"), ("Pod", "default", "never")]})
     assert (second.revision, set(second.pods())) == (7, {"uid-b"})
     assert second.config_map("default", "c") is not None and second.config_map("default", "d") is None
     assert second.accept(full(pod("z"), revision=9)).objects.keys() == {("Pod", "default", "z")}
@@ -59,7 +59,7 @@ def test_undecodable_object_does_not_block_other_changes() -> None:
     known = Assignments().accept(full(pod("a"), pod("b"), pod("c"), conf("c")))
     news = {"kind": "ConfigMap", "data": codec.encode(conf("c", "new"))}
     put = [unreadable("a", "uid-a"), unreadable("b", "another"), news]
-    changed = known.accept({"revision": 7, "put": put, "gone": [["Pod", "default", "c"]]})
+    changed = known.accept({"revision": 7, "put": put, "gone": [("Pod", "default", "c")]})
     assert set(changed.pods()) == {"uid-a"}, "what is known of a pod stays, but not for another of its name"
     assert changed.config_map("default", "c") == conf("c", "new")
     assert set(changed.undecodable) == {("Pod", "default", "a"), ("Pod", "default", "b")}

@@ -10,6 +10,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8 import limits
+from orchestr8.api.core.events import EventSubject
 from orchestr8.errors import Unavailable
 from orchestr8.worker.agent.outbox import EVENTS_KEPT, Outbox, PodName
 
@@ -61,7 +62,7 @@ async def test_failed_updates_are_resent_in_the_next_session(autojump_clock: Moc
         await outbox.send(master)
     await sending(outbox, master, 1)
     assert master.statuses() == [b"1"]
-    assert master.calls[0][2]["finished"] == [{"namespace": "default", "name": "old", "uid": "uid-old"}]
+    assert master.calls[0][2]["finished"] == ({"namespace": "default", "name": "old", "uid": "uid-old"},)
 
 
 async def test_a_change_during_a_call_is_sent_after_it(autojump_clock: MockClock) -> None:
@@ -120,7 +121,7 @@ async def test_statuses_are_resent_for_a_new_session_and_on_request(autojump_clo
 async def test_events_are_bounded_while_no_master_is_connected(autojump_clock: MockClock) -> None:
     outbox, master = Outbox(), Master()
     for index in range(EVENTS_KEPT + 50):
-        outbox.event({"kind": "Pod"}, "Normal", "Started", str(index))
+        outbox.event(EventSubject("Pod", "web"), "Normal", "Started", str(index))
     await sending(outbox, master, 60)
     messages = [
         event["message"] for _, method, params in master.calls if method == "node.events" for event in params["events"]
@@ -131,7 +132,7 @@ async def test_events_are_bounded_while_no_master_is_connected(autojump_clock: M
 async def test_a_flood_of_events_does_not_displace_those_of_another_namespace(autojump_clock: MockClock) -> None:
     outbox, master = Outbox(), AsyncMock()
     for namespace in ("quiet", *["noisy"] * (EVENTS_KEPT + 5)):
-        outbox.event({"namespace": namespace}, "Warning", "Failed", "")
+        outbox.event(EventSubject("Pod", "web", namespace), "Warning", "Failed", "")
     with trio.move_on_after(60):
         await outbox.send(master)
     sent = [event["regarding"]["namespace"] for call in master.call.call_args_list for event in call.args[1]["events"]]

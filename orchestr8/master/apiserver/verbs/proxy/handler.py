@@ -41,6 +41,7 @@ from orchestr8.master.apiserver.verbs.proxy.targets import (
     unavailable,
 )
 from orchestr8.outbound.async_http import unverified_tls
+from orchestr8.rpc.methods.workers import POD_PORT_FORWARD, ForwardParams
 
 
 class ProxyHandler:
@@ -106,6 +107,6 @@ class ProxyHandler:
     async def _connect(self, backend: PodPort, *, tls: bool) -> AsyncIterator[trio.abc.Stream]:
         """Connect to the pod. Wait if its node has too many open requests, to leave streams for logs and exec."""
         node = backend.pod.spec.node_name or ""
-        params = {"uid": backend.pod.metadata.uid, "port": backend.port, "address": backend.address}
-        async with self._limiter(node), self._deps.sessions.open_stream(node, "pod.port_forward", params) as stream:
+        params = ForwardParams(backend.pod.metadata.uid, backend.port, backend.address)
+        async with self._limiter(node), POD_PORT_FORWARD.open_on(self._deps.sessions, node, params) as stream:
             yield await start_tls(PodStream(stream), unverified_tls()) if tls else PodStream(stream)

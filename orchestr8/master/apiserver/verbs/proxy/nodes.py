@@ -3,32 +3,25 @@
 from __future__ import annotations
 
 import math
-from contextlib import suppress
-from typing import Annotated
 
-import msgspec
 import trio
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import KUBELET_PORT, Node
 from orchestr8.errors import BadRequest, Orchestr8Error
-from orchestr8.master.apiserver.deps import Sessions
 from orchestr8.master.apiserver.messages import HttpError, Relay, RelayedResponse, Request
 from orchestr8.master.apiserver.routes import split_proxy_path
 from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
+from orchestr8.rpc.methods import StreamOpener, expect
+from orchestr8.rpc.methods.workers import KUBELET_GET, KubeletHead, KubeletParams
 
 _HEAD_SECONDS = 60.0
 # The node chooses the content type, and a browser would otherwise render the response with its API credentials.
 _SANDBOX_HEADERS = (("x-content-type-options", "nosniff"), ("content-security-policy", "sandbox"))
 
 
-class _Head(msgspec.Struct):
-    status: Annotated[int, msgspec.Meta(ge=200, le=599)]
-    content_type: Annotated[str, msgspec.Meta(pattern=r"\A[!-~]([ -~]{0,200}[!-~])?\Z")]
-
-
 def node_response(
-    sessions: Sessions, node: Node, port: str, request: Request, limiter: trio.CapacityLimiter
+    sessions: StreamOpener, node: Node, port: str, request: Request, limiter: trio.CapacityLimiter
 ) -> RelayedResponse:
     """Return the node's response. ``port`` is the port in the path, or "". Raises BadRequest or HttpError 405."""
     endpoints, name = node.status.daemon_endpoints, node.metadata.name
@@ -45,16 +38,16 @@ def node_response(
     async def run(relay: Relay) -> None:
         try:
             with trio.fail_after(limits.PROXY_CONNECT_SECONDS) as scope:
-                params = {"path": path, "query": request.query.raw}
-                async with limiter, sessions.open_stream(name, "kubelet.get", params) as stream:
+                params = KubeletParams(path, request.query.raw)
+                async with limiter, KUBELET_GET.open_on(sessions, name, params) as stream:
                     scope.relative_deadline = _HEAD_SECONDS
-                    head = msgspec.convert(await stream.receive(), _Head)
+                    head = expect(await stream.receive(), KubeletHead)
                     scope.deadline = math.inf
                     await relay.begin(head.status, (("content-type", head.content_type), *_SANDBOX_HEADERS))
-                    with suppress(trio.EndOfChannel):
-                        while request.method == "GET":
-                            await relay.send(msgspec.convert(await stream.receive(), bytes))
-        except (Orchestr8Error, trio.TooSlowError, trio.EndOfChannel, msgspec.ValidationError) as error:
+                    if request.method == "GET":
+                        async for chunk in stream:
+                            await relay.send(expect(chunk, bytes))
+        except (Orchestr8Error, trio.TooSlowError, trio.EndOfChannel) as error:
             raise unavailable(f"node {name} is not responding: {str(error) or 'timed out'}") from error
 
     return RelayedResponse(run)

@@ -9,7 +9,7 @@ Source: Kubernetes, channel.k8s.io, v4.channel.k8s.io and v5.channel.k8s.io.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TypeVar
 
 import msgspec
 import trio
@@ -18,7 +18,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status, StatusCause, StatusDetails
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error
-from orchestr8.master.apiserver.deps import ApiDeps, WorkerStream
+from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import ClientGone, ClientSocket, Request, SocketResponse
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.statuses import status_of
@@ -32,6 +32,10 @@ from orchestr8.master.apiserver.verbs.streams.pods import (
     select_container,
 )
 from orchestr8.master.apiserver.verbs.streams.spdy_streams import SpdyChannels
+from orchestr8.rpc.methods import RpcStream, TypedStream
+from orchestr8.rpc.methods.workers import POD_ATTACH, POD_EXEC, AttachParams, ExecParams, ProcessInput, ProcessOutput
+
+_Params = TypeVar("_Params", bound=AttachParams)
 
 _SPDY_PROTOCOLS = ("v4.channel.k8s.io",)
 _PROTOCOLS_WITH_STATUS = ("v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel.k8s.io")
@@ -56,15 +60,11 @@ async def execute(deps: ApiDeps, target: ResourceTarget, request: Request) -> So
     if not command:
         raise BadRequest("you must specify at least 1 command for the container")
     container = select_container(pod, request.query.text("container"))
-    params = {
-        "uid": pod.metadata.uid,
-        "container": container,
-        "command": list(command),
-        **_requested_channels(request, False),
-    }
+    channels = _requested_channels(request, False)
+    params = ExecParams(uid=pod.metadata.uid, container=container, command=tuple(command), **channels)
     node = node_of(pod)
     check_not_completed(pod, "exec into")
-    return _stream_response(deps, node, "pod.exec", params, request, "exec")
+    return _stream_response(deps, node, POD_EXEC, params, request)
 
 
 async def attach(deps: ApiDeps, target: ResourceTarget, request: Request) -> SocketResponse:
@@ -72,10 +72,10 @@ async def attach(deps: ApiDeps, target: ResourceTarget, request: Request) -> Soc
     pod = (await writes.find_stored(deps, target)).obj
     assert isinstance(pod, Pod)
     container, node = select_container(pod, request.query.text("container")), node_of(pod)
-    params = {"uid": pod.metadata.uid, "container": container, **_requested_channels(request, True)}
+    params = AttachParams(uid=pod.metadata.uid, container=container, **_requested_channels(request, True))
     check_not_completed(pod, "attach to")
     check_started(pod, container)
-    return _stream_response(deps, node, "pod.attach", params, request, "attach")
+    return _stream_response(deps, node, POD_ATTACH, params, request)
 
 
 def _requested_channels(request: Request, outputs: bool) -> dict[str, bool]:
@@ -92,8 +92,9 @@ def _requested_channels(request: Request, outputs: bool) -> dict[str, bool]:
 
 
 def _stream_response(
-    deps: ApiDeps, node: str, method: str, params: dict[str, Any], request: Request, command: str
+    deps: ApiDeps, node: str, method: RpcStream[_Params, ProcessInput, ProcessOutput], params: _Params, request: Request
 ) -> SocketResponse:
+    command = method.name.removeprefix("pod.")
     protocol = choose_subprotocol(request, _SPDY_PROTOCOLS if request.spdy else SUBPROTOCOLS, command)
 
     channels: ClientSocket | None = None
@@ -102,7 +103,7 @@ def _stream_response(
         nonlocal channels
         channels = SpdyChannels(socket, params) if request.spdy else decoded(socket, protocol)
         try:
-            async with deps.sessions.open_stream(node, method, params) as stream:
+            async with method.open_on(deps.sessions, node, params) as stream:
                 status = await _relay(channels, stream)
         except Orchestr8Error as error:
             status = status_of(error)
@@ -122,7 +123,7 @@ def _stream_response(
     return SocketResponse(run, protocol, report_end)
 
 
-async def _relay(socket: ClientSocket, stream: WorkerStream) -> Status | None:
+async def _relay(socket: ClientSocket, stream: TypedStream[ProcessInput, ProcessOutput]) -> Status | None:
     """Copy in both directions. Return the Status when the command exits, or None if the client disconnects."""
     status: Status | None = None
     failure: Orchestr8Error | None = None
@@ -132,12 +133,12 @@ async def _relay(socket: ClientSocket, stream: WorkerStream) -> Status | None:
         try:
             while status is None:
                 message = await stream.receive()
-                if "channel" in message:
-                    await socket.send(_OUTPUT[message["channel"]] + message["data"])
+                if message.channel:
+                    await socket.send(_OUTPUT[message.channel] + (message.data or b""))
                 else:
                     status = _exit_status(message)
         except trio.EndOfChannel:
-            status = _exit_status({"error": "the worker closed the stream before the command finished"})
+            status = _exit_status(ProcessOutput(error="the worker closed the stream before the command finished"))
         except Orchestr8Error as error:
             failure = error
         except ClientGone:
@@ -164,32 +165,30 @@ async def _relay(socket: ClientSocket, stream: WorkerStream) -> Status | None:
     return status_of(failure) if failure is not None else status
 
 
-def _to_worker_message(message: bytes) -> dict[str, Any] | None:
+def _to_worker_message(message: bytes) -> ProcessInput | None:
     """Convert a WebSocket message into a message for the worker, or return None to ignore it."""
     if not message:
         return None
     channel, data = message[0], message[1:]
     if channel == _STDIN:
-        return {"channel": "stdin", "data": data} if data else None
+        return ProcessInput("stdin", data) if data else None
     if channel == _CLOSE and data[:1] == bytes((_STDIN,)):
-        return {"stdin_closed": True}
+        return ProcessInput(stdin_closed=True)
     if channel == _RESIZE:
         try:
             size = msgspec.json.decode(data, type=_TerminalSize)
         except (msgspec.DecodeError, UnicodeDecodeError):
             return None
-        return {"resize": [size.width, size.height]}
+        return ProcessInput(resize=(size.width, size.height))
     return None
 
 
-def _exit_status(message: dict[str, Any]) -> Status:
-    code = message.get("exit_code")
+def _exit_status(message: ProcessOutput) -> Status:
+    code = message.exit_code
     if code == 0:
         return Status(status="Success")
     if code is None:
-        return Status(
-            status="Failure", reason="InternalError", code=500, message=str(message.get("error", "the command failed"))
-        )
+        return Status(status="Failure", reason="InternalError", code=500, message=message.error or "the command failed")
     return Status(
         status="Failure",
         reason="NonZeroExitCode",

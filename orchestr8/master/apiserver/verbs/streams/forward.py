@@ -23,6 +23,7 @@ from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.streams import spdy_streams
 from orchestr8.master.apiserver.verbs.streams.base64_messages import decoded
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol, is_port, node_of
+from orchestr8.rpc.methods.workers import ForwardParams
 
 SPDY_TUNNEL = "SPDY/3.1+portforward.k8s.io"
 SPDY_ONLY = "portforward.k8s.io"  # plain SPDY, without a WebSocket
@@ -45,7 +46,7 @@ async def forward(deps: ApiDeps, target: ResourceTarget, request: Request) -> So
     ports = () if protocol in (SPDY_TUNNEL, SPDY_ONLY) else _requested_ports(request.query)
 
     async def connect_to_port(port: int, receive: Receive, send: Send) -> str:
-        return await connect(deps, node, {"uid": pod.metadata.uid, "port": port}, receive, send)
+        return await connect(deps, node, ForwardParams(pod.metadata.uid, port), receive, send)
 
     async def run(socket: ClientSocket) -> None:
         if protocol in (SPDY_TUNNEL, SPDY_ONLY):

@@ -24,6 +24,7 @@ from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.streams.base64_messages import decoded
 from orchestr8.master.apiserver.verbs.streams.pods import check_started, choose_subprotocol, node_of, select_container
+from orchestr8.rpc.methods.workers import POD_LOGS, LogParams
 
 _SUBPROTOCOLS = ("binary.k8s.io", "base64.binary.k8s.io")
 
@@ -38,25 +39,22 @@ async def logs(deps: ApiDeps, target: ResourceTarget, request: Request) -> Strea
         raise BadRequest("at most one of sinceTime and sinceSeconds may be given")
     previous = query.flag("previous")
     check_started(pod, container, previous=previous)
-    params = {
-        "uid": pod.metadata.uid,
-        "container": container,
-        "follow": query.flag("follow"),
-        "tail_lines": query.number("tailLines"),
-        "since_seconds": query.number("sinceSeconds"),
-        "since_time": query.text("sinceTime") or None,
-        "previous": previous,
-        "timestamps": query.flag("timestamps"),
-        "limit_bytes": query.number("limitBytes"),
-    }
+    params = LogParams(
+        uid=pod.metadata.uid,
+        container=container,
+        follow=query.flag("follow"),
+        tail_lines=query.number("tailLines"),
+        since_seconds=query.number("sinceSeconds"),
+        since_time=query.text("sinceTime") or None,
+        previous=previous,
+        timestamps=query.flag("timestamps"),
+        limit_bytes=query.number("limitBytes"),
+    )
 
     async def run(send: Send) -> None:
-        async with deps.sessions.open_stream(node, "pod.logs", params) as stream:
-            try:
-                while True:
-                    await send(await stream.receive())
-            except trio.EndOfChannel:
-                return
+        async with POD_LOGS.open_on(deps.sessions, node, params) as stream:
+            async for chunk in stream:
+                await send(chunk)
 
     if request.upgrade:
         protocol = choose_subprotocol(request, _SUBPROTOCOLS, "log")

@@ -6,8 +6,6 @@ spdy.py parses and encodes the frames.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
-from typing import Any
 
 import trio
 
@@ -18,6 +16,7 @@ from orchestr8.master.apiserver.messages import ClientGone, ClientSocket
 from orchestr8.master.apiserver.pod_connections import Connect
 from orchestr8.master.apiserver.verbs.streams import spdy
 from orchestr8.master.apiserver.verbs.streams.pods import is_port
+from orchestr8.rpc.methods.workers import AttachParams
 
 _STDIN, _ERROR, _RESIZE, _CLOSE = 0, 3, 4, 255
 _STREAM_TYPES = ("stdin", "stdout", "stderr", "error", "resize")  # the index is the channel number
@@ -34,12 +33,11 @@ class SpdyChannels:
     Source: Kubernetes, ``remotecommand`` version 4.
     """
 
-    def __init__(self, socket: ClientSocket, params: Mapping[str, Any]) -> None:
-        """``params`` holds the request's stdin, stdout, stderr and tty flags."""
+    def __init__(self, socket: ClientSocket, params: AttachParams) -> None:
         self._socket = socket
         # With a terminal, the client opens a resize stream and no stderr stream.
-        requested = {**params, "stderr": params["stderr"] and not params["tty"], "resize": params["tty"]}
-        self._expected = [channel for channel, kind in enumerate(_STREAM_TYPES) if requested.get(kind)]
+        requested = (params.stdin, params.stdout, params.stderr and not params.tty, False, params.tty)
+        self._expected = [channel for channel, is_requested in enumerate(requested) if is_requested]
         self._reader, self._writer = spdy.SpdyReader(), spdy.SpdyWriter()
         self._streams: dict[int, int] = {}  # SPDY stream id by channel
         self._messages: deque[bytes] = deque()

@@ -24,10 +24,10 @@ from typing import TypeVar
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.storage.file_notes import FileNotes
-from orchestr8.api.storage.transfer_messages import ArchiveNotes, WriteResult
+from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.survey import VolumeSurvey
+from orchestr8.rpc.methods.volumes import WriteResult
 from orchestr8.util.async_programs import RunningProgram, open_confined_view, open_program
 from orchestr8.util.confinement import ConfinedDirectory, ConfinedView
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, Staging, VolumeFailed, volume_failures

@@ -14,20 +14,12 @@ from typing import Protocol
 
 import msgspec
 
-from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.snapshot_messages import (
-    CloneRequest,
-    GrowRequest,
-    SnapshotInfo,
-    SnapshotReference,
-    SnapshotRequest,
-    TrimmedSnapshot,
-)
-from orchestr8.api.storage.transfer_messages import ArchiveNotes, WriteResult
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
 from orchestr8.errors import Orchestr8Error
+from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.worker.agent.host.volumes.replicas import ReplicaHost
 
 PLAIN_DIRECTORY = VolumeLayout()
@@ -79,7 +71,7 @@ class ArchiveReceiver(Protocol):
 
     async def send(self, chunk: bytes) -> None: ...
 
-    async def finish(self, replaced: TrashOrigin) -> WriteResult:
+    async def finish(self, replaced: TrashOrigin) -> volume_rpc.WriteResult:
         """Commit the files. Raises VolumeFailed if the archive is incomplete or corrupt."""
         ...
 
@@ -138,25 +130,25 @@ class FreeSpace(msgspec.Struct, frozen=True):
 class DiskHost(Protocol):
     """Growth, snapshots and clones. Every method may be repeated safely, and raises VolumeFailed."""
 
-    async def grow(self, request: GrowRequest) -> None: ...
+    async def grow(self, request: volume_rpc.GrowRequest) -> None: ...
 
-    async def clone(self, request: CloneRequest) -> FileNotes:
+    async def clone(self, request: volume_rpc.CloneRequest) -> FileNotes:
         """Create the volume unless it exists, and return the files that the copy left out."""
         ...
 
-    async def create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo: ...
+    async def create_snapshot(self, request: volume_rpc.SnapshotRequest) -> volume_rpc.SnapshotInfo: ...
 
-    async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
+    async def list_snapshots(self, volume: str) -> list[volume_rpc.SnapshotInfo]:
         """Return the snapshots of a volume's current data, or with "" all usable ones on the node, oldest first."""
         ...
 
-    async def delete_snapshot(self, snapshot: SnapshotReference) -> None: ...
+    async def delete_snapshot(self, snapshot: volume_rpc.SnapshotReference) -> None: ...
 
-    async def roll_back(self, snapshot: SnapshotReference) -> None:
+    async def roll_back(self, snapshot: volume_rpc.SnapshotReference) -> None:
         """Replace the volume's data with a snapshot's, and keep all snapshots. No pod may be using the volume."""
         ...
 
-    async def trim_automatic(self, volume: str) -> list[TrimmedSnapshot]:
+    async def trim_automatic(self, volume: str) -> list[volume_rpc.TrimmedSnapshot]:
         """Delete and return the automatic snapshots that are too many or that fill the volume."""
         ...
 
@@ -209,8 +201,8 @@ class VolumeHost(Protocol):
         """Raise VolumeFailed unless the server of a mounted file system responds."""
         ...
 
-    def problems(self) -> list[str]:
-        """Describe the NFS servers that this node cannot use. Call this periodically, because it also probes them."""
+    def problems(self) -> dict[str, str]:
+        """Return why this node cannot use each failing NFS server. Call this periodically: it also probes them."""
         ...
 
     async def features(self) -> tuple[str, ...]:

@@ -15,10 +15,10 @@ from typing import Any, TypeVar
 
 import trio
 
+from orchestr8.api.storage.file_notes import ArchiveNotes
 from orchestr8.api.storage.layout import RESTIC_FEATURE, TRASH_FEATURE, VolumeLayout
 from orchestr8.api.storage.nas import NFS_FEATURE, OWN_CACHE, ROOT_DIRECTORY, NfsExport
 from orchestr8.api.storage.replication import REPLICATION_FEATURE
-from orchestr8.api.storage.transfer_messages import ArchiveNotes
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.backup.restic.program import installed_restic
 from orchestr8.util.trees import disk_bytes
@@ -139,7 +139,7 @@ class LinuxVolumes:
         async with LinuxVolumes(self._state, self._run).opened(export) as volumes:
             return await volumes._in_thread(check_root_access, Path(volumes.root))
 
-    def problems(self) -> list[str]:
+    def problems(self) -> dict[str, str]:
         return self._nfs.problems()
 
     async def check_responsive(self, path: str) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import trio
 
-from orchestr8.api.storage.nas import NfsExport, server_label
+from orchestr8.api.storage.nas import NfsExport
 from orchestr8.util.async_programs import run_program
 from orchestr8.util.trees import temporary_directory
 from orchestr8.worker.agent.host.volumes.base import NfsShare, VolumeFailed, volume_failures
@@ -35,7 +35,7 @@ async def mount_share(share: NfsShare, target: str) -> None:
         has_helper = shutil.which("mount.nfs", path="/sbin:/usr/sbin") is not None
         why = await (_run_mount if has_helper else _mount_without_helper)(share, target)
     if why:
-        raise VolumeFailed(f"mounting {share.path} from {server_label(share.server)}failed: {why}")
+        raise VolumeFailed(f"mounting {share.path} from NFS server {share.server} failed: {why}")
 
 
 async def _mount_without_helper(share: NfsShare, target: str) -> str:
@@ -76,8 +76,8 @@ class NfsMonitor:
     def record_result(self, server: str, failure: str) -> None:
         self._failures[server] = failure, trio.current_time()
 
-    def problems(self) -> list[str]:
-        """Return the current problems, and start the probes that the next call evaluates."""
+    def problems(self) -> dict[str, str]:
+        """Return the current problems by server, and start the probes that the next call evaluates."""
         now = trio.current_time()
         self._failures = {
             server: each
@@ -92,8 +92,8 @@ class NfsMonitor:
                     self._probes[server] = threading.Thread(target=_probe, args=(target,), daemon=True), now
                     self._probes[server][0].start()
                 elif now - self._probes[server][1] >= _SILENT_SECONDS:
-                    found[server] = f"{server_label(server)}is not responding, so the pods that use it are blocked"
-        return sorted(found.values())
+                    found[server] = f"NFS server {server} is not responding, so the pods that use it are blocked"
+        return found
 
 
 def _probe(target: str) -> None:

@@ -22,8 +22,8 @@ from typing import Any, TypeVar
 import msgspec
 import trio
 
-from orchestr8.api.storage.snapshot_messages import SnapshotInfo
 from orchestr8.api.storage.trash_entry import TrashEntry, TrashOrigin
+from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.util.atomic_files import replace_file, sync_directory
 from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, volume_failures

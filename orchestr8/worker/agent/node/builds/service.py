@@ -6,9 +6,7 @@ import codecs
 import contextlib
 import dataclasses
 from collections.abc import Callable, Mapping
-from typing import Any
 
-import msgspec
 import trio
 
 from orchestr8 import limits
@@ -17,7 +15,9 @@ from orchestr8.api.images.dockerfile import Dockerfile, local_name
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream
+from orchestr8.rpc.methods.workers import IMAGE_BUILD
+from orchestr8.rpc.service import RpcService
 from orchestr8.util.fair_limiter import FairLimiter
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.images.manager import ImageManager
@@ -62,7 +62,7 @@ class BuildService:
         self._turns = FairLimiter(1)
         self._running = trio.CancelScope()
         self._contexts: list[str] = []  # of running and waiting builds, which may share one
-        self.service = RpcService(streams={"image.build": self._serve}, roles=(MASTERS,))
+        self.service = RpcService(IMAGE_BUILD.streamed_by(self._serve))
 
     async def prune_periodically(self) -> None:
         while True:
@@ -85,8 +85,7 @@ class BuildService:
                 get_logger().warning("failed to prune the build caches", why=str(error))
                 return 0
 
-    async def _serve(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, BuildParams)
+    async def _serve(self, request: BuildParams, stream: ReplyStream[BuildEvent]) -> None:
         self._contexts.append(request.context)
         try:
             event = BuildEvent(result=await self._build_in_turn(request, stream))
@@ -101,7 +100,7 @@ class BuildService:
                 contextlib.suppress(Orchestr8Error, OSError),
             ):
                 await self._release(request)
-        await _send_event(stream, event)
+        await stream.send(event)
 
     async def _release(self, request: BuildParams) -> None:
         """Remove the context and let the pod finish, because a client that was killed cannot clean up."""
@@ -112,10 +111,10 @@ class BuildService:
         if task and _is_build_pod(task.pod) and (state := task.observed.latest(task.pod.spec.containers[0].name)):
             await self._context.runtime.stop_container(state.id, 1)
 
-    async def _build_in_turn(self, request: BuildParams, stream: MessageStream) -> BuildResult:
+    async def _build_in_turn(self, request: BuildParams, stream: ReplyStream[BuildEvent]) -> BuildResult:
         task = await self._wait_for_pod(request.pod_uid)
         if self._turns.is_in_use:
-            await _send_event(stream, BuildEvent(output="Waiting for another build on this node\n"))
+            await stream.send(BuildEvent(output="Waiting for another build on this node\n"))
         seconds = min(task.pod.spec.active_deadline_seconds or limits.BUILD_SECONDS, limits.BUILD_SECONDS)
         with trio.move_on_after(seconds):
             async with self._turns.slot(task.pod.metadata.namespace):
@@ -143,7 +142,7 @@ class BuildService:
                 await trio.sleep(_POLL_SECONDS)
         raise Unavailable("the build pod did not start: see `orchestr8 events -A`")
 
-    async def _build(self, request: BuildParams, task: PodTask, stream: MessageStream) -> BuildResult:
+    async def _build(self, request: BuildParams, task: PodTask, stream: ReplyStream[BuildEvent]) -> BuildResult:
         pod, architecture = task.pod, self._context.facts.architecture
         dockerfile = await trio.to_thread.run_sync(
             Dockerfile, request.dockerfile, request.args, request.target, architecture
@@ -173,14 +172,14 @@ class BuildService:
             pod_files=[Mount(source=observed.paths[each], target=each) for each in (HOSTS, RESOLV_CONF)],
         )
         decode = codecs.getincrementaldecoder("utf-8")("replace").decode
-        if code := await self._builder.build(job, lambda data: _send_event(stream, BuildEvent(output=decode(data)))):
+        if code := await self._builder.build(job, lambda data: stream.send(BuildEvent(output=decode(data)))):
             raise BadRequest(_explain_failure(code, task, job))
         result = await trio.to_thread.run_sync(self._files.store_image, job)
         for blob in result.blobs:
             self._keep_blob(blob.digest)
         return result
 
-    async def _ensure_base(self, image: str, pod: Pod, refresh: bool, stream: MessageStream) -> str:
+    async def _ensure_base(self, image: str, pod: Pod, refresh: bool, stream: ReplyStream[BuildEvent]) -> str:
         """Return the ID of a base image, which the build may use only if its pod could run it."""
         assignments = self._context.assignments()
         secrets = assignments.pull_secrets(pod)
@@ -191,7 +190,7 @@ class BuildService:
         is_usable = await self._images.ensure(image, policy, secrets, had_it=False) == "here"
         if is_usable and (found := await self._images.find(image)):
             return found.id
-        await _send_event(stream, BuildEvent(output=f"Pulling {image}\n"))
+        await stream.send(BuildEvent(output=f"Pulling {image}\n"))
         return (await self._images.pull(image, policy, secrets, lambda _: None, pod.metadata.namespace)).image.id
 
 
@@ -206,7 +205,3 @@ def _explain_failure(code: int, task: PodTask, job: BuildJob) -> str:
     if code == KILLED:
         return f"it was killed, probably at its memory limit of {job.limits.memory_bytes >> 20} MiB: {LOCAL_HINT}"
     return f"podman exited with code {code}; the output above shows the failed step"
-
-
-async def _send_event(stream: MessageStream, event: BuildEvent) -> None:
-    await stream.send(msgspec.to_builtins(event))

@@ -9,7 +9,7 @@ import html
 import os
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import parse_qs, quote
 
 import msgspec
@@ -17,7 +17,9 @@ import trio
 
 from orchestr8.api.encoding import codec
 from orchestr8.errors import NotFound, Orchestr8Error
-from orchestr8.rpc.service import MASTERS, MessageStream, RpcPeer, RpcService
+from orchestr8.rpc.methods import ReplyStream
+from orchestr8.rpc.methods.workers import KUBELET_GET, KubeletHead, KubeletParams
+from orchestr8.rpc.service import RpcService
 from orchestr8.worker.agent.host.log_files import open_below
 from orchestr8.worker.agent.node.kubelet_api import series, summary
 from orchestr8.worker.agent.node.kubelet_api.snapshot import SnapshotTaker
@@ -44,13 +46,6 @@ class Reply(NamedTuple):
             await self.send(body[start : start + _CHUNK_BYTES])
 
 
-class KubeletParams(msgspec.Struct, frozen=True):
-    """Parameters of ``kubelet.get``: the decoded path and the raw query string."""
-
-    path: str
-    query: str = ""
-
-
 class KubeletPaths:
     """Handles requests. ``tasks`` is keyed by pod UID, and ``log_dir`` is the directory served at /logs."""
 
@@ -60,7 +55,7 @@ class KubeletPaths:
         self._timings = timings
         self._log_dir = log_dir
         self._measuring = trio.CapacityLimiter(_MAX_CONCURRENT_MEASUREMENTS)
-        self.service = RpcService(streams={"kubelet.get": self._handle_proxied}, roles=(MASTERS,))
+        self.service = RpcService(KUBELET_GET.streamed_by(self._handle_proxied))
 
     async def answer(self, path: str, query: str, reply: Reply) -> None:
         """Write the response to a GET. Raises the errors of ``reply``, and OSError if reading a log fails midway."""
@@ -120,11 +115,9 @@ class KubeletPaths:
                 left_bytes -= len(data)
                 await reply.send(data)
 
-    async def _handle_proxied(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
-        request = msgspec.convert(params, KubeletParams)
-
+    async def _handle_proxied(self, request: KubeletParams, stream: ReplyStream[KubeletHead | bytes]) -> None:
         async def begin(status: int, content_type: str) -> None:
-            await stream.send({"status": status, "content_type": content_type})
+            await stream.send(KubeletHead(status, content_type))
 
         try:
             await self.answer(request.path, request.query, Reply(begin, stream.send))

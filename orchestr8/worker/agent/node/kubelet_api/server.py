@@ -15,7 +15,6 @@ from http import HTTPStatus
 from urllib.parse import unquote
 
 import h11
-import msgspec
 import trio
 
 from orchestr8 import limits
@@ -25,8 +24,9 @@ from orchestr8.logs import get_logger
 from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.pki.files import TlsIdentity
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.methods import Params, Response, RpcCall
+from orchestr8.rpc.methods.nodes import KUBELET_AUTHORIZE, KUBELET_CERTIFICATE, KubeletCertificateParams, KubeletClient
 from orchestr8.rpc.network import UnauthenticatedConnections
-from orchestr8.rpc.service import PeerCertificate
 from orchestr8.rpc.tls import TlsStream
 from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import Wakeup
@@ -43,14 +43,6 @@ _RETRY_SECONDS = 30.0
 _RENEWAL_CHECK_SECONDS = 3_600.0
 _NEVER = dt.datetime.max.replace(tzinfo=dt.UTC)
 _CLIENT_ERRORS = (trio.BrokenResourceError, trio.TooSlowError, h11.ProtocolError, OSError)
-
-
-class _AuthorizationRequest(msgspec.Struct, frozen=True):
-    """Parameters of ``kubelet.authorize``. ``path`` holds only the first segment, which determines the permission."""
-
-    path: str
-    authorization: str
-    certificate: PeerCertificate | None
 
 
 class KubeletServer:
@@ -71,7 +63,7 @@ class KubeletServer:
         self._connections = trio.CapacityLimiter(_CONNECTIONS)
         self._unauthenticated = UnauthenticatedConnections()
         self._call_limiter = trio.CapacityLimiter(_MAX_CONCURRENT_CALLS)
-        self._allowed_until: dict[_AuthorizationRequest, float] = {}
+        self._allowed_until: dict[KubeletClient, float] = {}
 
     async def run(self, port: int) -> None:
         """Serve on all addresses of the host until cancelled."""
@@ -117,18 +109,17 @@ class KubeletServer:
         """Obtain a certificate and the client CAs, and return when to renew them."""
         self.forget_clients()  # a certificate may have been revoked while there was no session
         request = certificates.signing_request(self._key, certificates.node("server"))  # the master decides the subject
-        issued = await self._call("kubelet.certificate", {"csr_pem": request})
-        identity = TlsIdentity(issued["ca_pem"], issued["certificate_pem"], ca.key_to_pem(self._key))
+        issued = await self._call(KUBELET_CERTIFICATE, KubeletCertificateParams(request))
+        identity = TlsIdentity(issued.ca_pem, issued.certificate_pem, ca.key_to_pem(self._key))
         self._tls, self._ca_pem = tls_contexts.api_server(identity), identity.ca_pem
         self._certified.set()
         return certificates.read(identity.certificate_pem).renew_at
 
-    async def _call(self, method: str, params: object) -> dict[str, bytes]:
+    async def _call(self, method: RpcCall[Params, Response], params: Params) -> Response:
         with trio.move_on_after(_CALL_SECONDS):
             async with self._call_limiter:
                 if (connection := self._connection()) is not None:
-                    response: dict[str, bytes] = await connection.call(method, params)
-                    return response
+                    return await method.call(connection, params)
         raise Unavailable("this node cannot reach a master")
 
     async def _accept(self, tcp: trio.SocketStream) -> None:
@@ -184,17 +175,17 @@ class KubeletServer:
                 await reply.respond(405, TEXT, b"this API is read-only: use GET")
         await write(h11.EndOfMessage())
 
-    async def _authorize(self, request: _AuthorizationRequest) -> None:
+    async def _authorize(self, request: KubeletClient) -> None:
         """Raise Unauthenticated or Forbidden if a master rejects the client, or another error if none responds."""
         if request.authorization:  # never cached, because a token ends as soon as its account or pod is deleted
-            await self._call("kubelet.authorize", msgspec.to_builtins(request))
+            await self._call(KUBELET_AUTHORIZE, request)
             return
         if request.certificate is None:
             raise Unauthenticated("Unauthorized")
         allowed_until = self._allowed_until  # bind now, so that a cache reset also discards a response in flight
         if allowed_until.get(request, float("-inf")) <= trio.current_time():
             allowed_until.pop(request, None)
-            await self._call("kubelet.authorize", msgspec.to_builtins(request))
+            await self._call(KUBELET_AUTHORIZE, request)
             allowed_until[request] = trio.current_time() + _AUTHORIZATION_CACHE_SECONDS
             if len(allowed_until) > _AUTHORIZATION_CACHE_SIZE:
                 del allowed_until[next(iter(allowed_until))]
@@ -207,8 +198,8 @@ async def _next_event(stream: TlsStream, http: h11.Connection) -> object:
     return event
 
 
-def _authorization_request(path: str, request: h11.Request, stream: TlsStream) -> _AuthorizationRequest:
-    return _AuthorizationRequest(
+def _authorization_request(path: str, request: h11.Request, stream: TlsStream) -> KubeletClient:
+    return KubeletClient(
         path="/".join(path.split("/")[:2]),
         authorization=dict(request.headers).get(b"authorization", b"").decode("latin-1"),
         certificate=stream.peer_certificate(),

@@ -6,7 +6,6 @@ import datetime as dt
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import trio
@@ -15,6 +14,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import ClaimUse, claims_of
 from orchestr8.error_boundary import ErrorBoundary
+from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host import accounting
 from orchestr8.worker.agent.host.accounting import GroupCounts, Interface, OwnProcess
@@ -89,7 +89,7 @@ class SnapshotTaker:
         context: AgentContext,
         tasks: Mapping[str, PodTask],
         plugins: PluginManager,
-        usage: Callable[[], Mapping[str, Any] | None],
+        usage: Callable[[], NodeUsage | None],
     ) -> None:
         self._context = context
         self._tasks = tasks
@@ -101,11 +101,12 @@ class SnapshotTaker:
         self._storage_until = float("-inf")
 
     async def node(self) -> NodeSnapshot:
-        context, usage = self._context, self._usage() or {}
+        context, usage = self._context, self._usage()
         self._image_dir = self._image_dir or await context.runtime.images.directory()
         stats = {each.id: each for each in await context.runtime.stats.containers()}
         at, host = context.clock.now(), await context.host.measure(self._image_dir)
-        rates = {(uid, name): rate for uid, containers in usage.get("pods", ()) for name, rate, _ in containers}
+        measured = usage.pods if usage else ()
+        rates = {(pod.uid, each.name): each.cpu_nanocores for pod in measured for each in pod.containers}
         observed = [(task.allocated_pod, task.status.start_time, task.observed) for task in self._tasks.values()]
 
         def read() -> NodeSnapshot:
@@ -129,7 +130,7 @@ class SnapshotTaker:
                 name=context.settings.node_name,
                 at=at,
                 cpu_count=context.facts.cpu_count,
-                cpu_nanocores=usage.get("cpu_nanocores"),
+                cpu_nanocores=usage.cpu_nanocores if usage else None,
                 host=host,
                 process=accounting.own_process(),
                 pods=tuple(pods),

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from orchestr8.api.storage.csi_messages import DriverReport
 from orchestr8.errors import Invalid
+from orchestr8.rpc.methods.csi import DriverReport
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.plugins.csi.masters import CsiMasters
 from orchestr8.worker.agent.plugins.csi.messages import NodeGetCapabilitiesResponse, NodeGetInfoResponse

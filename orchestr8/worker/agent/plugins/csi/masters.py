@@ -5,18 +5,18 @@ from __future__ import annotations
 import datetime as dt
 import math
 from collections.abc import Callable, Sequence
-from typing import Any
 
 import msgspec
 import trio
 
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.storage import csi_messages
 from orchestr8.api.storage.csi import CSITokenRequest
-from orchestr8.api.storage.csi_messages import CsiReport, CsiReportResult, DriverReport, VolumeGrant, VolumeRequest
-from orchestr8.errors import Orchestr8Error, Unavailable
+from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.methods import Params, Response, RpcCall
+from orchestr8.rpc.methods import csi as csi_rpc
+from orchestr8.rpc.methods.nodes import NODE_TOKEN, TokenParams, call_master
 from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.plugins.csi.mounts import CsiMount
@@ -34,7 +34,7 @@ class CsiMasters:
         self,
         connection: Callable[[], RpcConnection | None],
         clock: Clock,
-        drivers: Callable[[], tuple[DriverReport, ...]],
+        drivers: Callable[[], tuple[csi_rpc.DriverReport, ...]],
     ) -> None:
         self.held: set[str] = set()
         self.report_due = Wakeup()
@@ -46,16 +46,16 @@ class CsiMasters:
     def volumes_in_use(self) -> tuple[str, ...]:
         return tuple(sorted(self.held))
 
-    async def acquire(self, mount: CsiMount, new_size_bytes: int = 0) -> VolumeGrant:
+    async def acquire(self, mount: CsiMount, new_size_bytes: int = 0) -> csi_rpc.VolumeGrant:
         """Get permission to mount or expand a volume. Raises Orchestr8Error; Unavailable is a normal wait."""
         async with self._order:
-            response = await self._call(csi_messages.ACQUIRE, _volume_request(mount, new_size_bytes))
+            response = await self._call(csi_rpc.CSI_ACQUIRE, _volume_request(mount, new_size_bytes))
             if mount.volume is not None:
                 self.held.add(mount.source.unique_name)
-        return msgspec.convert(response, VolumeGrant)
+        return response
 
     async def report_expansion(self, mount: CsiMount, size_bytes: int) -> None:
-        await self._call(csi_messages.EXPANDED, _volume_request(mount, size_bytes))
+        await self._call(csi_rpc.CSI_EXPANDED, _volume_request(mount, size_bytes))
 
     async def request_tokens(self, pod: Pod, requests: Sequence[CSITokenRequest]) -> str:
         """Return the pod's service account tokens in the format that drivers expect, or "" if none is requested."""
@@ -63,20 +63,19 @@ class CsiMasters:
         for request in requests:
             seconds = request.expiration_seconds or _TOKEN_SECONDS
             expires_at = self._clock.now().replace(microsecond=0) + dt.timedelta(seconds=seconds)
-            params = {"namespace": meta.namespace, "name": meta.name, "uid": meta.uid, "audience": request.audience}
-            response = await self._call("node.token", {**params, "seconds": seconds})
-            tokens[request.audience] = {"token": response["token"], "expirationTimestamp": expires_at}
+            params = TokenParams(meta.namespace, meta.name, meta.uid, request.audience, seconds)
+            response = await self._call(NODE_TOKEN, params)
+            tokens[request.audience] = {"token": response.token, "expirationTimestamp": expires_at}
         return msgspec.json.encode(tokens).decode() if tokens else ""
 
-    async def report(self) -> CsiReportResult | None:
+    async def report(self) -> csi_rpc.CsiReportResult | None:
         """Report the drivers and volumes. Return None if no master has accepted the report."""
         try:
             async with self._order:
-                response = await self._call(csi_messages.REPORT, CsiReport(self._drivers(), self.volumes_in_use()))
+                return await self._call(csi_rpc.CSI_REPORT, csi_rpc.CsiReport(self._drivers(), self.volumes_in_use()))
         except Orchestr8Error as error:
             get_logger().debug("failed to report CSI drivers and volumes; will retry", why=error.message)
             return None
-        return msgspec.convert(response, CsiReportResult)
 
     async def report_changes(self) -> None:
         """Report after every change, and repeat the report until the masters agree. Runs until cancelled."""
@@ -86,15 +85,10 @@ class CsiMasters:
             with trio.move_on_after(seconds if result and result.volumes == self.volumes_in_use() else _RETRY_SECONDS):
                 await self.report_due.wait()
 
-    async def _call(self, method: str, params: object) -> Any:
-        connection = self._connection()
-        if connection is None:
-            raise Unavailable("no master is connected")
-        with trio.move_on_after(_CALL_SECONDS):
-            return await connection.call(method, msgspec.to_builtins(params))
-        raise Unavailable("the request to the master timed out")
+    async def _call(self, method: RpcCall[Params, Response], params: Params) -> Response:
+        return await call_master(self._connection(), method, params, _CALL_SECONDS)
 
 
-def _volume_request(mount: CsiMount, size_bytes: int) -> VolumeRequest:
+def _volume_request(mount: CsiMount, size_bytes: int) -> csi_rpc.VolumeRequest:
     meta = mount.pod.metadata
-    return VolumeRequest(meta.namespace, meta.name, meta.uid, mount.name, size_bytes)
+    return csi_rpc.VolumeRequest(meta.namespace, meta.name, meta.uid, mount.name, size_bytes)

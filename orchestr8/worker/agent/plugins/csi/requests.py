@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 import msgspec
 
-from orchestr8.api.storage.csi_messages import VolumeGrant
+from orchestr8.rpc.methods.csi import VolumeGrant
 from orchestr8.worker.agent.host.volumes.base import FsGroupOwnership
 from orchestr8.worker.agent.plugins.csi import messages
 from orchestr8.worker.agent.plugins.csi.mounts import CsiMount

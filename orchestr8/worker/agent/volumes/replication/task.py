@@ -21,6 +21,7 @@ from orchestr8.error_boundary import raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
+from orchestr8.rpc.methods.nodes import NODE_VOLUME_COPY
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.retries import Backoff
 from orchestr8.util.wakeup import Wakeup
@@ -265,10 +266,10 @@ class CopyTask:
             stored = replication.read_reports(volume).get(self._context.settings.node_name) if volume else None
             is_due = self._report is not None and self._report.merged_into(stored) != stored
             if is_due and self._report is not None and volume is not None and connection is not None:
-                params = msgspec.to_builtins(CopyReportParams(self._name, volume.metadata.uid, self._report))
+                params = CopyReportParams(self._name, volume.metadata.uid, self._report)
                 with trio.move_on_after(_REPORT_SECONDS):
                     try:
-                        await connection.call(replication.REPORT_METHOD, params)
+                        await NODE_VOLUME_COPY.call(connection, params)
                     except Orchestr8Error as error:
                         get_logger().debug("failed to report a volume's copy", volume=self._name, why=error.message)
             with trio.move_on_after(_REPORT_RETRY_SECONDS if is_due else _RESYNC_SECONDS):

@@ -14,10 +14,10 @@ import pytest
 
 from orchestr8.api.storage.file_notes import FileNotes, printable
 from orchestr8.api.storage.layout import BTRFS, EXT4, VolumeLayout
-from orchestr8.api.storage.snapshot_messages import CloneRequest, SnapshotReference, SnapshotRequest
 from orchestr8.api.storage.trash_entry import REPLACED, TrashOrigin
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.backup.restic.runner import open_restic
+from orchestr8.rpc.methods.volumes import CloneRequest, SnapshotReference, SnapshotRequest
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes

@@ -73,9 +73,12 @@ class Lab(World):
 
     def respond(self, method):
         (operation,) = self.pending()
-        assert (operation.node, operation.method) == ("w1", method)
+        assert (operation.node, operation.method.name) == ("w1", method)
         response = {**msgspec.to_builtins(operation.request), "createdAt": "2026-01-02T03:04:05Z"}
-        self.write(operation.subject, operations.plan_success(self.view, operation, response))
+        self.write(
+            operation.subject,
+            operations.plan_success(self.view, operation, operation.method.codecs[-1].decode(response)),
+        )
         return operation.request
 
     def delete(self, obj):
@@ -285,11 +288,13 @@ def test_a_snapshot_follows_a_failover_unless_it_is_of_replaced_data(lab, is_in_
     lab.add(with_replication(volume, record), copy_of("VolumeSnapshot", "first"))
     assert lab.list(PersistentVolume)[1:] == [], "the clone must wait until the snapshot's node is known"
     (search,) = lab.pending()
-    assert (search.node, search.method) == ("w2", "snapshot.list")
+    assert (search.node, search.method.name) == ("w2", "snapshot.list")
     lab.write(search.subject, operations.plan_failure(lab.view, search, "not mounted", lab.now.wall))
     assert objects.is_ready(lab.snapshot())
 
     found = [{"volume": handle.volume, "id": handle.id, "createdAt": "2026-01-02T03:04:05Z"}] if is_in_copy else []
-    lab.write(search.subject, operations.plan_success(lab.view, search, {"snapshots": found}))
+    lab.write(
+        search.subject, operations.plan_success(lab.view, search, search.method.codecs[-1].decode({"snapshots": found}))
+    )
     assert objects.text(lab.contents()[0], "status.snapshotHandle") == f"{expected}/{handle.volume}/{handle.id}"
-    assert [(each.node, each.method) for each in lab.pending()] == [(expected, "volume.clone")]
+    assert [(each.node, each.method.name) for each in lab.pending()] == [(expected, "volume.clone")]

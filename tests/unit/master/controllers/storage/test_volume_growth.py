@@ -32,6 +32,7 @@ from orchestr8.master.volume_health.growth import growth_problems
 from orchestr8.master.volumes import lock_steps, placement
 from orchestr8.master.volumes.sizing import sized_for_backup, sized_for_data
 from orchestr8.master.volumes.snapshots import operations
+from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from tests.support.apiserver.local_api import Api
 from tests.support.controllers.cluster import World
 from tests.support.volumes.objects import ONE_GIB, claim, local_class, node, pod, volume
@@ -95,7 +96,7 @@ class Lab(World):
     def ask(self, size_gib, *names, is_nearly_full=True):
         for name in names or ("data",):
             meta = self.volume(name).metadata
-            made = reports.VolumeDirectoryReport(meta.name, meta.uid, "made")
+            made = VolumeDirectoryReport(meta.name, meta.uid, "made")
             if step := reports.volume_report_step(self.view, "w1", made):
                 self.commit(step)
             report = VolumeSpaceReport(meta.name, meta.uid, SpaceRequest(size_gib * ONE_GIB, is_nearly_full))
@@ -105,7 +106,7 @@ class Lab(World):
 
     def resize(self):
         for operation in list(operations.pending_operations(self.view)):
-            self.step(lambda view, *_, done=operation: operations.plan_success(view, done, {}), operation.subject)
+            self.step(lambda view, *_, done=operation: operations.plan_success(view, done, None), operation.subject)
         self.add()
 
     def problems(self, seconds=0):

@@ -14,7 +14,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_entry import DELETED, origin_of
 from orchestr8.master.controllers.storage import volume_binding, volume_lifecycle
 from orchestr8.master.nodes import reports as node_volumes
-from orchestr8.master.nodes.reports import VolumeDirectoryReport
+from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from orchestr8.store.command import Key, Txn
 from tests.support.controllers.cluster import World, key
 from tests.support.volumes.lifecycle import delete, settle, volumes, world

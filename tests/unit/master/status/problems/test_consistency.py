@@ -13,7 +13,6 @@ from orchestr8.backup.manager import BackupStatus, backup_problems
 from orchestr8.doctor.pairs import clock_skew
 from orchestr8.doctor.report import doctor_report
 from orchestr8.master.apiserver.metrics_endpoint import write_problems
-from orchestr8.master.nodes.usage import NodeUsage
 from orchestr8.master.notifications.decide import next_notice
 from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.state.batches import put
@@ -26,6 +25,7 @@ from orchestr8.pki.authorities import Authorities
 from orchestr8.problems import Problem, by_id
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.files.disk import DiskSpace
+from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.store.command import Txn
 from orchestr8.util.clock import Clock
 from orchestr8.util.exposition import Exposition
@@ -124,7 +124,7 @@ def test_missing_master_or_quorum_is_dated_from_the_last_contact():
 async def test_node_clock_skew_is_detected_from_usage_timestamps(autojump_clock):
     clock = Clock(NOW.timestamp())
 
-    async def no_other_master(_method):
+    async def no_other_master(_method, _params):
         return []
 
     async def wrong(ahead_seconds):

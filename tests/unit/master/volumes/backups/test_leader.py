@@ -356,7 +356,7 @@ async def test_command_runs_first_and_its_failure_fails_the_backup(world: World,
     assert "exited with code 2" in world.health().error
     world.exit_code = 0
     assert await world.lead(150) == ["exec", "create", "prune", "verify"]
-    assert world.params("pod.exec")[0]["command"] == ["/bin/sh", "-c", "pg_dump > /data/dump"]
+    assert world.params("pod.exec")[0]["command"] == ("/bin/sh", "-c", "pg_dump > /data/dump")
 
 
 async def test_command_needs_its_container_unless_no_pod_uses_the_claim(

@@ -52,7 +52,8 @@ class FakeNode:
             if method == "snapshot.create":
                 info = {**params, "createdAt": "2026-01-01T00:00:00Z"}
                 self.snapshots[volume][params["id"]] = info, self.data[volume]
-            elif method == "snapshot.roll_back":
+                return info
+            if method == "snapshot.roll_back":
                 self.data[volume] = self.snapshots[volume][params["id"]][1]
             return {}
 

@@ -30,6 +30,7 @@ from orchestr8.worker.agent.images.loaded_images import LoadedImages
 from orchestr8.worker.runtime.image_store import DiskUse
 from tests.support.agent.world import World, pod, world
 from tests.support.errors import Bug
+from tests.support.rpc.services import untyped_service
 
 NAME = "localhost/by-hand:1"
 
@@ -60,7 +61,7 @@ class Nodes:
         self.gone: list[str] = []
 
     def service(self) -> RpcService:
-        return RpcService({"image.loaded": self._loaded, "image.check": self._check}, {"image.fetch": self._fetch})
+        return untyped_service({"image.loaded": self._loaded, "image.check": self._check}, {"image.fetch": self._fetch})
 
     async def _fetch(self, peer: RpcPeer, params: Any, stream: MessageStream) -> None:
         data = PARTS[params["digest"]]

@@ -15,10 +15,11 @@ from orchestr8.pki import ca, certificates, tls_contexts
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.server import serve
-from orchestr8.rpc.service import RpcPeer, RpcService
+from orchestr8.rpc.service import RpcPeer
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat, HeartbeatThread
 from tests.support.agent.world import world
 from tests.support.pki.identities import identity, today
+from tests.support.rpc.services import untyped_service
 
 PERIOD_SECONDS = 0.1  # the loop counts as stuck after thirty periods
 AUTHORITY = ca.create(today())
@@ -50,7 +51,7 @@ class Master:
         self._stop = lambda: token.run_sync_soon(scope.cancel)
         with scope:
             async with trio.open_nursery() as nursery:
-                service = RpcService({"node.heartbeat": heartbeat})
+                service = untyped_service({"node.heartbeat": heartbeat})
                 self.address.put(await nursery.start(serve, network, "127.0.0.1:0", service, beside))
 
     def __enter__(self) -> Master:

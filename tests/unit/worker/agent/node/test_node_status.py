@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+from typing import Any
 
 import msgspec
 import pytest
@@ -32,6 +33,7 @@ def status_of(
     stopping: bool = False,
     before: NodeStatus | None = None,
     now: dt.datetime = NOW,
+    **further: Any,
 ) -> NodeStatus:
     images = [Image(id="1", names=("small",), size_bytes=1), Image(id="2", names=("big",), size_bytes=9)]
     return node_status(
@@ -47,6 +49,7 @@ def status_of(
         stopping=stopping,
         before=before or NodeStatus(),
         now=now,
+        **further,
     )
 
 
@@ -97,3 +100,13 @@ async def test_the_node_registers_with_labels_and_taints() -> None:
     ]
     with pytest.raises(ConfigError, match=r"worker\.taints"):
         node_object(msgspec.structs.replace(SETTINGS, taints=("gpu",)), NodeStatus(), "/volumes")
+
+
+async def test_unreachable_nfs_servers_are_listed_beside_the_condition() -> None:
+    status = status_of(await known(), nfs_problems={"nas": "NFS server nas is not responding"})
+    assert status.unreachable_nfs_servers == ("nas",)
+    assert [each.message for each in status.conditions if each.type == "DriverProblem"] == [
+        "NFS server nas is not responding"
+    ]
+    assert status_of(await known(), driver_problems=("a plugin failed",)).unreachable_nfs_servers == ()
+    assert status_of(await known()).unreachable_nfs_servers is None

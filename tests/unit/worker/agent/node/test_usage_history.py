@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from orchestr8.rpc.methods.nodes import ContainerUsage, NodeUsage, PodUsage
 from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.node.usage_history import FILE, Ring, UsageHistory
@@ -49,7 +50,7 @@ async def test_history_is_dropped_with_its_pod_and_corrupt_file_is_ignored():
     host.saved[FILE] = b"not what was saved"
     history = UsageHistory(host, Clock(0.0), lambda: assigned[0])
     await history.load()
-    report = {"at": 60, "cpu_nanocores": 1, "memory_bytes": 1, "pods": [("uid-web", [("main", 1, 1)])]}
+    report = NodeUsage(60, 10, 1, 1, (PodUsage("uid-web", (ContainerUsage("main", 1, 1),)),))
     history.add(report, 1)
     assert set(history._rings) == {"", "uid-web"}
     assigned[0] = Assignments()

@@ -12,9 +12,9 @@ import trio
 
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.csi import CSIDriverSpec
-from orchestr8.api.storage.csi_messages import VolumeGrant
 from orchestr8.api.storage.csi_volume import CsiSource
 from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeSpec
+from orchestr8.rpc.methods.csi import VolumeGrant
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumePending
 from orchestr8.worker.agent.plugins.csi import messages, operations

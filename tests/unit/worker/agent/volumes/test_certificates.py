@@ -18,13 +18,15 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.volumes import PodCertificateProjection, ProjectedVolumeSource, Volume, VolumeProjection
 from orchestr8.api.validation.objects import validate_create
 from orchestr8.errors import Forbidden
-from orchestr8.master.nodes.pod_certificates import PodCertificateParams, PodCertificateService, wanted_request
-from orchestr8.rpc.service import NODES, RpcService
+from orchestr8.master.nodes.pod_certificates import pod_certificate_service, wanted_request
+from orchestr8.rpc.methods.nodes import PodCertificateParams
+from orchestr8.rpc.service import NODES
 from orchestr8.util.names import NameGenerator
 from tests.support import pod_signer
 from tests.support.agent.world import World, pod, world
 from tests.support.apiserver.fakes import AUTHORITY
 from tests.support.nodes.fakes import FakeStore, node_peer
+from tests.support.rpc.services import untyped_service
 
 SOURCE = PodCertificateProjection(
     signer_name="example.com/mesh",
@@ -51,10 +53,10 @@ class Signer:
 
     def __init__(self, w: World) -> None:
         self.w, self.store = w, store_with_pod()
-        service = PodCertificateService(self.store, w.clock, NameGenerator(random.Random(1))).service
+        service = pod_certificate_service(self.store, w.clock, NameGenerator(random.Random(1)))
         as_node = partial(service.methods["node.pod_certificate"], node_peer("w1"))  # here peers have bare names
         methods = {"node.pod_certificate": lambda peer, params: as_node(params)}
-        w.masters["m1"].service.include(RpcService(methods, roles=(NODES,)))
+        w.masters["m1"].service.include(untyped_service(methods, roles=(NODES,)))
         w.cluster.put(POD)
 
     def pending(self) -> list[PodCertificateRequest]:

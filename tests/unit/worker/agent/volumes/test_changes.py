@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import shutil
 
+from orchestr8.rpc.methods.volumes import ChangeSummary
 from orchestr8.util.trees import remove_tree
-from orchestr8.worker.agent.volumes.changes import ChangeSummary, summarize_changes
+from orchestr8.worker.agent.volumes.changes import summarize_changes
 
 
 def test_changes_are_counted_without_following_symlinks(tmp_path):

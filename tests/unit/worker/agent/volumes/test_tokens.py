@@ -19,11 +19,12 @@ from orchestr8.api.pods.pod import (
     VolumeProjection,
 )
 from orchestr8.pki import bearer_tokens
-from orchestr8.rpc.service import NODES, RpcPeer, RpcService
+from orchestr8.rpc.service import NODES, RpcPeer
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.volumes import plan
 from tests.support.agent.world import World, container, pod, world
 from tests.support.apiserver.fakes import AUTHORITY
+from tests.support.rpc.services import untyped_service
 
 SOURCE = ServiceAccountTokenProjection(path="token", audience="vault", expiration_seconds=1_000)
 VOLUME = Volume(name="t", projected=ProjectedVolumeSource(sources=(VolumeProjection(service_account_token=SOURCE),)))
@@ -36,7 +37,7 @@ class Desk:
     def __init__(self, w: World) -> None:
         self.w = w
         self.asked: list[Any] = []
-        w.masters["m1"].service.include(RpcService({"node.token": self._token}, roles=(NODES,)))
+        w.masters["m1"].service.include(untyped_service({"node.token": self._token}, roles=(NODES,)))
 
     async def _token(self, peer: RpcPeer, params: Any) -> Any:
         await trio.lowlevel.checkpoint()

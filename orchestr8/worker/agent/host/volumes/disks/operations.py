@@ -14,14 +14,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS
-from orchestr8.api.storage.snapshot_messages import (
-    CloneRequest,
-    GrowRequest,
-    SnapshotInfo,
-    SnapshotReference,
-    SnapshotRequest,
-    TrimmedSnapshot,
-)
+from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.util.async_programs import open_confined_view, run_program
 from orchestr8.util.programs import ProgramFailed
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
@@ -47,22 +40,22 @@ class LinuxDisks:
         # can stall the copy of its files.
         self._clone_locks: weakref.WeakValueDictionary[str, trio.Lock] = weakref.WeakValueDictionary()
 
-    async def grow(self, request: GrowRequest) -> None:
+    async def grow(self, request: volume_rpc.GrowRequest) -> None:
         await self._in_thread(self._grow, request)
 
-    async def create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo:
+    async def create_snapshot(self, request: volume_rpc.SnapshotRequest) -> volume_rpc.SnapshotInfo:
         return await self._in_thread(self._create_snapshot, request)
 
-    async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
+    async def list_snapshots(self, volume: str) -> list[volume_rpc.SnapshotInfo]:
         return await self._in_thread(self._list_snapshots, volume)
 
-    async def delete_snapshot(self, snapshot: SnapshotReference) -> None:
+    async def delete_snapshot(self, snapshot: volume_rpc.SnapshotReference) -> None:
         await self._in_thread(self._delete_snapshot, snapshot)
 
-    async def roll_back(self, snapshot: SnapshotReference) -> None:
+    async def roll_back(self, snapshot: volume_rpc.SnapshotReference) -> None:
         await self._in_thread(self._roll_back, snapshot)
 
-    async def trim_automatic(self, volume: str) -> list[TrimmedSnapshot]:
+    async def trim_automatic(self, volume: str) -> list[volume_rpc.TrimmedSnapshot]:
         return await self._in_upkeep_thread(self._trim_automatic, volume)
 
     async def wait_until_low_on_space(self, volume: str, seconds: float) -> bool:
@@ -80,7 +73,7 @@ class LinuxDisks:
     async def has_outdated_layout(self, volume: str) -> bool | None:
         return await self._in_upkeep_thread(self._has_outdated_layout, volume)
 
-    async def clone(self, request: CloneRequest) -> FileNotes:
+    async def clone(self, request: volume_rpc.CloneRequest) -> FileNotes:
         directories = self._directories
         async with self._clone_locks.setdefault(request.name, trio.Lock()):
             if await self._in_thread(directories.exists, request.name):
@@ -109,7 +102,7 @@ class LinuxDisks:
     def _freeze(self, volume: str, snapshot_id: str) -> tuple[FrozenFiles, Callable[[], None]]:
         with self._directories.lock(volume):
             if snapshot_id:
-                generation = self._generation_with(SnapshotReference(volume=volume, id=snapshot_id))
+                generation = self._generation_with(volume_rpc.SnapshotReference(volume=volume, id=snapshot_id))
                 if generation is None:
                     raise VolumeFailed(f"snapshot {snapshot_id!r} of persistentvolume {volume!r} is not on this node")
             else:
@@ -130,19 +123,19 @@ class LinuxDisks:
 
         return FrozenFiles(path=str(frozen), is_snapshot=True), release
 
-    def _grow(self, request: GrowRequest) -> None:
+    def _grow(self, request: volume_rpc.GrowRequest) -> None:
         with self._directories.lock(request.name):
             disk = self._mounted(request.name)
             (DiskCopy(disk.generation) if is_replica(disk.generation) else disk).grow(request.layout)
 
-    def _create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo:
+    def _create_snapshot(self, request: volume_rpc.SnapshotRequest) -> volume_rpc.SnapshotInfo:
         with self._directories.lock(request.volume):
             disk = self._mounted(request.volume)
             if disk.fs_type != BTRFS:
                 raise VolumeFailed(f"persistentvolume {request.volume!r} uses {disk.fs_type}, which has no snapshots")
             return snapshots.create_snapshot(disk, request)
 
-    def _list_snapshots(self, volume: str) -> list[SnapshotInfo]:
+    def _list_snapshots(self, volume: str) -> list[volume_rpc.SnapshotInfo]:
         if volume:
             with self._directories.lock(volume):
                 self._check_snapshots_are_known(volume)
@@ -155,7 +148,7 @@ class LinuxDisks:
         ]
         return sorted(found, key=lambda snapshot: snapshot.created_at)
 
-    def _delete_snapshot(self, snapshot: SnapshotReference) -> None:
+    def _delete_snapshot(self, snapshot: volume_rpc.SnapshotReference) -> None:
         with self._directories.lock(snapshot.volume):
             if (generation := self._generation_with(snapshot)) is not None:
                 disk = VolumeDisk(generation)
@@ -169,7 +162,7 @@ class LinuxDisks:
         if self._directories.exists(volume) and is_replica(self._directories.generation(volume)):
             self._directories.files(volume)
 
-    def _roll_back(self, snapshot: SnapshotReference) -> None:
+    def _roll_back(self, snapshot: volume_rpc.SnapshotReference) -> None:
         with self._directories.lock(snapshot.volume):
             disk = self._mounted(snapshot.volume)
             if not snapshots.has_snapshot(disk.generation, snapshot.id):
@@ -178,7 +171,7 @@ class LinuxDisks:
                 )
             snapshots.roll_back(disk, snapshot.id)
 
-    def _trim_automatic(self, volume: str) -> list[TrimmedSnapshot]:
+    def _trim_automatic(self, volume: str) -> list[volume_rpc.TrimmedSnapshot]:
         with self._directories.lock(volume):
             if not self._directories.exists(volume):
                 return []
@@ -216,7 +209,7 @@ class LinuxDisks:
             raise VolumeFailed(f"persistentvolume {volume!r} is a plain directory, not a volume of the class disk")
         return VolumeDisk(generation)
 
-    def _generation_with(self, wanted: SnapshotReference) -> Path | None:
+    def _generation_with(self, wanted: volume_rpc.SnapshotReference) -> Path | None:
         """Find a snapshot's generation, which may be in the trash or may have returned under another volume's name."""
         for generation in self._directories.generations():
             if snapshots.has_snapshot(generation, wanted.id) and (

@@ -23,9 +23,9 @@ from pathlib import Path
 import msgspec
 
 from orchestr8.api.storage.layout import BTRFS
-from orchestr8.api.storage.snapshot_messages import SnapshotInfo, SnapshotRequest, TrimmedSnapshot
 from orchestr8.api.validation import syntax
 from orchestr8.errors import says_disk_is_full
+from orchestr8.rpc.methods.volumes import SnapshotInfo, SnapshotRequest, TrimmedSnapshot
 from orchestr8.util.atomic_files import replace_file, sync_directory, sync_file_system
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.worker.agent.host.volumes import kernel

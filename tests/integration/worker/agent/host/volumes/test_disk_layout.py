@@ -14,11 +14,11 @@ import trio
 
 from orchestr8.api.storage import layout as layouts
 from orchestr8.api.storage.layout import BTRFS, EXT4, OUTDATED_LAYOUT, VolumeLayout
-from orchestr8.api.storage.snapshot_messages import CloneRequest, SnapshotReference, SnapshotRequest
 from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
 from orchestr8.doctor.facts import volume_store
 from orchestr8.doctor.volume_space import check_volume_space
 from orchestr8.limits import MIB
+from orchestr8.rpc.methods.volumes import CloneRequest, SnapshotReference, SnapshotRequest
 from orchestr8.util.atomic_files import sync_file_system
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks.backing import ImageFile

@@ -12,9 +12,9 @@ import pytest
 import trio
 
 from orchestr8.api.storage.layout import BTRFS, BTRFS_FEATURE, DISK_FEATURE, EXT4, VolumeLayout
-from orchestr8.api.storage.snapshot_messages import CloneRequest, GrowRequest, SnapshotReference, SnapshotRequest
 from orchestr8.api.storage.trash_entry import DELETED, REPLACED, TrashOrigin
 from orchestr8.config import WorkerSection, WorkerSettings
+from orchestr8.rpc.methods.volumes import CloneRequest, GrowRequest, SnapshotReference, SnapshotRequest
 from orchestr8.worker import removal
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed

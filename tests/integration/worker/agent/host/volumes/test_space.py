@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from orchestr8.api.storage.layout import BTRFS, EXT4, VolumeLayout
-from orchestr8.api.storage.snapshot_messages import GrowRequest
+from orchestr8.rpc.methods.volumes import GrowRequest
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes

@@ -17,7 +17,7 @@ from orchestr8.master.apiserver.messages import HttpError, Query, Request, Socke
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.verbs.streams.commands import execute as execute_
 from orchestr8.master.apiserver.verbs.streams.logs import logs
-from orchestr8.worker.agent.pods.streaming import ExecParams, LogParams
+from orchestr8.rpc.methods.workers import ExecParams, LogParams
 from tests.support.apiserver.fakes import FakeSocket, FakeWorker, deps, state_with
 from tests.support.apiserver.streams.commands import pod
 
@@ -80,17 +80,18 @@ async def test_every_parameter_of_a_log_reaches_the_worker() -> None:
     await read_log(worker, query)
     ((node, method, params),) = worker.opened
     assert (node, method) == ("w1", "pod.logs")
-    assert msgspec.convert(params, LogParams) == LogParams(
+    assert params == LogParams(
         uid="u-1",
         container="main",
         follow=True,
         tail_lines=5,
         since_seconds=60,
+        since_time=None,
         previous=True,
         timestamps=True,
         limit_bytes=99,
     )
-    assert params.keys() == set(LogParams.__struct_fields__)
+    assert params.keys() == set(LogParams.__annotations__)
 
 
 async def test_stale_log_request_for_an_unknown_pod_is_not_found() -> None:
@@ -283,7 +284,7 @@ async def test_stdin_resize_and_eof_reach_the_worker() -> None:
     worker.replies["stdin_closed"] = {"exit_code": 0}
     socket = FakeSocket(b"\x00hello", b"\x00", b'\x04{"\xff":1}', b'\x04{"Width":80,"Height":24}', b"\xff\x00")
     status = await execute(worker, socket)
-    assert worker.received == [{"channel": "stdin", "data": b"hello"}, {"resize": [80, 24]}, {"stdin_closed": True}]
+    assert worker.received == [{"channel": "stdin", "data": b"hello"}, {"resize": (80, 24)}, {"stdin_closed": True}]
     assert status["status"] == "Success"
 
 

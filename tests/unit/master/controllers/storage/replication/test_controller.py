@@ -19,10 +19,11 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import ZONE_LABEL
 from orchestr8.master.controllers.storage.replication import controller
 from orchestr8.master.nodes.assignments import NodeAssignments
-from orchestr8.master.nodes.reports import VolumeDirectoryReport, volume_report_step
+from orchestr8.master.nodes.reports import volume_report_step
 from orchestr8.master.policy.disruption import with_disruption_target
 from orchestr8.master.scheduler.explain import explain
 from orchestr8.master.state.batches import transaction
+from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from tests.support.controllers.cluster import key
 from tests.support.volumes import objects
 from tests.support.volumes.binding import bind

@@ -3,8 +3,8 @@ import datetime as dt
 import msgspec
 import pytest
 
-from orchestr8.api.storage.snapshot_messages import SnapshotInfo
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
+from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.trash import TrashDirectory
 

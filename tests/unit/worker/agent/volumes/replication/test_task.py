@@ -26,11 +26,12 @@ from orchestr8.api.storage.replication import (
     VolumeCopy,
 )
 from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, PersistentVolumeSpec
-from orchestr8.rpc.service import NODES, RpcService
+from orchestr8.rpc.service import NODES
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.replicas import DeviceStatus, LocalCopy, ObservedCopy
 from tests.support.agent.world import container, pod, world
 from tests.support.errors import Bug
+from tests.support.rpc.services import untyped_service
 
 COPIES = (VolumeCopy(node="w1", since=1), VolumeCopy(node="w2", since=1))
 PROTECTED = Replication(epoch=5, checked_revision=1, stage="Active", copies=COPIES, primary="w1", current=("w1", "w2"))
@@ -126,7 +127,7 @@ async def node_with_copy(device, record=PROTECTED, **observed):
         w.host.volumes.replicas = host = RecordingHost(w.cluster, copy)
         w.host.volumes.data["pv"] = b""
         for master in w.masters.values():
-            master.service.include(RpcService({replication.REPORT_METHOD: host.receive_report}, roles=(NODES,)))
+            master.service.include(untyped_service({"node.volume_copy": host.receive_report}, roles=(NODES,)))
         for each in (CLAIM, volume(record)):
             w.cluster.put(each)
         await w.start_agent()

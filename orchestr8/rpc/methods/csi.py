@@ -1,4 +1,4 @@
-"""The RPC messages by which a node and a master agree on CSI drivers and volumes."""
+"""The methods by which a node and a master agree on CSI drivers and volumes."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ from typing import Annotated
 import msgspec
 
 from orchestr8.api.storage.csi import CSIDriverSpec
+from orchestr8.rpc.methods import Empty, RpcCall
+from orchestr8.rpc.service import NODES
 
-ACQUIRE, EXPANDED, REPORT = "node.csi_acquire", "node.csi_expanded", "node.csi_report"
 _Text = Annotated[str, msgspec.Meta(max_length=2_048)]
 
 
 class VolumeRequest(msgspec.Struct, frozen=True):
-    """Parameters of ACQUIRE and EXPANDED: one volume of a pod. ``size_bytes`` is its size after an expansion."""
+    """One volume of a pod. ``size_bytes`` is its size after an expansion."""
 
     namespace: str
     pod: str
@@ -23,7 +24,7 @@ class VolumeRequest(msgspec.Struct, frozen=True):
 
 
 class VolumeGrant(msgspec.Struct, frozen=True, kw_only=True):
-    """Result of ACQUIRE: everything that the driver's calls need. Nodes never save it, because it contains Secrets."""
+    """Everything that the driver's calls need. Nodes never save it, because it contains Secrets."""
 
     driver: CSIDriverSpec
     publish_context: dict[str, str] = {}
@@ -42,14 +43,19 @@ class DriverReport(msgspec.Struct, frozen=True):
 
 
 class CsiReport(msgspec.Struct, frozen=True):
-    """Parameters of REPORT: all of a node's drivers, and the unique names of the volumes that it may have mounted."""
+    """All of a node's drivers, and the unique names of the volumes that it may have mounted."""
 
     drivers: Annotated[tuple[DriverReport, ...], msgspec.Meta(max_length=64)]
     volumes: Annotated[tuple[_Text, ...], msgspec.Meta(max_length=2_048)]
 
 
 class CsiReportResult(msgspec.Struct, frozen=True):
-    """Result of REPORT: the node's ``volumesInUse`` afterwards, and why each rejected driver was rejected."""
+    """The node's ``volumesInUse`` afterwards, and why each rejected driver was rejected."""
 
     volumes: tuple[str, ...]
     rejected: dict[str, str]
+
+
+CSI_ACQUIRE = RpcCall[VolumeRequest, VolumeGrant]("node.csi_acquire", NODES)
+CSI_EXPANDED = RpcCall[VolumeRequest, Empty]("node.csi_expanded", NODES)
+CSI_REPORT = RpcCall[CsiReport, CsiReportResult]("node.csi_report", NODES)
