@@ -15,6 +15,7 @@ import pytest
 from orchestr8.util.confinement import ConfinedView
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.drbd import handler, status, users
+from tests.cluster.api import until
 
 
 @pytest.fixture
@@ -29,6 +30,13 @@ def device(tmp_path):
     users.unmount(name)
 
 
+def remove_cgroup(cgroup):
+    """Return whether it was empty. An orphan leaves its cgroup a moment after it has closed its pipes."""
+    with contextlib.suppress(OSError):
+        cgroup.rmdir()
+    return not cgroup.exists()
+
+
 @pytest.fixture
 def start(tmp_path):
     """Return a function that runs a script in a new mount namespace, and waits until it prints a line."""
@@ -36,7 +44,7 @@ def start(tmp_path):
     cgroup = (root / "pids" if (root / "pids").is_dir() else root) / f"libpod-test-{uuid.uuid4().hex}"
     cgroup.mkdir()
     with contextlib.ExitStack() as cleanup:
-        cleanup.callback(cgroup.rmdir)
+        cleanup.callback(until, "the cgroup is removed", lambda: remove_cgroup(cgroup), holds=bool)
 
         def start(script, *, is_container=True):
             join = f"echo $$ >{cgroup}/cgroup.procs" if is_container else "true"
@@ -79,7 +87,7 @@ def test_only_containers_with_a_claim_are_paused(device, start):
 
 def test_fence_handler_pauses_containers_for_as_long_as_the_device_is_frozen(device, start, tmp_path, monkeypatch):
     def set_state(io):
-        line = f"{minor}: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C {io}---d-\n    ns:0 oos:0\n"
+        line = f"{minor}: cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C {io}---d-\n    dw:0 dr:0 oos:0\n"
         assert status.parse_devices(line)[int(minor)].is_frozen == (io == "s")
         (tmp_path / "next").write_text(line)
         (tmp_path / "next").replace(status.STATUS_FILE)
@@ -105,9 +113,6 @@ def test_fence_handler_pauses_containers_for_as_long_as_the_device_is_frozen(dev
     finally:
         set_state("r")
     assert os.WIFCONTINUED(os.waitpid(jailed.pid, os.WCONTINUED)[1])
-    jailed.stdin.close()
-    jailed.kill()
-    assert jailed.stdout.read() == b"", "both processes must end, or their cgroup cannot be removed"
 
 
 def test_a_process_in_a_chroot_is_found_through_its_container(device, start, tmp_path, monkeypatch):
