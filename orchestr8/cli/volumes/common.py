@@ -10,6 +10,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, split_lines
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.failures import from_status
@@ -54,3 +55,8 @@ def format_size(count: float) -> str:
             return f"{count:.0f} {unit}" if count >= 10 or unit == "B" else f"{count:.1f} {unit}"
         count /= 1024
     return f"{count:.1f} TiB"
+
+
+def note_new_class(name: str) -> None:
+    """A claim's class is immutable, so applying the old manifest would fail."""
+    echo(f"note: if you create this claim from a manifest, set its storageClassName to {name} there too", err=True)

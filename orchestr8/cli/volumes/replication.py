@@ -7,12 +7,13 @@ from typing import Any
 
 import click
 
+from orchestr8.api.well_known import AUTO_GROW
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.volumes.backups import note_left_out
-from orchestr8.cli.volumes.common import CLAIM_ARGUMENT, claim_path, run_with_progress
+from orchestr8.cli.volumes.common import CLAIM_ARGUMENT, claim_path, note_new_class, run_with_progress
 from orchestr8.errors import NotFound
 
 _YES = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
@@ -46,11 +47,14 @@ def protect(cluster: Cluster, claim: str, no_wait: bool, yes: bool) -> None:
         sentences = [f"This keeps a second copy of {claim} on {plan['secondary']}.", *_describe_restarts(plan)]
         if plan["converts"]:
             sentences.append(
-                "The volume is first converted to the class replicated, which enforces its size, and no pod can use it "
-                "while its data is copied."
+                "The volume is first converted to the class replicated, and no pod can use it while its data is "
+                "copied. It then grows by itself to keep at least 512 MiB free, unless the claim has the annotation "
+                f"{AUTO_GROW}=false."
             )
         _confirm(sentences, yes)
         note_left_out(_request(cluster, claim, "protect", {"wait": False}))
+        if plan["converts"]:
+            note_new_class("replicated")
     if no_wait:
         echo(f"{claim} is replicated, but not protected until its second copy is complete: see `orchestr8 volume list`")
         return
@@ -86,6 +90,8 @@ def unprotect(cluster: Cluster, claim: str, yes: bool) -> None:
     _confirm([*sentences, *_describe_restarts(plan)], yes)
     done = _request(cluster, claim, "unprotect", {})
     echo(f"unprotected {claim}; its only copy is on {done['node']}")
+    if plan["storageClass"]:
+        note_new_class(plan["storageClass"])
 
 
 @click.command(

@@ -21,6 +21,7 @@ from orchestr8.cli.volumes.common import (
     IDLE_TIMEOUT_SECONDS,
     claim_path,
     format_size,
+    note_new_class,
     run_with_progress,
 )
 from orchestr8.client.failures import from_status
@@ -173,7 +174,7 @@ def move(
     done = f"moved {claim} to" if node or storage_class else f"converted {claim} on"
     echo(f"{done} {node or result['node']}{in_class}, {format_size(result['bytes'])}")
     if storage_class:
-        echo("note: if you create this claim from a manifest, set its storageClassName there too", err=True)
+        note_new_class(storage_class)
     note_left_out(result)
     _announce_rebuild(result)
 

@@ -25,6 +25,14 @@ def holder_of(volume: PersistentVolume) -> str:
     return volume.metadata.annotations.get(BUSY, "").partition(" ")[2]
 
 
+def check_not_busy(volume: PersistentVolume, own_mark: str = "") -> None:
+    """Raise Conflict if another operation holds the volume's lock."""
+    if (holder := holder_of(volume)) not in ("", own_mark):
+        claim = volume.spec.claim_ref
+        subject = f'the volume of "{claim.name}"' if claim is not None else f"volume {volume.metadata.name}"
+        raise Conflict(f"{subject} is busy: {holder}. Try again when that operation has finished")
+
+
 def hold_step(view: View, volumes: Sequence[PersistentVolume], mark: str, now: dt.datetime) -> TransactionStep:
     """Return the step that locks all the volumes. Raises Conflict if another operation holds one of them.
 
@@ -34,8 +42,7 @@ def hold_step(view: View, volumes: Sequence[PersistentVolume], mark: str, now: d
     locked = []
     for volume in volumes:
         current = current_volume(view, volume)
-        if holder_of(current) not in ("", mark):
-            raise Conflict(f"volume {current.metadata.name} is busy: {holder_of(current)}")
+        check_not_busy(current, mark)
         locked.append(with_metadata(current, annotations={**current.metadata.annotations, BUSY: f"{until} {mark}"}))
     return put_step(locked)
 

@@ -354,7 +354,7 @@ class _Binder:
             claim = granted
         elif granted != claim and self._charge_quotas(claim, granted):
             claim = granted
-            message = f"the volume is filling up, so it grows to {growth.allocated_size(claim)}"
+            message = f"the volume grows to {growth.allocated_size(claim)} to keep enough space free"
             self._record_event(claim, "Normal", "VolumeGrowing", message)
         storage_class = self._classes.get(class_of(claim) or "")
         updated, event = expand(claim, volume, storage_class, self._nodes, self._volumes.values())

@@ -12,6 +12,7 @@ from collections.abc import Callable
 import msgspec
 import trio
 
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.replication import Replication, ReplicationStatus, read_replication, read_status
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, DeadlineExceeded
@@ -74,6 +75,7 @@ class ClaimReplication:
         """Start replicating the volume unless it is replicated already, and wait until it is Protected."""
         view = self._store.view()
         volume = protection.find_replicable(view, self._namespace, self._claim)
+        lock_steps.check_not_busy(volume)  # the holder may be about to end the replication
         bound = listing.find(view, self._namespace, self._claim)
         plan = protection.plan_protect(view, bound)
         if params.dry_run:
@@ -98,6 +100,9 @@ class ClaimReplication:
         if not plan.secondary:
             return plan
         view = self._store.view()
+        if (secondary := view.get(Node, "", plan.secondary)) is None or not secondary.is_ready:
+            warning = as_message(f"node {plan.secondary}, which has the second copy, is not ready", "orchestr8 status")
+            return msgspec.structs.replace(plan, warnings=(warning,))  # the forecast assumes two working nodes
         volume = protection.as_protected(view, protection.find_replicable(view, self._namespace, self._claim), plan)
         found = await failover_warnings(self._deps, [ClaimedVolume(self._namespace, self._claim, volume)], [volume])
         return msgspec.structs.replace(plan, warnings=tuple(as_message(each.cause, each.remedy) for each in found))
@@ -106,6 +111,7 @@ class ClaimReplication:
         """End the replication, and wait until the primary's copy is a plain disk volume."""
         view = self._store.view()
         volume = protection.find_replicable(view, self._namespace, self._claim)
+        lock_steps.check_not_busy(volume)  # the holder may be about to start the replication
         plan, record = protection.plan_unprotect(view, volume), read_replication(volume)
         if params.dry_run or record is None:
             return plan

@@ -9,10 +9,12 @@ from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 
+import pytest
 import trio
 from click.testing import CliRunner, Result
 
 from orchestr8.api.fields import change
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Toleration
 from orchestr8.api.storage import volume as storage
 from orchestr8.cli.main import main
@@ -64,6 +66,28 @@ async def test_protect_warns_before_it_changes_anything_and_when_the_volume_is_a
         again = await volume("protect data")
         assert (again.exit_code, again.stdout) == (0, "data is already protected, with copies on w1 and w2\n")
         assert warning in " ".join(again.stderr.split()) and "orchestr8 master add" in " ".join(again.stderr.split())
+
+
+@pytest.mark.parametrize(("verb", "running"), [("protect", "unprotect"), ("unprotect", "protect")])
+async def test_no_success_is_reported_while_the_opposite_command_runs(tmp_path, verb, running):
+    world = ProtectableClaim()
+    if running == "unprotect":
+        world.replicate()
+    lock = {storage.BUSY: f"2999-01-01T00:00:00+00:00 {running}-1"}
+    world.store.put(with_metadata(world.volume, annotations=world.volume.metadata.annotations | lock))
+    async with volume_command(world, tmp_path) as volume:
+        refused = await volume(f"{verb} data --yes")
+    assert (refused.exit_code, refused.stdout) == (4, "")
+    assert f'the volume of "data" is busy: {running}-1' in " ".join(refused.stderr.split())
+
+
+async def test_protect_names_a_second_node_that_is_down(tmp_path):
+    world = ProtectableClaim()
+    world.replicate()
+    world.store.put(node("w2", ready=False))
+    async with volume_command(world, tmp_path) as volume:
+        warned = " ".join((await volume("protect data --no-wait")).stderr.split())
+    assert "node w2, which has the second copy, is not ready" in warned and "losing host" not in warned
 
 
 async def test_recover_does_not_call_a_copy_with_a_disk_error_a_loss(tmp_path):

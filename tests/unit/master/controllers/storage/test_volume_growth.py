@@ -189,7 +189,7 @@ def test_volume_grows_without_changing_the_request():
     assert "has not finished" in overdue.cause
     lab.resize()
     assert (storage_of(lab.claim()), lab.size()) == ("1Gi", "2Gi") and not lab.problems(seconds=120)
-    assert "the volume is filling up, so it grows to 2Gi" in lab.messages
+    assert "the volume grows to 2Gi to keep enough space free" in lab.messages
 
 
 @pytest.mark.parametrize(
