@@ -45,6 +45,7 @@ from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.master.history.recorder import History
 from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
+from orchestr8.master.metrics.volume_backups import volume_series
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import pod_certificate_service
 from orchestr8.master.nodes.service import NodeService
@@ -367,6 +368,7 @@ def _api_deps(
         store_metrics_fn=lambda: (
             store_health.metrics(store.status()) + (backups.metrics() if backups is not None else "")
         ),
+        volume_series_fn=volume_series,
         masters=masters,
         is_master=lambda name: name in store.members().members,
         status_fn=cluster_status.report,

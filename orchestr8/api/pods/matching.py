@@ -5,9 +5,9 @@ Source: Kubernetes, "Taints and tolerations" and the reference of NodeSelectorRe
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
-from orchestr8.api.cluster.node import Taint
+from orchestr8.api.cluster.node import Node, Taint
 from orchestr8.api.pods.pod import NodeSelectorRequirement, NodeSelectorTerm, Toleration
 
 
@@ -19,6 +19,17 @@ class LabelledNode(Protocol):
 
     @property
     def labels(self) -> dict[str, str]: ...
+
+
+class NodeLabels(NamedTuple):
+    """A ``LabelledNode`` for callers that have no scheduler cache."""
+
+    name: str
+    labels: dict[str, str]
+
+    @classmethod
+    def of(cls, node: Node) -> NodeLabels:
+        return cls(node.metadata.name or "", node.metadata.labels)
 
 
 def tolerates(tolerations: tuple[Toleration, ...], taint: Taint) -> bool:

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Any, Protocol
@@ -24,7 +24,7 @@ from orchestr8.master.apiserver.messages import AnyResponse, Request, Response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.pki.trust import Trust
-from orchestr8.problems import RecentStatus
+from orchestr8.problems import Problem, RecentStatus
 from orchestr8.raft.membership.members import MemberChange as MembersChange
 from orchestr8.raft.membership.members import Members
 from orchestr8.rpc.methods import StreamOpener
@@ -78,6 +78,10 @@ async def _no_usage() -> Mapping[str, NodeUsage]:
     return {}
 
 
+async def _no_series(deps: FeatureDeps, problems: Iterable[Problem]) -> bytes:
+    return b""
+
+
 async def _no_status() -> RecentStatus:
     return RecentStatus(dt.datetime.min.replace(tzinfo=dt.UTC), {}, {})
 
@@ -125,6 +129,7 @@ class ApiDeps(FeatureDeps):
     - ``staleness_fn`` returns how stale this master's state may be, and ``quorum_fn`` whether writes are possible.
     - ``dashboard_fn`` serves /ui, without authentication.
     - ``store_metrics_fn`` returns the metrics of the store and its backups, and ``usage_fn`` each node's usage.
+    - ``volume_series_fn`` returns the metrics of claims, given the cluster's problems.
     - ``quota_locks`` holds a lock for each namespace in which a write is charging quotas or disruption budgets.
     - ``routes`` serve /orchestr8/v1/NAME (own_routes.py).
     - ``before_update`` runs between the admission of an update and its write. It returns warnings, or None if it had
@@ -148,6 +153,7 @@ class ApiDeps(FeatureDeps):
     quorum_fn: Callable[[], bool] = field(default=lambda: True)
     dashboard_fn: Callable[[Request], Awaitable[Response]] | None = None
     store_metrics_fn: Callable[[], str] = field(default=str)
+    volume_series_fn: Callable[[FeatureDeps, Iterable[Problem]], Awaitable[bytes]] = field(default=_no_series)
     usage_fn: Callable[[], Awaitable[Mapping[str, NodeUsage]]] = field(default=_no_usage)
     quota_locks: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
     before_update: Callable[[ApiDeps, Object, Object], Awaitable[list[str] | None]] | None = None

@@ -22,10 +22,6 @@ from orchestr8.master.apiserver.discovery import version_info
 from orchestr8.master.apiserver.messages import TEXT, Request, Response
 from orchestr8.master.apiserver.request_metrics import RequestMetrics
 from orchestr8.master.metrics.objects import WRITERS, write_object
-from orchestr8.master.metrics.volume_backups import write_volume
-from orchestr8.master.metrics.volume_replication import write_replication
-from orchestr8.master.volume_health.backups import claimed_volumes
-from orchestr8.master.volume_health.failover import FAILOVER_REASONS
 from orchestr8.problems import FAILURE, WARNING, Problem, shown
 from orchestr8.util.exposition import Exposition
 
@@ -101,16 +97,9 @@ class MetricsEndpoint:
         return parts
 
     async def _volume_series(self, identity: Identity, problems: Iterable[Problem]) -> bytes:
-        view, now, series = self._deps.store.view(), self._deps.clock.now(), Exposition("orchestr8")
-        if not authorization.is_allowed(identity, Attributes("list", "", "persistentvolumeclaims"), view):
-            return b""
-        at_risk = {each.hurts for each in problems if each.reason in FAILOVER_REASONS}
-        for number, claimed in enumerate(claimed_volumes(view).values(), 1):
-            write_volume(series, self._deps.store.view(), claimed, now)
-            write_replication(series, claimed, at_risk)
-            if number % _OBJECTS_PER_CHECKPOINT == 0:
-                await trio.lowlevel.checkpoint()
-        return series.text()
+        listing = Attributes("list", "", "persistentvolumeclaims")
+        is_allowed = authorization.is_allowed(identity, listing, self._deps.store.view())
+        return await self._deps.volume_series_fn(self._deps, problems) if is_allowed else b""
 
 
 def write_problems(series: Exposition, problems: Sequence[Problem]) -> None:

@@ -14,7 +14,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.fields import change
 from orchestr8.api.machinery import quantity, selectors
 from orchestr8.api.meta import ObjectReference
-from orchestr8.api.pods.matching import term_matches
+from orchestr8.api.pods.matching import NodeLabels, term_matches
 from orchestr8.api.pods.pod import NodeSelectorTerm
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
@@ -22,7 +22,6 @@ from orchestr8.api.storage.layout import BTRFS, VolumeLayout, layout_of
 from orchestr8.api.storage.replication import REPLICATION_FEATURE, is_replicated_class, read_replication
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.api.well_known import HOSTNAME_LABEL, PREFER_SNAPSHOTS
-from orchestr8.master.scheduler.info import node_info
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 GROW_TO = "orchestr8.io/grow-to"  # annotation of a disk volume: the size to which its node must still grow it
@@ -131,7 +130,7 @@ def node_terms(volume: PersistentVolume) -> tuple[NodeSelectorTerm, ...] | None:
 
 def is_reachable_from(volume: PersistentVolume, node: Node) -> bool:
     required = node_terms(volume)
-    return required is None or any(term_matches(term, node_info(node)) for term in required)
+    return required is None or any(term_matches(term, NodeLabels.of(node)) for term in required)
 
 
 def current_copies(volume: PersistentVolume) -> tuple[str, ...]:

@@ -7,11 +7,10 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.pods.matching import term_matches, tolerates
+from orchestr8.api.pods.matching import NodeLabels, term_matches, tolerates
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.volume import PersistentVolume, node_of
-from orchestr8.master.scheduler.info import node_info
 
 
 class NodeSpace(msgspec.Struct, frozen=True):
@@ -55,6 +54,6 @@ def _accepts(node: Node, pod: Pod) -> bool:
     required = affinity.required_during_scheduling_ignored_during_execution if affinity is not None else None
     return (
         spec.node_selector.items() <= node.metadata.labels.items()
-        and (required is None or any(term_matches(term, node_info(node)) for term in required.node_selector_terms))
+        and (required is None or any(term_matches(term, NodeLabels.of(node)) for term in required.node_selector_terms))
         and all(taint.effect == "PreferNoSchedule" or tolerates(spec.tolerations, taint) for taint in node.spec.taints)
     )

@@ -34,8 +34,8 @@ from orchestr8.master.controllers.storage.new_volumes import placed_on
 from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler import volume_space
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.state.layout_reports import needs_conversion
 from orchestr8.master.volume_health.availability import restore_node
-from orchestr8.master.volume_health.layout import needs_conversion
 from orchestr8.master.volumes import lock_steps
 from orchestr8.master.volumes.listing import BoundClaim
 from orchestr8.master.volumes.serving_nodes import node_serving

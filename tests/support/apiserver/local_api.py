@@ -21,6 +21,7 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import AnyResponse, ClientCertificate, Query, Request, Response, StreamResponse
+from orchestr8.master.metrics.volume_backups import volume_series
 from orchestr8.master.route_table import ROUTES
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
@@ -157,6 +158,7 @@ class Api:
             is_master=lambda name: name in ("m1", "m2", "m3"),
             status_fn=_status,
             routes=ROUTES,
+            volume_series_fn=volume_series,
             ready_fn=lambda: self.ready,
         )
         self.handler = ApiHandler(self.deps)

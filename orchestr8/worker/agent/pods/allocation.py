@@ -19,7 +19,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.pods import resources
 from orchestr8.api.pods.confinement import forbidden_sysctls
 from orchestr8.api.pods.host_ports import host_ports, is_taken
-from orchestr8.api.pods.matching import term_matches
+from orchestr8.api.pods.matching import NodeLabels, term_matches
 from orchestr8.api.pods.pod import Container, ContainerStatus, Pod, PodStatus, ResourceRequirements
 from orchestr8.api.well_known import HOSTNAME_LABEL
 
@@ -166,11 +166,6 @@ def _amount(resource: str, text: str) -> int:
     return quantity.cpu_millis(text) if resource == "cpu" else quantity.memory_bytes(text)
 
 
-class _Labelled(msgspec.Struct, frozen=True):
-    name: str
-    labels: dict[str, str]
-
-
 def refusal(pod: Pod, others: Sequence[Pod], offered: Mapping[str, str], node: Node | None) -> tuple[str, str]:
     """Return the reason and message for rejecting the pod, or two empty strings to admit it.
 
@@ -212,7 +207,7 @@ def _matches_node(pod: Pod, node: Node) -> bool:
     labels, spec = node.metadata.labels, pod.spec
     affinity = spec.affinity.node_affinity if spec.affinity is not None else None
     required = affinity.required_during_scheduling_ignored_during_execution if affinity is not None else None
-    this_node = _Labelled(node.metadata.name or "", labels)
+    this_node = NodeLabels.of(node)
     return spec.node_selector.items() <= labels.items() and (
         required is None or any(term_matches(term, this_node) for term in required.node_selector_terms)
     )

@@ -14,7 +14,7 @@ from orchestr8.api.storage.replication import REPLICATION_FEATURE, Comparison, C
 from orchestr8.api.well_known import REBOOTS_FROM, UNREACHABLE_TAINT
 from orchestr8.master.explain.applications import explain_application
 from orchestr8.master.explain.claims import explain_claim
-from orchestr8.master.metrics.volume_replication import write_replication
+from orchestr8.master.metrics.volume_backups import write_replication
 from orchestr8.master.notifications.decide import next_notice
 from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.status.problems.cluster import pod_problem
