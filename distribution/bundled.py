@@ -18,8 +18,8 @@ from urllib.parse import quote
 
 from distribution.build_support import BuildError, run, sha256
 from distribution.downloads import Program
-from orchestr8.master.controllers.storage.snapshots import installation as snapshots
 from orchestr8.master.ingress.gateway import installation as gateway
+from orchestr8.master.storage.snapshots import installation as snapshots
 from orchestr8.release import tree
 from orchestr8.release.archive import Entry
 
@@ -30,7 +30,7 @@ RESTIC = "libexec/restic"
 DEFINITIONS = {
     "kubernetes-sigs/gateway-api": ("orchestr8/master/ingress/gateway/standard_channel/", gateway.VERSION),
     "kubernetes-csi/external-snapshotter": (
-        "orchestr8/master/controllers/storage/snapshots/definitions/",
+        "orchestr8/master/storage/snapshots/definitions/",
         snapshots.VERSION,
     ),
 }

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import yaml
 
-from orchestr8.master.controllers.storage.snapshots import installation as snapshots
 from orchestr8.master.ingress.gateway import installation as gateway
+from orchestr8.master.storage.snapshots import installation as snapshots
 
 _BUNDLES = {
     "gateway": (gateway.PACKED, "config/crd/standard/*.yaml"),

@@ -45,17 +45,6 @@ from orchestr8.master.controllers.node.failure_detector import (
     HeartbeatTimes,
     HostEvidenceSource,
 )
-from orchestr8.master.controllers.storage import (
-    attachments,
-    csi_nodes,
-    ephemeral_claims,
-    volume_attributes,
-    volume_binding,
-    volume_lifecycle,
-)
-from orchestr8.master.controllers.storage.replication import controller as replication
-from orchestr8.master.controllers.storage.snapshots import binding as snapshot_binding
-from orchestr8.master.controllers.storage.snapshots import installation as snapshot_installation
 from orchestr8.master.controllers.workloads import (
     cronjob,
     daemonset,
@@ -70,6 +59,17 @@ from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.gateway import controller as gateway
 from orchestr8.master.ingress.gateway import installation
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
+from orchestr8.master.storage.provisioning import (
+    attachments,
+    csi_nodes,
+    ephemeral_claims,
+    volume_attributes,
+    volume_binding,
+    volume_lifecycle,
+)
+from orchestr8.master.storage.replication import controller as replication
+from orchestr8.master.storage.snapshots import binding as snapshot_binding
+from orchestr8.master.storage.snapshots import installation as snapshot_installation
 from orchestr8.pki.trust import Trust
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator

@@ -25,13 +25,13 @@ from orchestr8.master.ingress.acme.issuer import run_issuer
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.sources.leader import run_sources
+from orchestr8.master.storage.backups.leader import run_volume_backups
+from orchestr8.master.storage.provisioning.nas import run_nfs_volumes
+from orchestr8.master.storage.snapshots.leader import run_volume_operations
+from orchestr8.master.storage.transfer.pending_restores import run_pending_restores
+from orchestr8.master.storage.trash.undelete import Undeleter
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.leader import run_rotations
-from orchestr8.master.volumes.backups.leader import run_volume_backups
-from orchestr8.master.volumes.nas import run_nfs_volumes
-from orchestr8.master.volumes.pending_restores import run_pending_restores
-from orchestr8.master.volumes.snapshots.leader import run_volume_operations
-from orchestr8.master.volumes.trash.undelete import Undeleter
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 

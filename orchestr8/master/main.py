@@ -38,14 +38,13 @@ from orchestr8.master.apiserver.server import serve_api
 from orchestr8.master.apiserver.stale import Staleness
 from orchestr8.master.audit.log import open_log
 from orchestr8.master.audit.search import AuditSearch
-from orchestr8.master.backups.route import BackupHandler
+from orchestr8.master.cluster_backups.route import BackupHandler
 from orchestr8.master.context import MasterContext
 from orchestr8.master.controllers.network.kubernetes_service import api_server_names
 from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.master.history.recorder import History
 from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
-from orchestr8.master.metrics.volume_backups import volume_series
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import pod_certificate_service
 from orchestr8.master.nodes.service import NodeService
@@ -65,17 +64,18 @@ from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX, SOURCE_PREF
 from orchestr8.master.status import report, store_health
 from orchestr8.master.status.cluster_status import ApiPortChecks, ClockChecks, ClusterStatus, probe_port
 from orchestr8.master.status.doctor import ClusterDoctor
-from orchestr8.master.status.failover_forecast import FailoverChecks
 from orchestr8.master.status.issuer_checks import IssuerChecks
 from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.store_health import record_lost_writes, record_store_events
+from orchestr8.master.storage.health.failover_forecast import FailoverChecks
+from orchestr8.master.storage.health.metrics import volume_series
+from orchestr8.master.storage.rollback.automatic import snapshot_before_update
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.operations import CertificateOperations
 from orchestr8.master.trust.tls import MasterTls
 from orchestr8.master.upgrade.driver import drive_upgrades
 from orchestr8.master.upgrade.endpoints import UpgradeHandler
 from orchestr8.master.upgrade.hosts import ClusterHosts
-from orchestr8.master.volumes.rollback.automatic import snapshot_before_update
 from orchestr8.pki.certificate_service import CertificateService
 from orchestr8.pki.encryption_keys import FIRST, EncryptionKeys
 from orchestr8.pki.join_tokens import BootstrapTokens

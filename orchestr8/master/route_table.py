@@ -20,10 +20,10 @@ from orchestr8.master.ingress.acme.dns01 import route as dns01_check
 from orchestr8.master.logs.route import LogsRoute
 from orchestr8.master.sources import route as sources
 from orchestr8.master.status import masters_route, problems_route
-from orchestr8.master.volumes.rollback import route as rollback
-from orchestr8.master.volumes.route import VolumeHandler
-from orchestr8.master.volumes.trash import route as trash
-from orchestr8.master.volumes.trash.survey import survey_trash
+from orchestr8.master.storage.rollback import route as rollback
+from orchestr8.master.storage.route import VolumeHandler
+from orchestr8.master.storage.trash import route as trash
+from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.master.whatif.route import WhatIf
 
 # The routes that have no state of their own.

@@ -19,7 +19,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
-from orchestr8.worker.agent.volumes.disk_keeper import DiskKeeper
+from orchestr8.worker.agent.storage.disk_keeper import DiskKeeper
 from tests.cluster.faults import previous
 
 _BATCH_BYTES = 1 << 20

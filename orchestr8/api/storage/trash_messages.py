@@ -13,7 +13,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 TRASH_CHECK_SECONDS = 600.0  # how often entries are aged and expired
 TRASH_PAGE_ITEMS = 1_000
 UNDELETE = "orchestr8.io/undelete"  # claim annotation: the deleted volume whose data the claim waits for
-UNDELETE_APPROVAL = "orchestr8.io/undelete-approval"  # claim annotation: see master/state/deleted_data.py
+UNDELETE_APPROVAL = "orchestr8.io/undelete-approval"  # claim annotation: see master/volume_rules/deleted_data.py
 UNDELETED_FROM = "orchestr8.io/undeleted-from"  # volume annotation: the UID of the deleted volume whose data it has
 UNDELETE_ENTRY = "orchestr8.io/undelete-entry"  # volume annotation: the trash entry that its data is taken from
 
@@ -75,7 +75,7 @@ class TrashSurvey(msgspec.Struct, frozen=True, kw_only=True):
     def find_deleted(self, volume: str, namespace: str, claim: str) -> TrashItem | None:
         """Return the data that the volume held when it was deleted, but only if its claim had these names.
 
-        Names can be reused, so the caller must also check who owns the data (master/state/deleted_data.py).
+        Names can be reused, so the caller must also check who owns the data (master/volume_rules/deleted_data.py).
         """
         for item in reversed(self.items):
             origin = item.entry.origin

@@ -20,8 +20,8 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.files import read_text
 from orchestr8.errors import BadRequest
-from orchestr8.master.backups import recovery
-from orchestr8.master.state.backup_target import read_target
+from orchestr8.master.cluster_backups import recovery
+from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.store.state import State
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.trees import temporary_directory

@@ -32,7 +32,7 @@ def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PAT
 def run_with_progress(
     cluster: Cluster, path: str, body: dict[str, Any], done: str, *, silent_seconds: float = _PROGRESS_TIMEOUT_SECONDS
 ) -> Any:
-    """Start a long operation (master/volumes/progress.py), show its progress on a terminal, and return its result.
+    """Start a long operation (master/storage/progress.py), show its progress on a terminal, and return its result.
 
     ``done`` follows the number of bytes, as in "5 MiB copied".
     """

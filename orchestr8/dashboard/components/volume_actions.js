@@ -9,7 +9,7 @@ const INTERRUPTED = "The restore was interrupted. If it had already replaced the
 const TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
 
 /**
- * Runs a long operation on a claim (see master/volumes/progress.py), and resolves to its result.
+ * Runs a long operation on a claim (see master/storage/progress.py), and resolves to its result.
  * @param {ApiObject} target
  * @param {string} verb
  * @param {{body?: object, signal?: AbortSignal, report?: (text: string) => unknown}} options

@@ -19,8 +19,8 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.owners import owner_chain
-from orchestr8.master.volume_health.failover import FAILOVER_REASONS, protected_claims
-from orchestr8.master.volume_health.replication import pod_replication_warnings
+from orchestr8.master.storage.health.failover import FAILOVER_REASONS, protected_claims
+from orchestr8.master.storage.health.replication import pod_replication_warnings
 from orchestr8.problems import Problem, affected_object, by_id, problem_json, worst_first
 from orchestr8.store.view import View
 

@@ -11,13 +11,13 @@ from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.redundancy import as_replicated
 from orchestr8.api.storage.volume import PersistentVolume, node_of
 from orchestr8.errors import NotFound
-from orchestr8.master.state.volume_backups import NO_TARGET, backup_health
 from orchestr8.master.status.problems.workloads import pending_claims
-from orchestr8.master.volume_health.availability import unavailable_data
-from orchestr8.master.volume_health.backups import backup_problem, claimed_volumes, describe_backup
-from orchestr8.master.volume_health.growth import growth_problem
-from orchestr8.master.volume_health.layout import layout_warning
-from orchestr8.master.volume_health.replication import replication_warning
+from orchestr8.master.storage.health.availability import unavailable_data
+from orchestr8.master.storage.health.backups import backup_problem, claimed_volumes, describe_backup
+from orchestr8.master.storage.health.growth import growth_problem
+from orchestr8.master.storage.health.layout import layout_warning
+from orchestr8.master.storage.health.replication import replication_warning
+from orchestr8.master.volume_rules.volume_backups import NO_TARGET, backup_health
 from orchestr8.problems import Problem, ProblemSubject, problem_json
 from orchestr8.store.view import View
 

@@ -27,12 +27,12 @@ from orchestr8.master.explain.claims import explain_claim
 from orchestr8.master.explain.reachability import compute_reach, load_neighbourhood
 from orchestr8.master.scheduler import explain
 from orchestr8.master.status import problems_route
-from orchestr8.master.status.failover_forecast import failover_warnings
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
-from orchestr8.master.volume_health.availability import pod_data_problem
-from orchestr8.master.volume_health.backups import claimed_volumes
-from orchestr8.master.volume_health.failover import is_protected, protected_claims
-from orchestr8.master.volume_health.replication import pod_replication_warnings
+from orchestr8.master.storage.health.availability import pod_data_problem
+from orchestr8.master.storage.health.backups import claimed_volumes
+from orchestr8.master.storage.health.failover import is_protected, protected_claims
+from orchestr8.master.storage.health.failover_forecast import failover_warnings
+from orchestr8.master.storage.health.replication import pod_replication_warnings
 from orchestr8.problems import problem_json
 
 _CLAIMS = "persistentvolumeclaims"

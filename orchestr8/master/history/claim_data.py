@@ -11,8 +11,8 @@ from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin, origin_of
 from orchestr8.api.storage.trash_messages import TrashSurvey, has_trash
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.manifests.user_fields import Document
-from orchestr8.master.scheduler.volume_matching import node_holding
-from orchestr8.master.state.deleted_data import is_in_owning_namespace
+from orchestr8.master.volume_rules.deleted_data import is_in_owning_namespace
+from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 

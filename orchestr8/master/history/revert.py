@@ -25,7 +25,7 @@ from orchestr8.master.history.access import KindNames, Reader, names_of, names_o
 from orchestr8.master.history.claim_data import RevertedClaim, replaced_claim_note, trash_note
 from orchestr8.master.history.entry import CREATED, DELETED, HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, Ledger
-from orchestr8.master.state.deleted_data import approval
+from orchestr8.master.volume_rules.deleted_data import approval
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
 
@@ -272,7 +272,7 @@ def _rebind_volume(
     if stored is None or not _is_retained_for(stored.obj, key):
         note = trash_note(deleted, view, plan.trash)
         if note and may_have_data:
-            # Naming the volume keeps the claim Pending until the leader has restored it (volumes/trash/undelete.py).
+            # Naming the volume keeps the claim Pending until the leader has restored it (storage/trash/undelete.py).
             claim["spec"]["volumeName"] = volume_name
             claim["metadata"]["annotations"] = {**claim["metadata"].get("annotations", {}), UNDELETE: volume_name}
             plan.notes.append(note)

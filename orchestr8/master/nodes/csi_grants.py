@@ -17,7 +17,7 @@ from orchestr8.api.storage.attachment import VolumeAttachment
 from orchestr8.api.storage.csi_volume import CsiSecretReference, CsiSource, allows_many_nodes, csi_source
 from orchestr8.errors import Forbidden, Unavailable
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
-from orchestr8.master.state.csi_volumes import (
+from orchestr8.master.volume_rules.csi_volumes import (
     BoundCsiVolume,
     bound_csi_volumes,
     driver_spec,

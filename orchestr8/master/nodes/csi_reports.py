@@ -15,7 +15,7 @@ from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.errors import Unavailable
 from orchestr8.master.nodes.registration import may_set_label
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
-from orchestr8.master.state.csi_volumes import bound_csi_volumes, may_start_containers
+from orchestr8.master.volume_rules.csi_volumes import bound_csi_volumes, may_start_containers
 from orchestr8.rpc.methods.csi import CsiReport, CsiReportResult, DriverReport
 from orchestr8.store.view import View
 

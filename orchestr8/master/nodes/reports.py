@@ -28,9 +28,9 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.layout import CURRENT_LAYOUT, OUTDATED_LAYOUT
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, NODE_FINALIZER, PersistentVolume
 from orchestr8.errors import Conflict, Forbidden, Invalid, NotFound, Orchestr8Error
-from orchestr8.master.scheduler.volume_matching import node_holding
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.state.layout_reports import with_layout_report
+from orchestr8.master.volume_rules.layout_reports import with_layout_report
+from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.rpc.methods.nodes import PodIdentity, PodReport, RejectedReport, VolumeDirectoryReport
 from orchestr8.store.command import Delete, Key
 from orchestr8.store.view import View

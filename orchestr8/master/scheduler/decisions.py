@@ -29,13 +29,13 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
 from orchestr8.master.policy.disruption import with_disruption_target
-from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler.cycle import SchedulingPlan
 from orchestr8.master.scheduler.explain import FitFailure
 from orchestr8.master.scheduler.info import PodInfo
 from orchestr8.master.scheduler.preemption import Nomination
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.state.events import event_write
+from orchestr8.master.volume_rules import matching as rules
 from orchestr8.store.command import Compare, Delete, Key, Put
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds

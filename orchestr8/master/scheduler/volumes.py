@@ -19,7 +19,6 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.replication import REPLICATION
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass, class_of
-from orchestr8.master.scheduler import volume_matching as rules
 from orchestr8.master.scheduler.csi import CSI_KINDS, CsiIndex
 from orchestr8.master.scheduler.info import (
     NO_VOLUME_REQUIREMENTS,
@@ -27,7 +26,8 @@ from orchestr8.master.scheduler.info import (
     UnboundClaim,
     VolumeRequirements,
 )
-from orchestr8.master.scheduler.volume_space import second_copy_node
+from orchestr8.master.volume_rules import matching as rules
+from orchestr8.master.volume_rules.space import second_copy_node
 from orchestr8.store.command import Key
 
 STORAGE_KINDS = (*CSI_KINDS, "StorageClass", "PersistentVolume", "PersistentVolumeClaim")

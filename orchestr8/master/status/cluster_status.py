@@ -28,12 +28,12 @@ from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.state.protocols import AskMasters
 from orchestr8.master.status import report as status
-from orchestr8.master.status.failover_forecast import FailoverChecks
 from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.problems.absent_hosts import absent_addresses
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
 from orchestr8.master.status.proxy_checks import ProxyChecks
+from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.problems import Problem, RecentStatus
 from orchestr8.raft.store import ReplicatedStore

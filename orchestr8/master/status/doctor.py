@@ -28,7 +28,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.nodes.sessions import WorkerSessions
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.status.issuer_checks import IssuerChecks
-from orchestr8.master.volume_health.replication import nodes_lacking_drbd
+from orchestr8.master.storage.health.replication import nodes_lacking_drbd
 from orchestr8.problems import Problem
 from orchestr8.raft.membership.members import INVITED
 from orchestr8.raft.store import ReplicatedStore

@@ -35,9 +35,9 @@ from orchestr8.master.status.problems.masters import (
     state_differs,
 )
 from orchestr8.master.status.problems.stale import version_skew
+from orchestr8.master.storage.health.backups import backup_coverage
+from orchestr8.master.storage.health.replication import nodes_lacking_drbd
 from orchestr8.master.upgrade import record
-from orchestr8.master.volume_health.backups import backup_coverage
-from orchestr8.master.volume_health.replication import nodes_lacking_drbd
 from orchestr8.problems import Problem, by_id, problem_json, problem_lines, worst_first
 from orchestr8.raft.admin import FollowerProgress
 from orchestr8.raft.core.quorum import is_majority

@@ -21,8 +21,8 @@ from orchestr8.master.scheduler.explain import remedies
 from orchestr8.master.scheduler.info import PodFamily
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.status.problems.owners import top_owner
-from orchestr8.master.volume_health.availability import NODE_DOWN, pod_data_problem
-from orchestr8.master.volume_health.replication import WAITING
+from orchestr8.master.storage.health.availability import NODE_DOWN, pod_data_problem
+from orchestr8.master.storage.health.replication import WAITING
 from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.view import View
 

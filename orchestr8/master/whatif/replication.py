@@ -10,10 +10,10 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.redundancy import ReplicatedVolume, as_replicated
 from orchestr8.api.storage.replication import read_replication
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.master.controllers.storage.replication.pods import pods_of
 from orchestr8.master.state.object_state import is_active
-from orchestr8.master.state.volume_backups import backup_health
-from orchestr8.master.volume_health.backups import ClaimedVolume, claimed_volumes, describe_backup
+from orchestr8.master.storage.health.backups import ClaimedVolume, claimed_volumes, describe_backup
+from orchestr8.master.volume_rules.replicated_pods import pods_of
+from orchestr8.master.volume_rules.volume_backups import backup_health
 from orchestr8.master.whatif.outcome import MayRead, TrialFindings
 from orchestr8.store.view import View
 

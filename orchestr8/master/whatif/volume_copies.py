@@ -16,7 +16,7 @@ from orchestr8.api.storage.replication import (
 )
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.controllers import Controller, Moment
-from orchestr8.master.controllers.storage.replication.controller import all_keys
+from orchestr8.master.storage.replication.controller import all_keys
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Update
 from orchestr8.store.view import Change, View

@@ -9,11 +9,11 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.csi_volume import allows_many_nodes
 from orchestr8.api.storage.redundancy import as_replicated
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned, node_of
-from orchestr8.master.scheduler.volume_matching import hostname_of
 from orchestr8.master.state.batches import key_of
-from orchestr8.master.state.csi_volumes import bound_csi_volumes
-from orchestr8.master.state.volume_backups import backup_health
-from orchestr8.master.volume_health.backups import claimed_volumes, describe_backup
+from orchestr8.master.storage.health.backups import claimed_volumes, describe_backup
+from orchestr8.master.volume_rules.csi_volumes import bound_csi_volumes
+from orchestr8.master.volume_rules.matching import hostname_of
+from orchestr8.master.volume_rules.volume_backups import backup_health
 from orchestr8.master.whatif.outcome import MayRead
 from orchestr8.store.view import View
 

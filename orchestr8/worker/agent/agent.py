@@ -64,9 +64,9 @@ from orchestr8.worker.agent.pods.log_search import log_search_service
 from orchestr8.worker.agent.pods.manager import PodManager
 from orchestr8.worker.agent.pods.runtime_events import rotate_logs_periodically
 from orchestr8.worker.agent.pods.streaming import pod_stream_service
-from orchestr8.worker.agent.volumes.backup_catalog import backup_catalog_service
-from orchestr8.worker.agent.volumes.backups import VolumeBackupService
-from orchestr8.worker.agent.volumes.transfer import VolumeReplacer, VolumeTransferService
+from orchestr8.worker.agent.storage.backup_catalog import backup_catalog_service
+from orchestr8.worker.agent.storage.backups import VolumeBackupService
+from orchestr8.worker.agent.storage.transfer import VolumeReplacer, VolumeTransferService
 from orchestr8.worker.dns.base import NodeDns
 from orchestr8.worker.network.base import PodNetwork
 from orchestr8.worker.runtime.base import Runtime

@@ -44,12 +44,12 @@ from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.agent.pods.devices import DeviceManager
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.pod_task import PodTask
+from orchestr8.worker.agent.storage.persistent_volumes import VolumeDirectoryCleanup
+from orchestr8.worker.agent.storage.replication.manager import ReplicationManager
+from orchestr8.worker.agent.storage.snapshots import SnapshotService
+from orchestr8.worker.agent.storage.trash_keeper import TrashKeeper
 from orchestr8.worker.agent.volumes.certificates import PodCredentials
-from orchestr8.worker.agent.volumes.persistent_volumes import VolumeDirectoryCleanup
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
-from orchestr8.worker.agent.volumes.replication.manager import ReplicationManager
-from orchestr8.worker.agent.volumes.snapshots import SnapshotService
-from orchestr8.worker.agent.volumes.trash_keeper import TrashKeeper
 from orchestr8.worker.network.base import PodNetwork
 from orchestr8.worker.runtime.base import Runtime
 from orchestr8.worker.timings import Timings, timed

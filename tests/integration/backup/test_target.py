@@ -17,8 +17,8 @@ from orchestr8.backup import archive, recovery_keys
 from orchestr8.backup.cluster_repository import STATE_FILE, cluster_repository
 from orchestr8.backup.restic.runner import open_restic
 from orchestr8.errors import BadRequest, Conflict
-from orchestr8.master.backups import recovery, target
-from orchestr8.master.state.backup_target import read_target
+from orchestr8.master.cluster_backups import recovery, target
+from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.store.command import Key, Put, Txn
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator

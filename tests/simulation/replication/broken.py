@@ -9,8 +9,8 @@ from types import CodeType
 from typing import Any, NamedTuple
 
 from orchestr8.api.storage.replication import CopyReport, Replication
-from orchestr8.master.controllers.storage.replication import arbiter
-from orchestr8.worker.agent.volumes.replication import rewinds, steps
+from orchestr8.master.storage.replication import arbiter
+from orchestr8.worker.agent.storage.replication import rewinds, steps
 from tests.simulation.replication.device import Device
 from tests.simulation.replication.host import Host
 from tests.simulation.replication.worker import Worker

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from orchestr8.api.storage.replication import Replication
 from orchestr8.worker.agent.host.volumes.replicas import Link, LocalCopy, ObservedCopy
-from orchestr8.worker.agent.volumes.replication.steps import RECORDING_STEPS, CopyStep
+from orchestr8.worker.agent.storage.replication.steps import RECORDING_STEPS, CopyStep
 from tests.simulation.replication.connection import skip_first_sync
 from tests.simulation.replication.device import Device, Refused
 from tests.simulation.replication.disk import FILE_SYSTEM, Disk, Uuids, forget_generation

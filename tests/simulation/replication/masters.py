@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from orchestr8 import limits
 from orchestr8.api.storage.replication import CopyReport, Replication
-from orchestr8.master.controllers.storage.replication import arbiter
+from orchestr8.master.storage.replication import arbiter
 from tests.simulation.replication.host import SIZE_BYTES
 
 if TYPE_CHECKING:

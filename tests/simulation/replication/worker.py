@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 from orchestr8.api.storage.replication import CopyReport, Replication
 from orchestr8.worker.agent.host.volumes.replicas import Link
-from orchestr8.worker.agent.volumes.replication import steps
-from orchestr8.worker.agent.volumes.replication.steps import BLOCKING_STEPS, CopyDecision, CopyStep, Desired
+from orchestr8.worker.agent.storage.replication import steps
+from orchestr8.worker.agent.storage.replication.steps import BLOCKING_STEPS, CopyDecision, CopyStep, Desired
 from tests.simulation.replication.device import Refused
 from tests.simulation.replication.host import Host
 from tests.simulation.replication.masters import Stored

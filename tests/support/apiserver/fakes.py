@@ -15,8 +15,8 @@ from orchestr8.api.encoding import codec
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps, WatchStream
 from orchestr8.master.apiserver.messages import ClientGone, Query, Request
-from orchestr8.master.metrics.volume_backups import volume_series
 from orchestr8.master.route_table import ROUTES
+from orchestr8.master.storage.health.metrics import volume_series
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust

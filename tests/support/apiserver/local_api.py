@@ -21,8 +21,8 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import AnyResponse, ClientCertificate, Query, Request, Response, StreamResponse
-from orchestr8.master.metrics.volume_backups import volume_series
 from orchestr8.master.route_table import ROUTES
+from orchestr8.master.storage.health.metrics import volume_series
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.trust import Trust
 from orchestr8.store.command import Key, Put, Result, Txn, encode_batch

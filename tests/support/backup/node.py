@@ -22,8 +22,8 @@ from orchestr8.backup.restic.messages import (
 )
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
-from orchestr8.worker.agent.volumes.backups import VolumeBackupService
-from orchestr8.worker.agent.volumes.transfer import VolumeReplacer
+from orchestr8.worker.agent.storage.backups import VolumeBackupService
+from orchestr8.worker.agent.storage.transfer import VolumeReplacer
 
 VOLUME = "pvc-1"
 

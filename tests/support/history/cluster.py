@@ -14,7 +14,7 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate
 from orchestr8.master.history import route
 from orchestr8.master.history.recorder import History
-from orchestr8.master.volumes.trash.survey import survey_trash
+from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.store.command import Delete, Key, Put, Txn
 from tests.support.apiserver.local_api import Api
 

@@ -10,7 +10,7 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.api.well_known import HOSTNAME_LABEL
-from orchestr8.master.state.backup_target import TARGET_FIELD, TARGET_KEY
+from orchestr8.master.volume_rules.backup_target import TARGET_FIELD, TARGET_KEY
 from tests.support.problems.listing import condition, made
 
 ADDRESS, LONG_AGO = "file:///backups", "2026-11-01T00:00:00Z"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from orchestr8.master.controllers.storage import volume_binding
+from orchestr8.master.storage.provisioning import volume_binding
 from orchestr8.store.command import Key
 from tests.support.controllers.cluster import World
 

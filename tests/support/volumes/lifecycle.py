@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.master.controllers.storage import volume_binding, volume_lifecycle
+from orchestr8.master.storage.provisioning import volume_binding, volume_lifecycle
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Remove
 from tests.support.controllers.cluster import World, key

@@ -12,10 +12,10 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS_FEATURE, DISK_FEATURE
 from orchestr8.api.storage.replication import CopyReport, CopyReportParams
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
-from orchestr8.master.controllers.storage import volume_lifecycle
-from orchestr8.master.controllers.storage.replication import controller
 from orchestr8.master.nodes.reports import copy_report_step
 from orchestr8.master.state.batches import transaction
+from orchestr8.master.storage.provisioning import volume_lifecycle
+from orchestr8.master.storage.replication import controller
 from tests.support.controllers.cluster import World
 from tests.support.volumes import objects
 from tests.support.volumes.binding import bind

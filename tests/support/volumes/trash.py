@@ -13,7 +13,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.layout import TRASH_FEATURE
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
 from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
-from orchestr8.worker.agent.volumes.trash_keeper import TrashKeeper
+from orchestr8.worker.agent.storage.trash_keeper import TrashKeeper
 from tests.fakes.trash import FakeTrash
 from tests.support.history.cluster import HistoryApi
 from tests.support.volumes import objects

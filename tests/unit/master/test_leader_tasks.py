@@ -12,7 +12,7 @@ from orchestr8 import limits
 from orchestr8.master import leader_tasks, main
 from orchestr8.master.apiserver.fairness.executor import FairExecutor
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
-from orchestr8.master.volumes import nas
+from orchestr8.master.storage.provisioning import nas
 from orchestr8.raft import proposer
 from tests.simulation.cluster.world import world_of
 from tests.support.controllers.counting_clock import CountingClock

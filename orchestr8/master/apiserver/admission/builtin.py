@@ -59,7 +59,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.local_conversion import fit_to_schema
 from orchestr8.master.controllers.network import service_addresses
 from orchestr8.master.policy import pod_admission
-from orchestr8.master.scheduler.volume_matching import awaits_class, default_class, with_class
+from orchestr8.master.volume_rules.matching import awaits_class, default_class, with_class
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 

@@ -45,8 +45,8 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.nodes.registration import may_set_label
 from orchestr8.master.policy import pod_admission
 from orchestr8.master.policy.namespace_limits import limit_ranges
-from orchestr8.master.scheduler.volume_matching import requested_bytes
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.volume_rules.matching import requested_bytes
 
 _MAX_TYPO_WARNINGS = 32
 Check = Callable[[AdmissionRequest], tuple[str, ...]]

@@ -39,7 +39,7 @@ from orchestr8.master.apiserver.verbs.objects import ObjectHandler, patch_type
 from orchestr8.master.apiserver.verbs.options import request_field_manager, warning_headers, write_options
 from orchestr8.master.apiserver.versions.conversion import to_requested_version
 from orchestr8.master.policy.disruption import spend_disruption, with_disruption_target
-from orchestr8.master.policy.replicated_volumes import check_volumes_allow_eviction
+from orchestr8.master.volume_rules.replicated_volumes import check_volumes_allow_eviction
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 

@@ -25,7 +25,7 @@ from orchestr8 import limits
 from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.controllers import Moment
-from orchestr8.master.controllers.storage.replication.pods import Standby
+from orchestr8.master.volume_rules.replicated_pods import Standby
 
 _NO_NODE = ""  # no node has this name
 

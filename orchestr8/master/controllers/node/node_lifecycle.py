@@ -41,8 +41,8 @@ from orchestr8.api.well_known import (
 )
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
-from orchestr8.master.controllers.storage.replication.pods import Standby, standby_of
 from orchestr8.master.policy.disruption import with_disruption_target
+from orchestr8.master.volume_rules.replicated_pods import Standby, standby_of
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View

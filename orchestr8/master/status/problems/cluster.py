@@ -18,14 +18,14 @@ from orchestr8.master.status.problems.outages import mark_outages
 from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.status.problems.pods import NODE_NOT_READY, problem_of
 from orchestr8.master.status.problems.proxies import ingress_problems
-from orchestr8.master.volume_health.availability import (
+from orchestr8.master.storage.health.availability import (
     DATA_MISSING,
     NODE_DOWN,
     RESTORE_PENDING,
     ROLLBACK_UNFINISHED,
     pod_data_problem,
 )
-from orchestr8.master.volume_health.replication import WAITING
+from orchestr8.master.storage.health.replication import WAITING
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 

@@ -19,7 +19,7 @@ from orchestr8.master.status.problems import (
     upgrade,
     workloads,
 )
-from orchestr8.master.volume_health import availability, backups, growth, layout, replication
+from orchestr8.master.storage.health import availability, backups, growth, layout, replication
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 

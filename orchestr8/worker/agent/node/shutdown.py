@@ -23,7 +23,7 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods import sync
 from orchestr8.worker.agent.pods.pod_task import PodTask
-from orchestr8.worker.agent.volumes.replication.manager import ReplicationManager
+from orchestr8.worker.agent.storage.replication.manager import ReplicationManager
 
 FILE = "interrupted"
 DEFAULT_SECONDS, DEFAULT_CRITICAL_SECONDS = 30.0, 10.0

@@ -18,9 +18,9 @@ from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.runner import open_restic
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.state.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget, target_repository
-from orchestr8.master.volumes.backups import catalog
-from orchestr8.worker.agent.volumes.backup_catalog import backup_catalog_service
+from orchestr8.master.storage.backups import catalog
+from orchestr8.master.volume_rules.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget, target_repository
+from orchestr8.worker.agent.storage.backup_catalog import backup_catalog_service
 from tests.support.apiserver.local_api import Api
 from tests.support.backup.node import BackupNode
 from tests.support.volumes import objects

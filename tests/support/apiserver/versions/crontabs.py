@@ -8,8 +8,8 @@ from typing import Any
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.cleanup import garbage_collector, namespaces
 from orchestr8.master.controllers.cluster import custom_resource_definitions
-from orchestr8.master.controllers.storage import volume_attributes, volume_lifecycle
 from orchestr8.master.controllers.transactions import transactions
+from orchestr8.master.storage.provisioning import volume_attributes, volume_lifecycle
 from tests.support.apiserver.local_api import Api
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

@@ -16,11 +16,11 @@ from orchestr8.api.storage.csi import CSIDriver, CSIDriverSpec, CSINode
 from orchestr8.api.storage.volume import PersistentVolume, PersistentVolumeSpec
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.errors import Conflict, Forbidden, Orchestr8Error
-from orchestr8.master.controllers.storage import attachments
 from orchestr8.master.nodes.csi_grants import decide_grant
 from orchestr8.master.nodes.csi_reports import decide_report
-from orchestr8.master.scheduler.volume_matching import claim_reference
 from orchestr8.master.state.batches import transaction
+from orchestr8.master.storage.provisioning import attachments
+from orchestr8.master.volume_rules.matching import claim_reference
 from orchestr8.master.whatif.volumes import lost_volume_notes
 from orchestr8.rpc.methods.csi import CsiReport, DriverReport, VolumeRequest
 from orchestr8.store.command import Key

@@ -11,8 +11,8 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.nas import NFS_PROVISIONER, NfsExport
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.api.workloads.replicas import ReplicaSet
-from orchestr8.master.controllers.storage.new_volumes import provision_nfs_volume
 from orchestr8.master.controllers.workloads import replicaset
+from orchestr8.master.storage.provisioning.new_volumes import provision_nfs_volume
 from tests.support.apiserver.local_api import Api
 from tests.support.controllers.cluster import World, key
 from tests.support.volumes import objects

@@ -12,8 +12,8 @@ from orchestr8.api.storage.replication import REPLICATION_FEATURE, CopyReport, w
 from orchestr8.api.well_known import UNREACHABLE_TAINT
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.explain.route import why
-from orchestr8.master.status.failover_forecast import FailoverChecks
-from orchestr8.master.volume_health.backups import claimed_volumes
+from orchestr8.master.storage.health.backups import claimed_volumes
+from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.util.clock import Clock
 from tests.support.apiserver import samples
 from tests.support.apiserver.fakes import FakeMasters

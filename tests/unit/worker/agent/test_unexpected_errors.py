@@ -29,8 +29,8 @@ from orchestr8.worker.agent.pods import allocation, pod_task, sync
 from orchestr8.worker.agent.pods.container_steps import ContainerSteps
 from orchestr8.worker.agent.pods.create_step import CreateStep
 from orchestr8.worker.agent.pods.executor import PodSteps
+from orchestr8.worker.agent.storage.trash_keeper import TrashKeeper
 from orchestr8.worker.agent.volumes.pod_volumes import PodVolumes
-from orchestr8.worker.agent.volumes.trash_keeper import TrashKeeper
 from orchestr8.worker.network.services import ports
 from tests.support.agent.world import container, pod, world
 from tests.support.errors import Bug

@@ -31,7 +31,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeC
 from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, PersistentVolumeSpec, VolumeNodeAffinity
 from orchestr8.api.well_known import HOSTNAME_LABEL
 from orchestr8.errors import BadRequest, Conflict
-from orchestr8.worker.agent.volumes.persistent_volumes import volume_directory_tasks
+from orchestr8.worker.agent.storage.persistent_volumes import volume_directory_tasks
 from tests.fakes.volumes import FakeVolumes
 from tests.support.agent.world import World, container, pod, world
 from tests.support.errors import Bug

@@ -1,0 +1,93 @@
+"""Shows, sets and removes the cluster's backup target."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.api.core.configuration import Secret
+from orchestr8.backup.cluster_repository import (
+    cluster_repository,
+    open_own_repository,
+    require_credentials,
+    upload_state,
+)
+from orchestr8.backup.manager import BackupManager
+from orchestr8.backup.restic.address import REQUIRED_KEYS, normalize_address, parse_address
+from orchestr8.errors import BadRequest, Unavailable
+from orchestr8.master.cluster_backups.target_copies import recovery_digest
+from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_writes
+from orchestr8.store.command import PRESENT, Compare, Delete, Txn
+from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
+
+_CHECK_SECONDS = 180.0
+
+
+class TargetParams(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """``secret`` is looked up in ``namespace`` first, and then in kube-system."""
+
+    address: str
+    secret: str = ""
+    namespace: str = TARGET_KEY.namespace
+
+
+def describe_target(keeper: BackupManager) -> dict[str, Any]:
+    """Return the target, and the result of this master's last attempt to copy the cluster state there.
+
+    ``isCurrent`` means that this master has uploaded a state that knows every backed-up volume. Only the leader tries.
+    """
+    target = read_target(keeper.store.view())
+    copies = (each for each in keeper.status.copies if target and each.target == target.address)
+    is_current = bool(target) and keeper.uploaded_digest == recovery_digest(keeper.store.view())
+    return {"target": target, "master": keeper.me, "copies": next(copies, None), "isCurrent": is_current}
+
+
+async def set_target(keeper: BackupManager, params: TargetParams, names: NameGenerator, clock: Clock) -> dict[str, str]:
+    """Store the target after uploading the cluster state to it. Raises BadRequest, Conflict or Unavailable."""
+    params = msgspec.structs.replace(params, address=normalize_address(params.address))
+    await keeper.store.read_barrier()
+    secret = _find_secret(keeper.store.view(), params)
+    credentials = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}
+    require_credentials(params.address, credentials, f'add them to the Secret "{params.secret}"')
+    repository = cluster_repository(params.address, credentials, await keeper.key_sync.key())
+    with trio.move_on_after(_CHECK_SECONDS) as deadline:
+        async with open_own_repository(keeper, repository) as (restic, _):
+            await upload_state(keeper, restic)
+    if deadline.cancelled_caught:
+        raise Unavailable(f"the target did not respond within {_CHECK_SECONDS:.0f} s: check its address and the keys")
+    is_copied = secret is not None and secret.metadata.namespace != TARGET_KEY.namespace
+    view, now = keeper.store.view(), clock.now()
+    writes = target_writes(view, params.address, credentials if is_copied else params.secret, names, now)
+    await keeper.store.propose(Txn(names.uid(), (), writes))
+    return {"copiedTo": TARGET_KEY.name if is_copied else ""}
+
+
+async def remove_target(keeper: BackupManager, names: NameGenerator) -> dict[str, str]:
+    """Stop using the target. Its contents and its Secret are kept."""
+    await keeper.store.read_barrier()
+    target = read_target(keeper.store.view())
+    if target is None:
+        raise BadRequest("the cluster has no backup target")
+    await keeper.store.propose(Txn(names.uid(), (Compare(TARGET_KEY, PRESENT),), (Delete(TARGET_KEY),)))
+    return {"address": target.address}
+
+
+def _find_secret(view: View, params: TargetParams) -> Secret | None:
+    scheme = parse_address(params.address).scheme
+    if not params.secret and not REQUIRED_KEYS[scheme]:
+        return None
+    namespaces = dict.fromkeys((params.namespace, TARGET_KEY.namespace))
+    for namespace in namespaces:
+        if secret := view.get(Secret, namespace, params.secret):
+            return secret
+    problem = "this target needs a Secret"
+    if params.secret:
+        problem = f'the Secret "{params.secret}" is not in the namespace {" or ".join(namespaces)}'
+    name = params.secret or "backup-keys"
+    source = "--from-file={}=FILE" if scheme == "sftp" else "--from-literal={}=VALUE"
+    options = "".join(f" {source.format(key)}" for key in REQUIRED_KEYS[scheme])
+    raise BadRequest(f"{problem}: run `orchestr8 create secret generic {name}{options}` and pass --secret {name}")

@@ -1,0 +1,98 @@
+"""Copies the cluster state to the backup target.
+
+A master uploads the state after each of its own backups. The leader also uploads it as soon as the target changes or
+another volume has a backup there, because a volume can be restored only by a state that knows it. These extra archives
+are not kept on the master, where they would displace the daily backups.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from contextlib import suppress
+
+import trio
+
+from orchestr8.api.storage.backup_status import read_backup_status
+from orchestr8.api.storage.volume import PersistentVolume, node_of
+from orchestr8.backup.cluster_repository import open_own_repository, upload_state
+from orchestr8.backup.manager import BackupManager
+from orchestr8.backup.protocols import CopyStatus
+from orchestr8.backup.restic.address import CLUSTER_REPOSITORY
+from orchestr8.backup.restic.messages import Retention
+from orchestr8.backup.restic.output import RepositoryLocked
+from orchestr8.errors import Orchestr8Error
+from orchestr8.logs import get_logger
+from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_repository
+from orchestr8.store.view import View
+from orchestr8.util.clock import Clock
+from orchestr8.util.retries import Backoff
+
+_POLL_SECONDS = 2.0
+_CHECK_SECONDS = 3_600.0
+_COPY_SECONDS = 1_800.0
+_BACKOFF = Backoff(10.0, 1_800.0)
+
+
+def recovery_digest(view: View) -> str:
+    """Return a digest of the facts that a restored state needs to find its volumes, or "" without a target. Pure."""
+    target = read_target(view)
+    if target is None:
+        return ""
+    secret = view.stored("Secret", TARGET_KEY.namespace, target.secret)
+    volumes = view.derived(frozenset({"PersistentVolume"}), _backed_up_volumes)
+    facts = (target.address, target.since.isoformat(), secret and secret.revision, volumes)
+    return hashlib.sha256(repr(facts).encode()).hexdigest()[:16]
+
+
+def _backed_up_volumes(view: View) -> list[tuple[str, str]]:
+    volumes = view.list(PersistentVolume)
+    return sorted((each.metadata.uid, node_of(each)) for each in volumes if read_backup_status(each).last)
+
+
+async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:
+    """Keep the cluster state in the target up to date, forever."""
+
+    def triggers() -> tuple[str, bool, object]:
+        return recovery_digest(keeper.store.view()), keeper.store.leads, keeper.status.newest
+
+    retry_seconds = 0.0
+    while True:
+        handled, pause_seconds = triggers(), _CHECK_SECONDS
+        digest, leads, _ = handled
+        target = read_target(keeper.store.view())
+        if target is None:
+            keeper.report_target(None)
+        elif problem := await _try_copying(keeper, is_outdated=leads and digest != keeper.uploaded_digest):
+            get_logger().warning("cannot copy backups", target=target.address, reason=problem)
+            keeper.report_target(CopyStatus(target=target.address, problem=f"{target.address}: {problem}"))
+            pause_seconds = retry_seconds = _BACKOFF.following(retry_seconds)
+        else:
+            keeper.report_target(CopyStatus(target=target.address, at=clock.now()))
+            retry_seconds, keeper.uploaded_digest = 0.0, digest if leads else ""
+        with trio.move_on_after(pause_seconds):
+            while True:
+                await trio.sleep(_POLL_SECONDS)
+                if triggers() != handled:
+                    break
+
+
+async def _try_copying(keeper: BackupManager, *, is_outdated: bool) -> str:
+    """Return why the copy failed, or ""."""
+    with trio.move_on_after(_COPY_SECONDS):
+        try:
+            await _copy(keeper, is_outdated=is_outdated)
+        except (Orchestr8Error, OSError) as error:
+            return str(error)
+        return ""
+    return f"the copy did not finish within {_COPY_SECONDS / 60:.0f} minutes"
+
+
+async def _copy(keeper: BackupManager, *, is_outdated: bool) -> None:
+    repository = target_repository(keeper.store.view(), CLUSTER_REPOSITORY)
+    async with open_own_repository(keeper, repository) as (restic, backups):
+        local_at = keeper.status.newest_at
+        if is_outdated or not backups or (local_at and backups[-1].at <= local_at):
+            await upload_state(keeper, restic)
+            if keeper.store.leads and len(backups) >= keeper.keep:
+                with suppress(RepositoryLocked):  # another master is uploading, and the next upload prunes
+                    await restic.prune(keeper.clusters[0], Retention(last=keeper.keep, daily=keeper.keep))

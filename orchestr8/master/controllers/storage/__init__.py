@@ -1,1 +1,0 @@
-"""Controllers of PersistentVolumes and their claims."""

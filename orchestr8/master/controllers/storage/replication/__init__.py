@@ -1,1 +1,0 @@
-"""The masters' part in replicated volumes: which copy may write, and where the copies are."""

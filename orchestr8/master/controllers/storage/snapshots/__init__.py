@@ -1,1 +1,0 @@
-"""Kubernetes' VolumeSnapshot API for volumes of the class ``disk``."""

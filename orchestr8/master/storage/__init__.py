@@ -1,0 +1,5 @@
+"""Volumes, from a claim to its data on the nodes and in the backup target.
+
+provisioning/ gives a claim its volume. snapshots/, backups/, replication/ and trash/ keep copies of the data, which
+transfer/ and rollback/ bring back, using access/. health/ reports on all of them.
+"""

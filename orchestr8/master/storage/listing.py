@@ -1,0 +1,197 @@
+"""The rows of ``orchestr8 volume list``, and the lookup of a claim's volume and node. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import supports_backups
+from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.replication import read_replication, read_status
+from orchestr8.api.storage.volume import PersistentVolume, class_of
+from orchestr8.errors import BadRequest, NotFound
+from orchestr8.master.storage.access.lock_steps import holder_of, pods_using
+from orchestr8.master.storage.access.serving_nodes import node_serving
+from orchestr8.master.storage.health.failover import FAILOVER_REASONS
+from orchestr8.master.volume_rules import matching as rules
+from orchestr8.master.volume_rules import space as volume_space
+from orchestr8.master.volume_rules.volume_backups import BackupHealth, backup_health
+from orchestr8.problems import Problem, as_message
+from orchestr8.store.view import View
+
+
+class ReplicationRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The state of a replicated volume. ``copies`` starts with the primary, and ``current`` have every write.
+
+    ``warnings`` say why the pods of a Protected volume would stay down after the loss of a host.
+    """
+
+    state: str
+    message: str
+    percent: int
+    primary: str
+    copies: tuple[str, ...]
+    current: tuple[str, ...]
+    warnings: tuple[str, ...] = ()
+
+
+class VolumeRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """One volume in the list.
+
+    ``used_bytes`` is None if its node did not report it. ``pods`` holds the pods that currently use it.
+    """
+
+    volume: str
+    namespace: str = ""
+    claim: str = ""
+    phase: str = ""
+    node: str = ""
+    storage_class: str = ""
+    policy: str = ""
+    capacity_bytes: int = 0
+    used_bytes: int | None = None
+    pods: tuple[str, ...] = ()
+    note: str = ""
+    backup: BackupHealth
+    replication: ReplicationRow | None = None
+
+
+class NodeDiskRow(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """One node's disk capacity for volumes, and how much of it is allocated.
+
+    ``problem`` explains why the node did not respond. ``strays`` holds the sizes of directories whose volumes do not
+    belong on this node.
+    """
+
+    node: str
+    disk_bytes: int
+    promised_bytes: int
+    problem: str = ""
+    strays: dict[str, int] = {}
+
+
+class BoundClaim(msgspec.Struct, frozen=True):
+    """A claim, its volume, and the node that holds the volume or can reach it."""
+
+    claim: PersistentVolumeClaim
+    volume: PersistentVolume
+    node: Node
+
+
+def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str], now: dt.datetime) -> list[VolumeRow]:
+    """Return all volumes. ``used`` maps each node and export to its bytes per volume, or to an error message."""
+    nodes = view.list(Node)
+    rows = []
+    for volume in view.list(PersistentVolume):
+        node = rules.node_holding(volume, nodes) if storage.is_locally_provisioned(volume) else None
+        export = volume_export(volume)
+        place = export.address if export is not None else node.metadata.name if node is not None else ""
+        reported = used.get(place, {})
+        reference = volume.spec.claim_ref
+        claim, namespace = (reference.name or "", reference.namespace or "") if reference is not None else ("", "")
+        rows.append(
+            VolumeRow(
+                volume=volume.metadata.name,
+                namespace=namespace,
+                claim=claim,
+                phase="Terminating" if volume.metadata.deletion_timestamp else volume.status.phase or "",
+                node=storage.node_of(volume),
+                storage_class=class_of(volume) or "",
+                policy=volume.spec.persistent_volume_reclaim_policy or "",
+                capacity_bytes=rules.capacity_bytes(volume),
+                used_bytes=reported.get(volume.metadata.name, 0) if place and not isinstance(reported, str) else None,
+                pods=tuple(pod.metadata.name for pod in pods_using(view, (volume,))),
+                note=holder_of(volume),
+                backup=backup_health(view, volume, now),
+                replication=_replication_row(volume),
+            )
+        )
+    return rows
+
+
+def _replication_row(volume: PersistentVolume) -> ReplicationRow | None:
+    record, status = read_replication(volume), read_status(volume)
+    if record is None or status is None:
+        return None
+    return ReplicationRow(
+        state=status.state,
+        message=status.message,
+        percent=status.percent,
+        primary=record.primary,
+        copies=tuple(node for node in (record.primary, record.secondary) if node),
+        current=record.current,
+    )
+
+
+def with_failover_warnings(rows: Iterable[VolumeRow], problems: Iterable[Problem]) -> list[VolumeRow]:
+    """Return the rows with the warnings about failover that are among the cluster's ``problems``."""
+    texts = defaultdict[tuple[str, str], list[str]](list)
+    for each in (each for each in problems if each.reason in FAILOVER_REASONS):
+        texts[each.subject.namespace, each.subject.name].append(as_message(each.cause, each.remedy))
+
+    def with_warnings(row: VolumeRow) -> VolumeRow:
+        if row.replication is None or row.replication.state != "Protected":
+            return row
+        warnings = tuple(texts[row.namespace, row.claim])
+        return msgspec.structs.replace(row, replication=msgspec.structs.replace(row.replication, warnings=warnings))
+
+    return list(map(with_warnings, rows))
+
+
+def node_disk_rows(view: View, used: Mapping[str, Mapping[str, int] | str]) -> list[NodeDiskRow]:
+    volumes = view.list(PersistentVolume)
+    rows = []
+    for node in view.list(Node):
+        reported = used.get(node.metadata.name, {})
+        on_node = [volume for volume in volumes if volume_space.is_stored_on(volume, node)]
+        names = {volume.metadata.name for volume in on_node}
+        rows.append(
+            NodeDiskRow(
+                node=node.metadata.name,
+                disk_bytes=rules.disk_bytes(node),
+                promised_bytes=volume_space.reserved_bytes(on_node, node),
+                problem=reported if isinstance(reported, str) else "",
+                strays={}
+                if isinstance(reported, str)
+                else {name: reported[name] for name in sorted(reported.keys() - names)},
+            )
+        )
+    return rows
+
+
+def find_volume(view: View, namespace: str, name: str) -> tuple[PersistentVolumeClaim, PersistentVolume]:
+    """Return the claim with its volume. Raises NotFound, or BadRequest unless orchestr8 can back the volume up."""
+    claim = view.get(PersistentVolumeClaim, namespace, name)
+    if claim is None:
+        raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
+    volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
+    if volume is None or claim.status.phase != "Bound":
+        raise BadRequest(
+            f'persistentvolumeclaim "{name}" has no volume yet: one is provisioned when a pod first uses it'
+        )
+    if not supports_backups(volume):
+        raise BadRequest(
+            f'persistentvolumeclaim "{name}" is not on a disk that orchestr8 manages (volume '
+            f"{volume.metadata.name}): use the tools of its storage system"
+        )
+    return claim, volume
+
+
+def find(view: View, namespace: str, name: str) -> BoundClaim:
+    """Like ``find_volume``, but also return the volume's node. Raises BadRequest if that node has been removed."""
+    claim, volume = find_volume(view, namespace, name)
+    node = node_serving(view, volume)
+    if node is None and not storage.is_locally_provisioned(volume):
+        raise BadRequest(f'no ready node can reach the data of "{name}": see `orchestr8 status`')
+    if node is None:
+        raise BadRequest(
+            f'node {storage.node_of(volume)}, which held the data of "{name}", is no longer in the cluster: '
+            "restore the data with `orchestr8 volume restore`"
+        )
+    return BoundClaim(claim, volume, node)

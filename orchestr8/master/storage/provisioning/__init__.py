@@ -1,0 +1,1 @@
+"""Creating, binding, growing and reclaiming the volumes of claims."""

@@ -1,0 +1,85 @@
+"""Build the PersistentVolumes of the built-in provisioners. Pure."""
+
+from __future__ import annotations
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.fields import change
+from orchestr8.api.machinery.defaults import apply_defaults
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.pods.pod import NodeSelector, NodeSelectorRequirement, NodeSelectorTerm
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim, storage_of
+from orchestr8.api.storage.growth import allocated_size
+from orchestr8.api.storage.nas import NFS_FINALIZER, NFS_PROVISIONER, OWN_CACHE, NfsExport
+from orchestr8.api.storage.volume import (
+    LocalVolumeSource,
+    PersistentVolume,
+    PersistentVolumeSpec,
+    StorageClass,
+    VolumeNodeAffinity,
+)
+from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.master.volume_rules import matching as rules
+
+
+def provision_local_volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> PersistentVolume:
+    """Return a local volume for the claim. ``node`` creates it when the first pod starts."""
+    fs_type = rules.requested_layout(claim, storage_class).fs_type
+    name = f"pvc-{claim.metadata.uid}"
+    volume = PersistentVolume(
+        metadata=ObjectMeta(
+            name=name,
+            annotations={storage.PROVISIONED_BY: storage_class.provisioner},
+            finalizers=(storage.NODE_FINALIZER,),
+        ),
+        spec=PersistentVolumeSpec(
+            access_modes=claim.spec.access_modes,
+            capacity={"storage": allocated_size(claim)},
+            local=LocalVolumeSource(fs_type=fs_type or None),
+            mount_options=storage_class.mount_options,
+            persistent_volume_reclaim_policy=storage_class.reclaim_policy or "Delete",
+            storage_class_name=storage_class.metadata.name,
+        ),
+    )
+    return apply_defaults(placed_on(volume, node))
+
+
+def placed_on(volume: PersistentVolume, node: Node) -> PersistentVolume:
+    """Return a local volume with the node affinity and the path that it has on ``node``."""
+    on_node = NodeSelectorRequirement(key=HOSTNAME_LABEL, operator="In", values=(rules.hostname_of(node),))
+    selector = NodeSelector(node_selector_terms=(NodeSelectorTerm(match_expressions=(on_node,)),))
+    path = f"{node.metadata.annotations[storage.VOLUMES_PATH]}/{volume.metadata.name}/data"
+    local = change(volume.spec.local or LocalVolumeSource(), path=path)
+    return change(volume, spec=change(volume.spec, local=local, node_affinity=VolumeNodeAffinity(required=selector)))
+
+
+def provision_nfs_volume(
+    claim: PersistentVolumeClaim, storage_class: StorageClass, export: NfsExport, name: str = ""
+) -> PersistentVolume:
+    """Return a volume on the export. The claim is bound to it once its directory exists (nas.py)."""
+    name = name or f"pvc-{claim.metadata.uid}"
+    terms = tuple(
+        NodeSelectorTerm(
+            match_expressions=tuple(
+                NodeSelectorRequirement(key=each.key, operator="In", values=each.values)
+                for each in term.match_label_expressions
+            )
+        )
+        for term in storage_class.allowed_topologies
+    )
+    volume = PersistentVolume(
+        metadata=ObjectMeta(
+            name=name, annotations={storage.PROVISIONED_BY: NFS_PROVISIONER}, finalizers=(NFS_FINALIZER,)
+        ),
+        spec=PersistentVolumeSpec(
+            access_modes=claim.spec.access_modes,
+            capacity={"storage": storage_of(claim)},
+            claim_ref=rules.claim_reference(claim),
+            nfs=export.source_of(name),
+            mount_options=(*export.options, OWN_CACHE),
+            node_affinity=VolumeNodeAffinity(required=NodeSelector(node_selector_terms=terms)) if terms else None,
+            persistent_volume_reclaim_policy=storage_class.reclaim_policy or "Delete",
+            storage_class_name=storage_class.metadata.name,
+        ),
+    )
+    return apply_defaults(volume)

@@ -1,0 +1,56 @@
+"""Snapshots the volumes of a namespace before the images of one of its workloads change.
+
+The API server calls this after admission and before it stores the change. No controller can see the new image until
+the snapshots exist, whichever client sent it.
+"""
+
+from __future__ import annotations
+
+from orchestr8.api.meta import Object
+from orchestr8.master.apiserver.deadline import extend_deadline
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.storage.rollback import notes
+from orchestr8.master.storage.rollback.claims import (
+    create_snapshots,
+    describe_failures,
+    list_snapshots,
+    record_event,
+    snapshot_claims,
+)
+from orchestr8.master.volume_rules.data_rollback import unfinished_rollback
+from orchestr8.store.plan import PlannedEvent
+
+_LIST_SECONDS = 5.0
+_CREATE_SECONDS = 15.0
+
+
+async def snapshot_before_update(deps: FeatureDeps, old: Object, new: Object) -> list[str] | None:
+    """Take the snapshots and return warnings for the client, or return None if the update needs no snapshots.
+
+    A failure does not reject the update, because the new image may be the fix for an outage.
+    """
+    if not isinstance(old, notes.Workload) or not isinstance(new, notes.Workload):
+        return None
+    if notes.images_of(old.spec.template.spec) == notes.images_of(new.spec.template.spec):
+        return None
+    claims, _ = snapshot_claims(deps.store.view(), old.metadata.namespace)
+    if not claims:
+        return None
+    # During a rollback the data does not match the images, and a snapshot of it would mislead a later rollback.
+    available = [each for each in claims if unfinished_rollback(each.volume) is None]
+    failures = {each.claim.metadata.name: "it is being rolled back" for each in claims if each not in available}
+    with extend_deadline(_LIST_SECONDS + _CREATE_SECONDS):
+        existing, unreachable = await list_snapshots(deps, available, _LIST_SECONDS)
+        failures |= unreachable
+        if not notes.can_share(list(existing.values()), old, deps.clock.now()):
+            reachable = [each for each in claims if each.claim.metadata.name in existing]
+            note = notes.build_note(deps.store.view(), old, deps.clock.now())
+            failures |= (await create_snapshots(deps, reachable, note, _CREATE_SECONDS))[1]
+    if not failures:
+        return []
+    warning = (
+        f"no snapshot was taken before the image of {notes.name_of(old)} changed, so `orchestr8 rollback --with-data` "
+        f"cannot restore this data: {describe_failures(failures)}"
+    )
+    await record_event(deps, PlannedEvent(old, "Warning", "SnapshotFailed", warning))
+    return [warning]

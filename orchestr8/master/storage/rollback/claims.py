@@ -1,0 +1,113 @@
+"""Finds the claims of a namespace that support snapshots, and sends requests to their nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import trio
+
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import BTRFS, layout_of
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.errors import Orchestr8Error
+from orchestr8.logs import get_logger
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.state.events import record_events
+from orchestr8.master.storage import listing
+from orchestr8.master.storage.access.streams import call_node
+from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.rpc.methods import Params, Received, RpcStream
+from orchestr8.rpc.methods.volumes import SNAPSHOT_CREATE, SNAPSHOT_LIST, SnapshotInfo, SnapshotQuery, SnapshotRequest
+from orchestr8.store.plan import PlannedEvent
+from orchestr8.store.view import View
+
+Failures = dict[str, str]  # reasons by claim name
+_CONCURRENT_REQUESTS = 16
+_EVENT_SECONDS = 2.0
+
+
+def snapshot_claims(view: View, namespace: str) -> tuple[list[BoundClaim], Failures]:
+    """Return the claims that support snapshots, and the reason for each other claim that has a volume."""
+    supported, others = [], {}
+    for claim in view.list(PersistentVolumeClaim, namespace):
+        name = claim.metadata.name
+        volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
+        if volume is None:
+            continue
+        if layout_of(volume).fs_type != BTRFS:
+            others[name] = "only btrfs volumes of class disk have snapshots"
+            continue
+        try:
+            supported.append(listing.find(view, namespace, name))
+        except Orchestr8Error as error:
+            others[name] = error.message
+    return supported, others
+
+
+async def call_nodes(
+    deps: FeatureDeps,
+    claims: Sequence[BoundClaim],
+    method: RpcStream[Params, None, Received],
+    request: Callable[[str], Params],
+    seconds: float,
+) -> tuple[dict[str, Received], Failures]:
+    """Send ``request(volume name)`` to the node of each claim. Return the responses and failures by claim name."""
+    responses: dict[str, Received] = {}
+    failures: Failures = {}
+    limiter = trio.CapacityLimiter(_CONCURRENT_REQUESTS)
+
+    async def call(bound: BoundClaim) -> None:
+        name, node = bound.claim.metadata.name, bound.node.metadata.name
+        if not bound.node.is_ready:
+            failures[name] = f"node {node} is not ready"
+            return
+        with trio.move_on_after(seconds) as timeout:
+            try:
+                async with limiter:
+                    responses[name] = await call_node(deps.sessions, node, method, request(bound.volume.metadata.name))
+            except Orchestr8Error as error:
+                failures[name] = error.message
+        if timeout.cancelled_caught:
+            failures[name] = f"node {node} did not respond within {seconds:.0f} s"
+
+    async with trio.open_nursery() as nursery:
+        for bound in claims:
+            nursery.start_soon(call, bound)
+    return responses, failures
+
+
+async def list_snapshots(
+    deps: FeatureDeps, claims: Sequence[BoundClaim], seconds: float
+) -> tuple[dict[str, list[SnapshotInfo]], Failures]:
+    responses, failures = await call_nodes(
+        deps, claims, SNAPSHOT_LIST, lambda volume: SnapshotQuery(volume=volume), seconds
+    )
+    return {name: each.snapshots for name, each in responses.items()}, failures
+
+
+async def create_snapshots(
+    deps: FeatureDeps, claims: Sequence[BoundClaim], note: dict[str, str], seconds: float
+) -> tuple[str, Failures]:
+    """Take an automatic snapshot of each claim, and return their common ID and the failures."""
+    snapshot = f"auto-{deps.clock.now():%Y%m%d-%H%M%S}-{deps.names.suffix()}"
+
+    def request(volume: str) -> SnapshotRequest:
+        return SnapshotRequest(volume=volume, id=snapshot, automatic=True, note=note)
+
+    _, failures = await call_nodes(deps, claims, SNAPSHOT_CREATE, request, seconds)
+    return snapshot, failures
+
+
+def describe_failures(failures: Failures) -> str:
+    return "; ".join(f'claim "{name}": {reason}' for name, reason in sorted(failures.items()))
+
+
+async def record_event(deps: FeatureDeps, event: PlannedEvent) -> None:
+    """Record an event if possible. The operation that it describes does not depend on it."""
+    txn = record_events(deps.store.view(), [("volume-rollback", event)], deps.clock.now(), deps.names)
+    with trio.move_on_after(_EVENT_SECONDS):
+        try:
+            if txn.writes:
+                await deps.store.propose(txn)
+        except Orchestr8Error as error:
+            get_logger().warning("cannot record an event", reason=event.reason, why=error.message)

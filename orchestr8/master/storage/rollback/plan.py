@@ -1,0 +1,183 @@
+"""Decides which revision and snapshots a rollback with data restores, and describes the consequences."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.meta import controller_of
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.volume import BUSY, PersistentVolume
+from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.api.workloads.revision_list import Revision, revision_by_number
+from orchestr8.api.workloads.stateful import StatefulSet
+from orchestr8.errors import BadRequest, Conflict, NotFound, Unavailable
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.storage.access import lock_steps
+from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.master.storage.rollback import notes, steps
+from orchestr8.master.storage.rollback.claims import (
+    Failures,
+    call_nodes,
+    describe_failures,
+    list_snapshots,
+    snapshot_claims,
+)
+from orchestr8.master.storage.rollback.notes import Workload
+from orchestr8.master.volume_rules.data_rollback import RollbackRecord, unfinished_rollback
+from orchestr8.rpc.methods.volumes import SNAPSHOT_CHANGES, SnapshotInfo, SnapshotReference
+from orchestr8.store.view import View
+
+_LIST_SECONDS = 15.0
+_CHANGES_SECONDS = 10.0
+
+
+@dataclass(frozen=True)
+class RollbackPlan:
+    """A rollback that is ready to run. ``unfinished`` is set if it continues an earlier attempt."""
+
+    workload: Workload
+    revision: Revision
+    snapshot: SnapshotInfo
+    claims: Sequence[BoundClaim]
+    skipped: Failures
+    unfinished: RollbackRecord | None
+
+    @property
+    def volumes(self) -> list[PersistentVolume]:
+        return [each.volume for each in self.claims]
+
+    @property
+    def token(self) -> str:
+        """Return a summary that the client sends back, so that only the plan that the user confirmed can run."""
+        return " ".join([str(self.revision.number), self.snapshot.id, *sorted(v.metadata.uid for v in self.volumes)])
+
+
+async def plan_rollback(deps: FeatureDeps, workload: Workload, number: int) -> RollbackPlan:
+    """Plan the rollback to a revision. ``number`` 0 means the last revision with other images. Changes nothing."""
+    view, name, namespace = deps.store.view(), notes.name_of(workload), workload.metadata.namespace
+    claims, skipped = snapshot_claims(view, namespace)
+    if not claims:
+        raise BadRequest(
+            f"namespace {namespace} has no btrfs volume of class disk, so it has no snapshots: "
+            "omit --with-data to roll back only the pod template"
+        )
+    _check_workload(view, workload)
+    unfinished = _find_unfinished(claims, workload, number)
+    revision = _choose_revision(view, workload, number, unfinished)
+    snapshots, failures = await list_snapshots(deps, claims, _LIST_SECONDS)
+    if failures:
+        raise Unavailable(f"cannot list the snapshots, so nothing was changed: {describe_failures(failures)}")
+    candidates = [each for found in snapshots.values() for each in found]
+    if unfinished is not None:
+        candidates = [each for each in candidates if each.id == unfinished.snapshot]
+    snapshot = notes.choose_snapshot(candidates, workload, notes.fingerprint(workload, revision))
+    if snapshot is None:
+        raise NotFound(
+            f"there is no snapshot from the time when {name} ran revision {revision.number}: none was taken, or newer "
+            "snapshots replaced it. Omit --with-data, or restore a backup with `orchestr8 volume restore`"
+        )
+    included = []
+    for bound in claims:
+        claim = bound.claim.metadata.name
+        has_snapshot = any(each.id == snapshot.id for each in snapshots[claim])
+        if unfinished_rollback(bound.volume) if unfinished is not None else has_snapshot:
+            included.append(bound)
+        else:
+            skipped[claim] = "it has no snapshot from that time"
+    plan = RollbackPlan(workload, revision, snapshot, included, skipped, unfinished)
+    lock_steps.check_replaceable(view, plan.volumes)
+    return plan
+
+
+async def describe_plan(deps: FeatureDeps, plan: RollbackPlan) -> dict[str, Any]:
+    """Return the plan for the client, with a summary of the files that have changed since the snapshot."""
+    changes, failures = await call_nodes(
+        deps,
+        plan.claims,
+        SNAPSHOT_CHANGES,
+        lambda volume: SnapshotReference(volume=volume, id=plan.snapshot.id),
+        _CHANGES_SECONDS,
+    )
+    view, name = deps.store.view(), notes.name_of(plan.workload)
+    others = [
+        each for each in notes.workloads_in(view, plan.workload.metadata.namespace) if notes.name_of(each) != name
+    ]
+
+    def describe_claim(bound: BoundClaim) -> Mapping[str, Any]:
+        claim = bound.claim.metadata.name
+        return {"name": claim, "changes": changes.get(claim), "problem": failures.get(claim, "")}
+
+    return {
+        "token": plan.token,
+        "revision": plan.revision.number,
+        "images": plan.revision.images,
+        "takenAt": notes.taken_at(plan.snapshot).isoformat(timespec="seconds"),
+        "takenFor": plan.snapshot.note["workload"],
+        "claims": [describe_claim(each) for each in plan.claims],
+        "skipped": plan.skipped,
+        "restarted": sorted({name, *(_owner_name(view, pod) for pod in lock_steps.pods_using(view, plan.volumes))}),
+        "newerImages": notes.changed_since(plan.snapshot, others),
+        "unfinished": plan.unfinished is not None,
+    }
+
+
+def _check_workload(view: View, workload: Workload) -> None:
+    """Raise an error if pods with the current images could outlive the rollback."""
+    name = notes.name_of(workload)
+    if isinstance(workload, Deployment) and workload.spec.paused:
+        raise BadRequest(f"{name} is paused; resume it first: orchestr8 rollout resume {name}")
+    if isinstance(workload, StatefulSet):
+        rolling = workload.spec.update_strategy.rolling_update if workload.spec.update_strategy else None
+        if rolling is not None and rolling.partition:
+            raise BadRequest(f"{name} has a partition, so some pods would keep their image: set the partition to 0")
+    for pod in steps.pods_of(view, workload):
+        node = view.get(Node, "", pod.spec.node_name or "")
+        if node is not None and not node.is_ready:
+            raise Conflict(
+                f"pod {pod.metadata.name} cannot be stopped because node {node.metadata.name} is not ready: "
+                "wait for the node to return, or remove it"
+            )
+
+
+def _find_unfinished(claims: Sequence[BoundClaim], workload: Workload, number: int) -> RollbackRecord | None:
+    """Return the unfinished rollback that this request continues. Raises Conflict if it is a different one."""
+    record = next(filter(None, (unfinished_rollback(each.volume) for each in claims)), None)
+    if record is not None and (record.workload != notes.name_of(workload) or number not in (0, record.revision)):
+        raise Conflict(
+            f"the rollback of {record.workload} to revision {record.revision} is unfinished: finish it with "
+            f"`{record.command(workload.metadata.namespace)}`, or abandon it by removing the annotation {BUSY} "
+            "from its volumes"
+        )
+    return record
+
+
+def _choose_revision(view: View, workload: Workload, number: int, unfinished: RollbackRecord | None) -> Revision:
+    name, revisions = notes.name_of(workload), notes.revisions_of(view, workload)
+    images = {each.number: notes.fingerprint(workload, each) for each in revisions.values()}
+    if unfinished is not None:
+        # The revision has a new number if the earlier attempt had already set the template.
+        renumbered = max((each for each in images if images[each] == unfinished.fingerprint), default=0)
+        return revisions.get(unfinished.revision) or revision_by_number(name, revisions, renumbered)
+    current = notes.fingerprint(workload)
+    number = number or max((each for each in images if images[each] != current), default=0)
+    if not number:
+        raise NotFound(f"{name} has no earlier revision with a different image")
+    revision = revision_by_number(name, revisions, number)
+    if images[number] == current:
+        raise BadRequest(
+            f"revision {number} has the same images as {name} has now, and snapshots are taken only when an image "
+            "changes: choose another revision, or omit --with-data"
+        )
+    return revision
+
+
+def _owner_name(view: View, pod: Pod) -> str:
+    owner = controller_of(pod)
+    if owner is None:
+        return f"pod/{pod.metadata.name}"
+    replica_set = view.get(ReplicaSet, pod.metadata.namespace, owner.name) if owner.kind == "ReplicaSet" else None
+    owner = (controller_of(replica_set) if replica_set is not None else None) or owner
+    return f"{owner.kind.lower()}/{owner.name}"

@@ -1,0 +1,87 @@
+"""The transaction steps of a rollback with data. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Sequence
+
+import msgspec
+
+from orchestr8.api.machinery import deletion
+from orchestr8.api.meta import DeleteOptions, with_metadata
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.volume import BUSY, PersistentVolume
+from orchestr8.api.workloads.replicas import ReplicaSet
+from orchestr8.errors import Conflict
+from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
+from orchestr8.master.storage.access.lock_steps import check_held, current_volume, put_step
+from orchestr8.master.storage.rollback.notes import Workload, images_of
+from orchestr8.master.volume_rules.data_rollback import NEVER_EXPIRES, ROLLBACK, RollbackRecord, unfinished_rollback
+from orchestr8.store.command import Delete
+from orchestr8.store.view import View
+
+
+def begin_step(
+    view: View, volumes: Sequence[PersistentVolume], held_by: str, mark: str, record: RollbackRecord
+) -> TransactionStep:
+    """Return the step that replaces the expiring locks of ``held_by`` with locks that do not expire."""
+    check_held(view, volumes, held_by)
+    return _lock([current_volume(view, each) for each in volumes], mark, record)
+
+
+def take_over_step(
+    view: View, volumes: Sequence[PersistentVolume], mark: str, record: RollbackRecord
+) -> TransactionStep:
+    """Return the step that takes the locks from an earlier attempt, which stops at its next step if it still runs."""
+    current = [current_volume(view, each) for each in volumes]
+    if any(unfinished_rollback(each) != record for each in current):
+        raise Conflict(f"another command has finished the rollback of {record.workload}")
+    return _lock(current, mark, record)
+
+
+def unlock_step(view: View, volumes: Sequence[PersistentVolume], mark: str) -> TransactionStep:
+    check_held(view, volumes, mark)
+    unlocked = []
+    for volume in volumes:
+        current = current_volume(view, volume)
+        annotations = {key: value for key, value in current.metadata.annotations.items() if key not in (BUSY, ROLLBACK)}
+        unlocked.append(with_metadata(current, annotations=annotations))
+    return put_step(unlocked)
+
+
+def pods_of(view: View, workload: Workload) -> list[Pod]:
+    """Return the workload's pods that have not finished."""
+    owners = [workload.metadata.uid, *(each.metadata.uid for each in _replica_sets(view, workload))]
+    return [pod for uid in owners for pod in view.owned_by(uid) if isinstance(pod, Pod) and not pod.has_finished]
+
+
+def outdated_replica_sets(view: View, workload: Workload) -> list[ReplicaSet]:
+    images = images_of(workload.spec.template.spec)
+    return [each for each in _replica_sets(view, workload) if images_of(each.spec.template.spec) != images]
+
+
+def scale_down_step(view: View, workload: Workload) -> TransactionStep | None:
+    """Return the step that scales one outdated ReplicaSet to zero. A rolling update would keep its pods running."""
+    active = next((each for each in outdated_replica_sets(view, workload) if each.spec.replicas), None)
+    if active is None:
+        return None
+    scaled = msgspec.structs.replace(active, spec=msgspec.structs.replace(active.spec, replicas=0))
+    return put_step([with_metadata(scaled, generation=(active.metadata.generation or 0) + 1)])
+
+
+def delete_pod_step(view: View, pod: Pod, now: dt.datetime) -> TransactionStep | None:
+    current = view.get(Pod, pod.metadata.namespace, pod.metadata.name)
+    if current is None or current.metadata.uid != pod.metadata.uid or current.metadata.deletion_timestamp is not None:
+        return None
+    outcome = deletion.delete(current, DeleteOptions(), now)
+    write = put(outcome.obj) if isinstance(outcome, deletion.MarkedForDeletion) else Delete(key_of(current))
+    return TransactionStep((unchanged(current),), (write,))
+
+
+def _replica_sets(view: View, workload: Workload) -> list[ReplicaSet]:
+    return [each for each in view.owned_by(workload.metadata.uid) if isinstance(each, ReplicaSet)]
+
+
+def _lock(volumes: Sequence[PersistentVolume], mark: str, record: RollbackRecord) -> TransactionStep:
+    added = {BUSY: f"{NEVER_EXPIRES} {mark}", ROLLBACK: msgspec.json.encode(record).decode()}
+    return put_step([with_metadata(each, annotations={**each.metadata.annotations, **added}) for each in volumes])

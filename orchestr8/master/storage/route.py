@@ -1,0 +1,186 @@
+"""Serve /orchestr8/v1/volumes, which gives access to the data of claims.
+
+    GET  volumes                            all volumes, with their nodes and usage
+    GET  volumes/NS/CLAIM/backup            the data as an archive (worker/agent/host/volumes/archive.py)
+                                            (query: notes=true appends api/storage/archive_suffixes.py's notes)
+    GET  volumes/NS/CLAIM/restore           a WebSocket: the client sends an archive on channel 0 and closes it;
+                                            the server responds with a WriteResult on channel 1 and a Status on 3
+                                            (query: node=NAME, stopPods=true, size=BYTES)
+    POST volumes/NS/CLAIM/restore           restore from the target or the trash (restore.py), with progress.py's lines
+    POST volumes/NS/CLAIM/move              {node, storageClass, stopPods}; the response is like that of a restore
+    POST volumes/NS/CLAIM/protect           {dryRun, wait}: add a second copy (replication/operations.py)
+    POST volumes/NS/CLAIM/unprotect         {dryRun}: remove the second copy
+    POST volumes/NS/CLAIM/recover           {node, acceptLoss}: continue from an outdated copy
+    POST volumes/check-export               {server, path, options}: test an NFS export from the nodes (nas.py)
+
+Everything except the list is limited to administrators, because a client that can read or replace the data of every
+claim can do almost anything.
+"""
+
+from __future__ import annotations
+
+import functools
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.encoding import codec
+from orchestr8.api.meta import Status
+from orchestr8.api.storage.archive_suffixes import encode_failure, encode_notes
+from orchestr8.api.storage.file_notes import ArchiveNotes
+from orchestr8.api.storage.nas import NfsExport
+from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.messages import (
+    AnyResponse,
+    ClientGone,
+    ClientSocket,
+    Request,
+    Send,
+    SocketResponse,
+    StreamResponse,
+)
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.apiserver.statuses import status_of
+from orchestr8.master.storage import listing
+from orchestr8.master.storage.backups.route import answer_backups
+from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.master.storage.progress import Progress, progress_response
+from orchestr8.master.storage.provisioning.nas import check_export
+from orchestr8.master.storage.replication.operations import (
+    ClaimReplication,
+    ProtectParams,
+    RecoverParams,
+    UnprotectParams,
+)
+from orchestr8.master.storage.transfer import placement
+from orchestr8.master.storage.transfer.manager import VolumeDataManager
+from orchestr8.master.storage.transfer.restore import ClaimRestore, RestoreParams
+
+SUBPROTOCOL = "v5.channel.k8s.io"
+_OCTETS = "application/octet-stream"
+_DATA, _RESULT, _STATUS, _CLOSE = 0, 1, 3, 255
+
+
+class _MoveParams(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    node: str = ""
+    storage_class: str = ""
+    stop_pods: bool = False
+
+
+class VolumeHandler:
+    def __init__(self, deps: FeatureDeps) -> None:
+        self._deps = deps
+        self._store = deps.store
+        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
+
+    async def answer(self, call: Call) -> AnyResponse:
+        """Raises Forbidden, NotFound, BadRequest or Conflict."""
+        request = call.request
+        match request.method, call.rest:
+            case "GET", []:
+                return StreamResponse(self._list)
+            case "POST", ["check-export"]:
+                self._require_admin(call.identity)
+                export = request.json(NfsExport)
+                return progress_response(lambda progress: check_export(self._deps, export))
+            case _, [namespace, claim, verb]:
+                self._require_admin(call.identity)
+                await self._store.read_barrier()
+                if verb in ("backups", "repository"):
+                    return answer_backups(self._deps, request.method, namespace, claim, verb)
+                deps = self._deps
+                restore = ClaimRestore(deps, namespace, claim)
+                replication = ClaimReplication(deps, namespace, claim)
+                match request.method, verb:
+                    case "POST", "protect":
+                        return progress_response(functools.partial(replication.protect, request.json(ProtectParams)))
+                    case "POST", "unprotect":
+                        return progress_response(
+                            functools.partial(replication.unprotect, request.json(UnprotectParams))
+                        )
+                    case "POST", "recover":
+                        return progress_response(functools.partial(replication.recover, request.json(RecoverParams)))
+                    case "GET", "restore":
+                        return self._restore_archive(request, restore)
+                    case "POST", "restore":
+                        return progress_response(functools.partial(restore.run, request.json(RestoreParams)))
+                bound = listing.find(self._store.view(), namespace, claim)
+                placement.check_not_csi(bound.volume)
+                match request.method, verb:
+                    case "GET", "backup":
+                        return self._backup(bound, with_notes=request.query.flag("notes"))
+                    case "POST", "move":
+                        return self._move(bound, request.json(_MoveParams))
+        raise NotFound(NO_SUCH_RESOURCE)
+
+    def _require_admin(self, identity: Identity) -> None:
+        if not is_admin(identity, self._store.view()):
+            raise Forbidden(f'User "{identity.user}" may not access volume data: only administrators may')
+
+    async def _list(self, send: Send) -> None:
+        listed = await self._manager.list_volumes()
+        if any(row.replication for row in listed["volumes"]):
+            problems = (await self._deps.recent_status_fn()).problems.values()
+            listed["volumes"] = listing.with_failover_warnings(listed["volumes"], problems)
+        await send(msgspec.json.encode(listed))
+
+    def _backup(self, bound: BoundClaim, *, with_notes: bool) -> StreamResponse:
+        async def run(send: Send) -> None:
+            has_begun, notes = False, [ArchiveNotes()]
+            try:
+                async with self._manager.read(bound, notes.append) as next_chunk:
+                    while (data := await next_chunk()) is not None:
+                        has_begun = True
+                        await send(data)
+            except Orchestr8Error as error:
+                if has_begun:
+                    await send(encode_failure(error.message))
+                raise
+            if with_notes:
+                await send(encode_notes(notes[-1]))
+
+        return StreamResponse(run, content_type=_OCTETS)
+
+    def _restore_archive(self, request: Request, restore: ClaimRestore) -> SocketResponse:
+        to = restore.destination(request.query.text("node"), request.query.number("size") or 0)
+        stop_pods = request.query.flag("stopPods")
+        if not request.upgrade or SUBPROTOCOL not in request.subprotocols:
+            raise BadRequest(f"a restore requires a WebSocket with {SUBPROTOCOL}")
+
+        async def run(socket: ClientSocket) -> None:
+            async def next_chunk() -> bytes | None:
+                try:
+                    message = await socket.receive()
+                except ClientGone:
+                    message = None
+                if not message:
+                    raise BadRequest("the client disconnected before the archive was complete; nothing was changed")
+                if message[0] == _DATA:
+                    return message[1:]
+                if message[:2] == bytes((_CLOSE, _DATA)):
+                    return None
+                raise BadRequest(f"channel {message[0]} is unknown: only channel 0 carries data")
+
+            try:
+                volume = await restore.provisioned(to)
+                written = await self._manager.restore_archive(volume, to, next_chunk, stop_pods=stop_pods)
+                await socket.send(bytes((_RESULT,)) + msgspec.json.encode(written))
+                status = Status(status="Success", message=str(written.bytes))
+            except Orchestr8Error as error:
+                status = status_of(error)
+            await socket.send(bytes((_STATUS,)) + codec.encode(status))
+
+        return SocketResponse(run, SUBPROTOCOL)
+
+    def _move(self, bound: BoundClaim, params: _MoveParams) -> StreamResponse:
+        async def move(progress: Progress) -> dict[str, Any]:
+            to = placement.move_destination(self._store.view(), bound, params.node, params.storage_class)
+            written = await self._manager.move(bound, to, progress, stop_pods=params.stop_pods)
+            is_replicated = placement.will_be_replicated(bound.volume, to.storage_class)
+            return {**msgspec.to_builtins(written), "node": to.node.metadata.name, "isReplicated": is_replicated}
+
+        return progress_response(move)

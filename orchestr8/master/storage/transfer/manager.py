@@ -1,0 +1,269 @@
+"""Read, restore and move the data of claims.
+
+This module does the I/O, and placement.py makes the decisions. The new data is first copied next to the old, with the
+volume locked. Only then are the pods stopped and the data switched, and a single transaction assigns the volume to its
+new node and releases the lock. If anything fails earlier, the volume is unchanged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from typing import Any, TypeVar
+
+import msgspec
+import trio
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
+from orchestr8.api.storage.layout import layout_of
+from orchestr8.api.storage.nas import NfsExport
+from orchestr8.api.storage.trash_entry import REPLACED, origin_of
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.backup.restic.messages import BACKUP_RESTORE, BackupRecord, Repository, RestoreConsent, RestoreRequest
+from orchestr8.errors import Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.logs import get_logger
+from orchestr8.master.apiserver.deps import ApiStore
+from orchestr8.master.storage import listing
+from orchestr8.master.storage.access import lock_steps
+from orchestr8.master.storage.access.locks import VolumeLocks
+from orchestr8.master.storage.access.serving_nodes import NO_NFS_NODE, known_exports
+from orchestr8.master.storage.access.streams import call_node, read_usage, receive_after_progress, receive_response
+from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.master.storage.progress import Progress
+from orchestr8.master.storage.transfer import placement
+from orchestr8.master.storage.transfer.placement import Destination
+from orchestr8.master.storage.transfer.sizing import sized_for_move
+from orchestr8.rpc.methods import StreamOpener
+from orchestr8.rpc.methods import volumes as volume_rpc
+from orchestr8.rpc.methods.volumes import ReadRequest, ReplaceRequest, UndeleteRequest, UploadEnd, WriteResult
+from orchestr8.util.clock import Clock
+from orchestr8.util.names import NameGenerator
+
+T = TypeVar("T")
+ReadChunk = Callable[[], Awaitable[bytes | None]]
+FreeVolume = Callable[[], Awaitable[None]]
+
+_USAGE_SECONDS = 10.0
+_CLEANUP_SECONDS = 10.0
+
+
+class VolumeDataManager:
+    """Operations on the data of claims, over streams to their nodes.
+
+    With ``stop_pods``, an operation stops the pods that use the volume. Otherwise it raises Conflict if there are any.
+    """
+
+    def __init__(self, store: ApiStore, sessions: StreamOpener, clock: Clock, names: NameGenerator) -> None:
+        self._store = store
+        self._sessions = sessions
+        self._clock = clock
+        self._locks = VolumeLocks(store, clock, names)
+
+    async def list_volumes(self) -> dict[str, Any]:
+        """Return ``{volumes, nodes}``. A node that does not respond in time is listed with an error."""
+        used: dict[str, Mapping[str, int] | str] = {}
+
+        async def fetch_usage(node: str, export: NfsExport | None) -> None:
+            place = export.address if export else node
+            used[place] = f"no response within {_USAGE_SECONDS:.0f} s"
+            with trio.move_on_after(_USAGE_SECONDS):
+                try:
+                    used[place] = await read_usage(self._sessions, node, export)
+                except Orchestr8Error as error:
+                    used[place] = error.message
+
+        async with trio.open_nursery() as nursery:
+            for node in self._store.view().list(Node):
+                nursery.start_soon(fetch_usage, node.metadata.name, None)
+            for export, reader in known_exports(self._store.view()):
+                used[export.address] = NO_NFS_NODE
+                if reader is not None:
+                    nursery.start_soon(fetch_usage, reader.metadata.name, export)
+        view = self._store.view()
+        return {
+            "volumes": listing.volume_rows(view, used, self._clock.now()),
+            "nodes": listing.node_disk_rows(view, used),
+        }
+
+    @asynccontextmanager
+    async def read(self, bound: BoundClaim, on_notes: Callable[[ArchiveNotes], None]) -> AsyncIterator[ReadChunk]:
+        """Stream a claim's current data as an archive, even while pods use it. An older node sends no notes."""
+        request = ReadRequest(name=bound.volume.metadata.name, layout=layout_of(bound.volume), with_notes=True)
+        node = bound.node.metadata.name
+        async with volume_rpc.VOLUME_READ.open_on(self._sessions, node, request) as stream:
+
+            async def read_chunk() -> bytes | None:
+                try:
+                    while isinstance(message := await stream.receive(), ArchiveNotes):
+                        on_notes(message)
+                except trio.EndOfChannel:
+                    return None
+                return message
+
+            yield read_chunk
+
+    async def restore_archive(
+        self, volume: PersistentVolume, to: Destination, read_chunk: ReadChunk, *, stop_pods: bool
+    ) -> WriteResult:
+        """Replace the data with the archive."""
+        progress = Progress()
+
+        async def fill(free_volume: FreeVolume) -> WriteResult:
+            return await self._write(volume, to, read_chunk, progress, free_volume)
+
+        return await self._replace(volume, to, "restore", fill, progress, stop_pods=stop_pods)
+
+    async def move(self, bound: BoundClaim, to: Destination, progress: Progress, *, stop_pods: bool) -> WriteResult:
+        """Move the data to another node or class."""
+        to = await sized_for_move(self._store.view(), self._sessions, bound, to)
+
+        async def fill(free_volume: FreeVolume) -> WriteResult:
+            await free_volume()  # before reading, or the copy would miss the last writes
+            placement.check_has_newest_data(self._store.view(), bound)
+            notes: list[ArchiveNotes] = []
+            async with self.read(bound, notes.append) as read_chunk:
+                written = await self._write(bound.volume, to, read_chunk, progress, free_volume)
+            return WriteResult(bytes=written.bytes, left_out=sum((each.left_out for each in notes), written.left_out))
+
+        operation = f"move-to-{to.node.metadata.name}"
+        return await self._replace(bound.volume, to, operation, fill, progress, stop_pods=stop_pods)
+
+    async def restore_backup(
+        self,
+        volume: PersistentVolume,
+        to: Destination,
+        source: tuple[Repository, BackupRecord],
+        progress: Progress,
+        *,
+        data_is_missing: bool = False,
+    ) -> FileNotes:
+        """Replace the data with a backup, and return what was left out.
+
+        If the node has no data for the volume, its pods are just waiting for it.
+        """
+        node, (repository, backup) = to.node.metadata.name, source
+        fields = msgspec.structs.asdict(_replace_request(volume, to)) | {"data_is_missing": data_is_missing}
+        request = RestoreRequest(**fields, repository=repository, backup=backup)
+
+        async def fill(free_volume: FreeVolume) -> FileNotes:
+            async with BACKUP_RESTORE.open_on(self._sessions, node, request) as stream:
+                await receive_after_progress(stream, node, progress.report)
+                if not data_is_missing:
+                    await free_volume()
+                try:
+                    await stream.send(RestoreConsent(commit=True))
+                except trio.BrokenResourceError as error:
+                    raise Unavailable(f"node {node} abandoned the restore; the volume was not changed") from error
+                return (await receive_after_progress(stream, node)).left_out or FileNotes()
+
+        return await self._replace(volume, to, "restore", fill, progress, stop_pods=None if data_is_missing else True)
+
+    async def restore_trash(self, volume: PersistentVolume, to: Destination, entry: str, progress: Progress) -> None:
+        """Replace the data with an entry in the trash of the destination node."""
+        request = UndeleteRequest(**msgspec.structs.asdict(_replace_request(volume, to)), entry=entry)
+
+        async def fill(free_volume: FreeVolume) -> None:
+            await free_volume()
+            await call_node(self._sessions, to.node.metadata.name, volume_rpc.VOLUME_UNDELETE, request)
+
+        await self._replace(volume, to, "restore", fill, progress, stop_pods=True)
+
+    async def _replace(
+        self,
+        volume: PersistentVolume,
+        to: Destination,
+        operation: str,
+        fill: Callable[[FreeVolume], Awaitable[T]],
+        progress: Progress,
+        *,
+        stop_pods: bool | None,
+    ) -> T:
+        """Lock the volume, let ``fill`` replace its data on the destination node, and record the result.
+
+        ``fill`` must call its argument before the node switches to the new data. If ``stop_pods`` is None, pods are
+        ignored.
+        """
+
+        def check_pods() -> None:
+            if stop_pods:
+                lock_steps.check_replaceable(self._store.view(), (volume,))
+            elif stop_pods is not None:
+                lock_steps.check_unused(self._store.view(), (volume,))
+
+        async def work(mark: str) -> T:
+            async def free_volume() -> None:
+                check_pods()
+                progress.step("stopping the pods")
+                await self._locks.stop_pods((volume,), mark)
+                progress.step("switching to the new data")
+
+            check_pods()  # a pod may have been scheduled before the lock was written
+            try:
+                result = await fill(free_volume)
+                with trio.move_on_after(_CLEANUP_SECONDS, shield=True) as commit:  # even if the client has left
+                    await self._commit(volume, to, mark)
+                if commit.cancelled_caught:
+                    raise OutcomeUnknown("the masters did not record the change in time: see `orchestr8 volume list`")
+            except OutcomeUnknown:
+                raise  # the volume may yet be assigned to the new copy, so that copy must stay
+            except BaseException:
+                await self._discard_copy(volume, to)
+                raise
+            return result
+
+        check_pods()
+        return await self._locks.held((volume,), operation, work)
+
+    async def _write(
+        self,
+        volume: PersistentVolume,
+        to: Destination,
+        read_chunk: ReadChunk,
+        progress: Progress,
+        free_volume: FreeVolume,
+    ) -> WriteResult:
+        node, request = to.node.metadata.name, _replace_request(volume, to)
+        async with volume_rpc.VOLUME_WRITE.open_on(self._sessions, node, request) as stream:
+            sent = 0
+            try:
+                while (data := await read_chunk()) is not None:
+                    await stream.send(data)
+                    sent += len(data)
+                    await progress.report(sent, 0)
+                await free_volume()
+                await stream.send(UploadEnd())
+            except trio.BrokenResourceError:
+                pass  # the node's response contains the error
+            return await receive_response(stream, node)
+
+    async def _commit(self, volume: PersistentVolume, to: Destination, mark: str) -> None:
+        """Record the new data in one transaction. If the outcome is unknown, read the state to find out."""
+        try:
+            await self._locks.propose(lambda view: placement.commit_step(view, volume, mark, to))
+        except (OutcomeUnknown, Unavailable):
+            await self._store.read_barrier()
+            current = lock_steps.current_volume(self._store.view(), volume)
+            if lock_steps.holder_of(current) == mark or not placement.is_on(self._store.view(), volume, to.node):
+                raise
+
+    async def _discard_copy(self, volume: PersistentVolume, to: Destination) -> None:
+        """Move a failed operation's copy on another node to the trash. An unreachable node keeps it.
+
+        A node with a replicated volume's second copy is left alone: that copy is either intact or will be rebuilt.
+        """
+        if placement.has_copy_on(self._store.view(), volume, to.node):
+            return
+        with trio.move_on_after(_CLEANUP_SECONDS, shield=True):
+            try:
+                await call_node(
+                    self._sessions, to.node.metadata.name, volume_rpc.VOLUME_REMOVE, _replace_request(volume, to)
+                )
+            except Orchestr8Error as error:
+                get_logger().warning(
+                    "cannot discard the copy from a failed move", volume=volume.metadata.name, why=error.message
+                )
+
+
+def _replace_request(volume: PersistentVolume, to: Destination) -> ReplaceRequest:
+    return ReplaceRequest(name=volume.metadata.name, layout=to.layout, origin=origin_of(volume, REPLACED))

@@ -1,0 +1,271 @@
+"""Chooses and checks the node and class that a restore or move writes to, and records the result. Pure."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+import msgspec
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.machinery import quantity
+from orchestr8.api.meta import Object, ObjectMeta, with_metadata
+from orchestr8.api.storage import growth
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import (
+    BTRFS,
+    NOCOW_FEATURE,
+    RESTIC_FEATURE,
+    VolumeLayout,
+    layout_of,
+    with_outdated_layout_nodes,
+)
+from orchestr8.api.storage.nas import NFS_FEATURE, volume_export
+from orchestr8.api.storage.replication import (
+    REPLICATION_FEATURE,
+    is_replicated_class,
+    read_replication,
+    with_new_replication,
+    without_replication,
+)
+from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, PersistentVolumeSpec, StorageClass
+from orchestr8.errors import BadRequest, Conflict, NotFound
+from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.storage.access import lock_steps
+from orchestr8.master.storage.access.serving_nodes import node_serving
+from orchestr8.master.storage.health.availability import restore_node
+from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.master.storage.provisioning.new_volumes import placed_on
+from orchestr8.master.volume_rules import matching as rules
+from orchestr8.master.volume_rules import space as volume_space
+from orchestr8.master.volume_rules.layout_reports import needs_conversion
+from orchestr8.store.view import View
+
+_Stored = TypeVar("_Stored", PersistentVolume, PersistentVolumeClaim)
+
+
+class Destination(msgspec.Struct, frozen=True):
+    """Where a volume's data will be. ``storage_class`` is set if the volume changes its class."""
+
+    node: Node
+    layout: VolumeLayout
+    storage_class: StorageClass | None = None
+
+
+def destination(
+    view: View, volume: PersistentVolume, node_name: str = "", class_name: str = "", *, needs_restic: bool = False
+) -> Destination:
+    """Return the named node, else the volume's own if it is ready, else the best other. Raises NotFound, BadRequest."""
+    check_not_csi(volume)
+    layout, storage_class = _layout_in_class(view, volume, class_name)
+    features = layout.features | ({RESTIC_FEATURE} if needs_restic else set())
+    if will_be_replicated(volume, storage_class):
+        features |= {REPLICATION_FEATURE}
+    own = node_serving(view, volume)
+    node = view.get(Node, "", node_name) if node_name else own if own is not None and own.is_ready else None
+    if node is None and node_name:
+        raise NotFound(f'node "{node_name}" not found')
+    if node is None:
+        node = _best_node(view, volume, features)
+    if problem := _node_problem(view, volume, node, layout, features):
+        raise BadRequest(problem)
+    return Destination(node, layout, storage_class)
+
+
+def will_be_replicated(volume: PersistentVolume, new_class: StorageClass | None) -> bool:
+    """Return whether the volume's new data gets a second copy. Only a change of class starts or ends replication."""
+    if new_class is not None:
+        return is_replicated_class(new_class)
+    record = read_replication(volume)
+    return record is not None and record.stage != "Removing"
+
+
+def describe_missing_drbd(node: str) -> str:
+    return (
+        f"node {node} cannot replicate volumes, which needs the kernel's DRBD 8.4 (not DRBD 9): on its host, run "
+        "`apt install drbd-utils`, `modprobe drbd` and `systemctl restart orchestr8-worker`"
+    )
+
+
+def check_not_csi(volume: PersistentVolume) -> None:
+    if volume.spec.csi is not None:
+        raise BadRequest("a CSI volume supports only backups to the cluster's target, and restores with --from")
+
+
+def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: str) -> Destination:
+    """Return the destination of a move, which must change its node, class or layout. Raises NotFound, BadRequest."""
+    claim, source = bound.claim.metadata, bound.node.metadata.name
+    if volume_export(bound.volume) is not None:
+        raise BadRequest(
+            f'"{claim.name}" is on an NFS export: copy it with `orchestr8 volume backup -o` and `volume restore`'
+        )
+    if not bound.node.is_ready:
+        raise BadRequest(
+            f'node {source}, which has the data of "{claim.name}", is not ready: wait for it, or use a backup with '
+            f"`orchestr8 volume restore {claim.name} -n {claim.namespace} --from latest`"
+        )
+    check_has_newest_data(view, bound)
+    to = destination(view, bound.volume, node_name, class_name)
+    record = read_replication(bound.volume)
+    if to.node.metadata.name == source and to.storage_class is None:
+        if needs_conversion(view, bound.volume):
+            if NOCOW_FEATURE not in to.node.status.declared_features:
+                raise BadRequest(f'node {source} cannot convert "{claim.name}" because it is too old: upgrade it')
+            return to
+        if not node_name and not class_name:
+            raise BadRequest(f'"{claim.name}" needs no conversion: no node has reported an outdated layout')
+        in_class = f" in class {class_name}" if class_name else ""
+        hint = ": to remove its second copy, use `orchestr8 volume unprotect`" if record and class_name else ""
+        raise BadRequest(f'the data of "{claim.name}" is already on node {source}{in_class}{hint}')
+    if record is not None and to.node.metadata.name in record.current and to.storage_class is None:
+        raise BadRequest(
+            f'node {to.node.metadata.name} already has a complete copy of "{claim.name}", so its pods may run there: '
+            f"to move them, run `orchestr8 drain {source}`"
+        )
+    return to
+
+
+def check_has_newest_data(view: View, bound: BoundClaim) -> None:
+    """Raise Conflict if another node may have newer data than the one in ``bound``, as it does after a failover."""
+    volume, name = lock_steps.current_volume(view, bound.volume), bound.claim.metadata.name
+    if not is_on(view, volume, bound.node):
+        raise Conflict(f'"{name}" has just left node {bound.node.metadata.name}, so it was not moved: try again')
+    if (record := read_replication(volume)) is not None and not record.is_verified(view.revision):
+        raise Conflict(
+            f'"{name}" cannot be moved until the masters have verified which copy is the newest after the restore of '
+            "the cluster: see `orchestr8 volume list`"
+        )
+
+
+def _best_node(view: View, volume: PersistentVolume, features: frozenset[str]) -> Node:
+    """Return the node that `orchestr8 status` suggests. Raises BadRequest."""
+    node = view.get(Node, "", restore_node(view, volume, features))
+    if node is None:
+        raise BadRequest(
+            "no node is ready, schedulable and able to hold the volume: name one with --to to see what it lacks"
+        )
+    return node
+
+
+def _node_problem(
+    view: View, volume: PersistentVolume, node: Node, layout: VolumeLayout, features: frozenset[str]
+) -> str:
+    """Return why the node cannot hold the volume, or ""."""
+    name = node.metadata.name
+    missing = features - set(node.status.declared_features)
+    if not node.is_ready:
+        return f"node {name} is not ready"
+    if not rules.disk_bytes(node):
+        return f"node {name} does not support volumes because its version is too old: upgrade it"
+    if RESTIC_FEATURE in missing:
+        return f"node {name} cannot read backups: upgrade it, or install restic 0.18 or newer on it"
+    if NFS_FEATURE in missing:
+        return f"node {name} cannot manage NFS volumes: upgrade it"
+    if missing == {REPLICATION_FEATURE}:
+        return describe_missing_drbd(name)
+    if missing:
+        return f"node {name} cannot create {layout.fs_type} volumes: see `orchestr8 doctor`"
+    is_unchanged = is_on(view, volume, node) and layout == layout_of(volume)
+    if not is_unchanged and _free_bytes(view, volume, node) < layout.reserved_bytes:
+        return f"node {name} does not have enough free space for the volume: see `orchestr8 volume list`"
+    return ""
+
+
+def future_volume(claim: PersistentVolumeClaim, storage_class: StorageClass) -> PersistentVolume:
+    """Return a stand-in for the volume that an unbound claim will get, with the same layout and replication."""
+    requests = claim.spec.resources.requests if claim.spec.resources is not None else {}
+    spec = PersistentVolumeSpec(
+        capacity={"storage": requests.get("storage", "0")},
+        claim_ref=rules.claim_reference(claim),
+        local=LocalVolumeSource(fs_type=storage_class.parameters.get("fsType")),
+    )
+    metadata = ObjectMeta(annotations={storage.PROVISIONED_BY: storage_class.provisioner})
+    volume = PersistentVolume(metadata=metadata, spec=spec)
+    return with_new_replication(volume, "", 0) if is_replicated_class(storage_class) else volume
+
+
+def is_on(view: View, volume: PersistentVolume, node: Node) -> bool:
+    """Return whether writing the volume's data on this node replaces the data instead of making another copy."""
+    if volume_export(volume) is not None:
+        return True
+    current = view.get(PersistentVolume, "", volume.metadata.name)
+    return current is not None and storage.node_of(current) == rules.hostname_of(node)
+
+
+def has_copy_on(view: View, volume: PersistentVolume, node: Node) -> bool:
+    """Return whether the volume's data, or its second copy, belongs on this node."""
+    current = view.get(PersistentVolume, "", volume.metadata.name)
+    return is_on(view, volume, node) or (current is not None and volume_space.is_stored_on(current, node))
+
+
+def commit_step(view: View, volume: PersistentVolume, mark: str, to: Destination) -> TransactionStep:
+    """Return the step that records the volume's new data and releases its lock. Raises Conflict if the lock is lost."""
+    unlocked, node = lock_steps.unlocked_volume(view, volume, mark), to.node.metadata.name
+    if to.layout.export is not None:
+        return lock_steps.put_step([unlocked])
+    changed = placed(view, with_outdated_layout_nodes(unlocked, frozenset()), to)
+    if will_be_replicated(unlocked, to.storage_class):
+        changed = with_new_replication(changed, node, view.revision)
+    else:
+        changed = without_replication(changed, node)
+    class_name = to.storage_class.metadata.name if to.storage_class is not None else ""
+    objects = with_its_claim(view, changed, node, class_name)
+    if to.layout.fs_type and not layout_of(unlocked).fs_type:
+        objects = [growth.with_growth(each) if isinstance(each, PersistentVolumeClaim) else each for each in objects]
+    return lock_steps.put_step(objects)
+
+
+def with_its_claim(view: View, volume: PersistentVolume, node: str, class_name: str = "") -> list[Object]:
+    """Return the volume and its claim, with the node recorded on the claim. Both get ``class_name`` if it is set."""
+    objects: list[Object] = [_in_class(volume, class_name)]
+    reference = volume.spec.claim_ref
+    claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "") if reference else None
+    if claim is not None:
+        annotations = {**claim.metadata.annotations, storage.SELECTED_NODE: node}
+        objects.append(_in_class(with_metadata(claim, annotations=annotations), class_name))
+    return objects
+
+
+def placed(view: View, volume: PersistentVolume, to: Destination) -> PersistentVolume:
+    """Return the volume with the destination's node and layout."""
+    source = rules.node_holding(volume, view.list(Node))
+    # A node that was removed from the cluster may join again under the same name, with its old copy.
+    stale = storage.stale_nodes(volume) | {source.metadata.name if source is not None else storage.node_of(volume)}
+    spec = msgspec.structs.replace(volume.spec, local=LocalVolumeSource(fs_type=to.layout.fs_type or None))
+    # The new file system may also be smaller, if the old one has grown since the destination was chosen.
+    if to.layout.fs_type and to.layout.size_bytes != rules.capacity_bytes(volume):
+        spec = msgspec.structs.replace(spec, capacity={"storage": quantity.format_bytes(to.layout.size_bytes)})
+    obsolete = (storage.RESTORE_PENDING, growth.SPACE_REQUEST)
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in obsolete}
+    annotations[storage.DIRECTORY_CREATED] = "yes"
+    annotations[storage.PROVISIONED_BY] = storage.DISK_PROVISIONER if to.layout.fs_type else storage.PROVISIONER
+    changed = with_metadata(msgspec.structs.replace(volume, spec=spec), annotations=annotations)
+    return storage.with_stale_nodes(placed_on(changed, to.node), stale - {to.node.metadata.name, ""})
+
+
+def _in_class(obj: _Stored, class_name: str) -> _Stored:
+    if not class_name:
+        return obj
+    spec = msgspec.structs.replace(obj.spec, storage_class_name=class_name)
+    annotations = {key: value for key, value in obj.metadata.annotations.items() if key != storage.OLD_CLASS}
+    return with_metadata(msgspec.structs.replace(obj, spec=spec), annotations=annotations)
+
+
+def _layout_in_class(view: View, volume: PersistentVolume, class_name: str) -> tuple[VolumeLayout, StorageClass | None]:
+    layout = layout_of(volume)
+    if class_name in ("", storage.class_of(volume)):
+        return layout, None
+    storage_class = view.get(StorageClass, "", class_name)
+    if storage_class is None:
+        raise NotFound(f'storageclass "{class_name}" not found: see `orchestr8 get storageclasses`')
+    if storage_class.provisioner not in (storage.PROVISIONER, storage.DISK_PROVISIONER):
+        raise BadRequest(f'storageclass "{class_name}" is not on a node\'s disk: use `local`, `disk` or `replicated`')
+    is_disk = storage_class.provisioner == storage.DISK_PROVISIONER
+    fs_type = storage_class.parameters.get("fsType", BTRFS) if is_disk else ""
+    return VolumeLayout(fs_type=fs_type, size_bytes=layout.size_bytes), storage_class
+
+
+def _free_bytes(view: View, volume: PersistentVolume, node: Node) -> int:
+    """Return the node's unreserved space, not counting the volume itself."""
+    others = (each for each in view.list(PersistentVolume) if each.metadata.name != volume.metadata.name)
+    return volume_space.free_bytes(others, node)

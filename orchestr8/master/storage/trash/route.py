@@ -1,0 +1,48 @@
+"""Serve /orchestr8/v1/trash to administrators.
+
+GET     trash           {items, problems, nodesWithoutTrash}
+DELETE  trash/NODE/ID   permanently delete one entry (query: export=HOST:/PATH for an export's trash)
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage.trash_messages import TrashListRequest, TrashPurgeRequest, has_trash
+from orchestr8.errors import BadRequest, Forbidden, NotFound
+from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.messages import AnyResponse, Send, StreamResponse, json_response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.storage.access.serving_nodes import known_exports
+from orchestr8.master.storage.access.streams import call_node
+from orchestr8.master.storage.trash.survey import survey_trash
+from orchestr8.rpc.methods.volumes import TRASH_PURGE
+
+
+async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
+    view = deps.store.view()
+    if not is_admin(call.identity, view):
+        raise Forbidden(f'User "{call.identity.user}" may not access deleted volume data: only administrators may')
+
+    async def send_list(send: Send) -> None:
+        survey = await survey_trash(view, deps.sessions, TrashListRequest(measure=True))
+        too_old = [node.metadata.name for node in view.list(Node) if not has_trash(node)]
+        await send(msgspec.json.encode(msgspec.structs.asdict(survey) | {"nodesWithoutTrash": too_old}))
+
+    match call.request.method, call.rest:
+        case "GET", []:
+            return StreamResponse(send_list)
+        case "DELETE", [name, entry]:
+            node = view.get(Node, "", name)
+            if node is None:
+                raise NotFound(f'node "{name}" not found')
+            if not has_trash(node):
+                raise BadRequest(f"node {name} has no trash because its version is too old: upgrade it")
+            exports = {export.address: export for export, _ in known_exports(view)}
+            purge = TrashPurgeRequest(entry=entry, export=exports.get(call.request.query.text("export")))
+            await call_node(deps.sessions, name, TRASH_PURGE, purge)
+            return json_response({})
+    raise NotFound(NO_SUCH_RESOURCE)

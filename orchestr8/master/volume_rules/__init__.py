@@ -1,0 +1,1 @@
+"""Pure rules about volumes that the scheduler, the API server and node sessions share with storage/."""

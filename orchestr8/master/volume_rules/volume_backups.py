@@ -1,0 +1,93 @@
+"""Judges whether a volume is backed up, for status reports, metrics and warnings. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+import zlib
+
+import msgspec
+
+from orchestr8.api.storage.backup_policy import is_opted_out, read_schedule
+from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, VolumeBackupStatus, read_backup_status
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.layout import supports_backups
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.master.volume_rules.backup_target import BackupTarget, read_target
+from orchestr8.store.view import View
+
+UNMANAGED = "Unmanaged"  # of a type that orchestr8 does not back up, or not bound to a claim
+NO_TARGET, OPTED_OUT = "NoTarget", "OptedOut"
+PENDING = "Pending"  # the first backup is not overdue yet
+OK, MISSING, OLD, FAILED, UNVERIFIED = "Ok", "Missing", "Old", "Failed", "VerificationFailed"
+CHANGED = "FilesChanged"  # files were rewritten during the last live copy, and no backup command makes up for that
+_OVERDUE_AFTER = dt.timedelta(hours=6)  # leaves time for a large backup, and for others on the same node
+_FIRST_AFTER = dt.timedelta(minutes=10)  # a new volume's application must start before its backup command can work
+_DAY = dt.timedelta(days=1)
+_EPOCH = dt.datetime.fromtimestamp(0, dt.UTC)
+
+
+class BackupHealth(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """``last`` is the newest backup in the current target. ``error`` explains FAILED and UNVERIFIED."""
+
+    state: str
+    last: CompletedBackup | None = None
+    verified: Attempt | None = None
+    error: str = ""
+
+
+def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> BackupHealth:
+    claim = claim_of(view, volume)
+    if claim is None:
+        return BackupHealth(state=UNMANAGED)
+    target = read_target(view)
+    is_off = is_opted_out(claim.metadata.annotations)
+    if target is None:
+        return BackupHealth(state=OPTED_OUT if is_off else NO_TARGET)
+    status = status_in(target, volume)
+    state, error = OK, ""
+    if is_off:
+        state = OPTED_OUT
+    elif status.failure is not None:
+        state, error = FAILED, status.failure.error
+    elif status.last is None:
+        since = max(target.since, volume.metadata.creation_timestamp or target.since)
+        state = MISSING if now - since > _OVERDUE_AFTER else PENDING
+    elif now - _expected_by(claim, status.last) > _OVERDUE_AFTER:
+        state = OLD
+    elif status.verified is not None and status.verified.error:
+        state, error = UNVERIFIED, status.verified.error
+    elif status.last.changed and not status.last.had_command:
+        state = CHANGED
+    return BackupHealth(state=state, last=status.last, verified=status.verified, error=error)
+
+
+def claim_of(view: View, volume: PersistentVolume) -> PersistentVolumeClaim | None:
+    """Return the claim of a volume that orchestr8 backs up, or None for any other or a released volume."""
+    reference = volume.spec.claim_ref
+    if reference is None or not supports_backups(volume):
+        return None
+    claim = view.get(PersistentVolumeClaim, reference.namespace or "", reference.name or "")
+    return claim if claim is not None and reference.uid in (None, "", claim.metadata.uid) else None
+
+
+def status_in(target: BackupTarget, volume: PersistentVolume) -> VolumeBackupStatus:
+    """Return the volume's status for this target. Backups in an earlier target do not count."""
+    status = read_backup_status(volume)
+    return status if status.target == target.address else VolumeBackupStatus(target=target.address)
+
+
+def next_backup_at(target: BackupTarget, volume: PersistentVolume, claim: PersistentVolumeClaim) -> dt.datetime:
+    """Return the first scheduled time after the last backup, so that any number of missed runs is made up once."""
+    last, schedule = status_in(target, volume).last, read_schedule(claim.metadata.annotations)
+    since = last.at if last else volume.metadata.creation_timestamp or target.since
+    due = schedule.after(since, dt.UTC) if schedule else None
+    if last is None:
+        return min(since + _FIRST_AFTER, due) if due else since + _FIRST_AFTER
+    # By default each volume has its own time of day, which spreads the load on the nodes and the target.
+    offset = dt.timedelta(seconds=zlib.crc32(volume.metadata.uid.encode())) % _DAY
+    return due or since + _DAY - (since - _EPOCH - offset) % _DAY
+
+
+def _expected_by(claim: PersistentVolumeClaim, last: CompletedBackup) -> dt.datetime:
+    schedule = read_schedule(claim.metadata.annotations)
+    return (schedule.after(last.at, dt.UTC) if schedule else None) or last.at + _DAY

@@ -1,1 +1,0 @@
-"""The commands that start, end and recover the replication of a volume."""

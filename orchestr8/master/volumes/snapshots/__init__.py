@@ -1,1 +1,0 @@
-"""The leader's requests to nodes to grow and clone volumes, and to create and delete snapshots."""

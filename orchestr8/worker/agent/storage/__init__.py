@@ -1,0 +1,1 @@
+"""A node's part in the masters' work on persistent volumes: backups, transfers, snapshots, copies and the trash."""

@@ -1,0 +1,206 @@
+"""Serves the backup streams of backup/restic/messages.py by running restic on this node's volumes.
+
+Backups, prunes and verifications take turns, so that they leave the node to its pods. Restores and lists have turns of
+their own, because somebody is waiting for them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+from typing import TypeVar
+
+import trio
+
+from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.backup.restic import messages as restic_rpc
+from orchestr8.backup.restic.messages import (
+    BackupRecord,
+    BackupRequest,
+    ListRequest,
+    PruneRequest,
+    RefillRequest,
+    Repository,
+    ResticResponse,
+    RestoreConsent,
+    RestoreRequest,
+    RestoreUpdate,
+    TrialReport,
+    VerifyRequest,
+)
+from orchestr8.backup.restic.output import ResticFailed
+from orchestr8.backup.restic.program import remove_abandoned_files, trim_cache
+from orchestr8.backup.restic.runner import OnProgress, Restic, open_restic
+from orchestr8.backup.restic.trial import try_restore
+from orchestr8.errors import BadRequest
+from orchestr8.rpc.methods import Received, ReplyStream, Sent, TypedStream
+from orchestr8.rpc.service import RpcService
+from orchestr8.util.trees import remove_tree
+from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeHost, volume_failures
+from orchestr8.worker.agent.plugins.manager import PluginManager
+from orchestr8.worker.agent.storage.csi_data import mounted_files, replacing_files
+from orchestr8.worker.agent.storage.transfer import VolumeReplacer, reporting_failures
+
+T = TypeVar("T")
+
+_PROGRESS_SECONDS = 1.0
+_RESTORES_MAX, _LISTS_MAX = 2, 4
+
+
+class VolumeBackupService:
+    """Serves the backup streams."""
+
+    def __init__(self, volumes: VolumeHost, replacer: VolumeReplacer, plugins: PluginManager) -> None:
+        self._plugins = plugins
+        self._volumes = volumes
+        self._replacer = replacer
+        self._work_directory = Path(volumes.root, ".restic")
+        self._trial = self._work_directory / "trial"
+        self._background = trio.CapacityLimiter(1)
+        self._restores = trio.CapacityLimiter(_RESTORES_MAX)
+        self._lists = trio.CapacityLimiter(_LISTS_MAX)
+        self._cleaning = trio.Lock()
+        self._is_clean = False
+        self.service = RpcService(
+            restic_rpc.BACKUP_CREATE.streamed_by(self._create),
+            restic_rpc.BACKUP_LIST.answered_by(self._list),
+            restic_rpc.BACKUP_PRUNE.streamed_by(self._prune),
+            restic_rpc.BACKUP_VERIFY.streamed_by(self._verify),
+            restic_rpc.BACKUP_RESTORE.streamed_by(self._restore),
+            restic_rpc.BACKUP_REFILL.streamed_by(self._refill),
+        )
+
+    async def _create(self, request: BackupRequest, stream: ReplyStream[ResticResponse[BackupRecord]]) -> None:
+        async def work(on_progress: OnProgress) -> BackupRecord:
+            async with self._turn(self._background, request.repository) as restic:
+                await trio.to_thread.run_sync(trim_cache, self._work_directory)
+                async with self._files_to_back_up(request) as files:
+                    backup = await restic.back_up(
+                        Path(files.path),
+                        volume_uid=request.volume_uid,
+                        is_live_copy=not files.is_snapshot,
+                        is_manual=request.is_manual,
+                        on_progress=on_progress,
+                    )
+                # A backup reuses stored data without reading it, so it succeeds even if the target has lost that data.
+                await restic.check(with_cache=True)
+                return backup
+
+        await stream.send(ResticResponse(result=await _with_progress(stream, ResticResponse, work)))
+
+    @contextlib.asynccontextmanager
+    async def _files_to_back_up(self, request: BackupRequest) -> AsyncIterator[FrozenFiles]:
+        if request.mounted_by:
+            async with mounted_files(self._plugins, request.mounted_by, request.name) as path:
+                yield FrozenFiles(path=str(path))
+        else:
+            async with self._volumes.opened(request.export) as volumes, volumes.frozen(request.name) as files:
+                yield files
+
+    async def _list(self, params: ListRequest) -> ResticResponse[list[BackupRecord]]:
+        async with self._turn(self._lists, params.repository) as restic:
+            return ResticResponse(result=await restic.list_backups())
+
+    async def _prune(self, request: PruneRequest, stream: ReplyStream[ResticResponse[dict[str, None]]]) -> None:
+        async def work(on_progress: OnProgress) -> None:
+            async with self._turn(self._background, request.repository) as restic:
+                await restic.prune(request.volume_uid, request.keep)
+
+        await _with_progress(stream, ResticResponse, work)
+        await stream.send(ResticResponse(result={}))
+
+    async def _verify(self, request: VerifyRequest, stream: ReplyStream[ResticResponse[TrialReport]]) -> None:
+        async def work(on_progress: OnProgress) -> TrialReport:
+            async with self._turn(self._background, request.repository) as restic:
+                try:
+                    with volume_failures():
+                        return await try_restore(restic, request.backup, self._trial, on_progress)
+                finally:
+                    await self._remove_trial()
+
+        report = await _with_progress(stream, ResticResponse, work)
+        # This is an error and not a result, so that a master of an earlier release also reports it.
+        if report.corrupt and not _is_replaced_by_dump(request, report):
+            advice = "" if request.backup.has_changed_database else ". Repair or delete it in the volume"
+            if request.has_backup_command and request.backup.has_changed_database:
+                advice = ". Let the backup command write a copy that is named after it, such as app.db.bak for app.db"
+            raise ResticFailed(
+                f"backup {request.backup.id} has a corrupt database: {report.corrupt.describe()}{advice}"
+            )
+        await stream.send(ResticResponse(result=report))
+
+    async def _restore(self, request: RestoreRequest, stream: TypedStream[RestoreUpdate, RestoreConsent]) -> None:
+        async def confirm() -> None:
+            await stream.send(RestoreUpdate(staged=True, left_out=left_out))
+            try:
+                await stream.receive()
+            except trio.EndOfChannel:
+                raise BadRequest("the master did not confirm the restore; the volume was not changed") from None
+
+        async with self._replacer.replacing(request, confirm) as directory:
+
+            async def work(on_progress: OnProgress) -> FileNotes:
+                async with self._turn(self._restores, request.repository) as restic:
+                    return await restic.restore(request.backup.id, Path(directory), on_progress=on_progress)
+
+            left_out = await _with_progress(stream, RestoreUpdate, work)
+        await stream.send(RestoreUpdate(left_out=left_out))
+
+    async def _refill(self, request: RefillRequest, stream: TypedStream[RestoreUpdate, RestoreConsent]) -> None:
+        with reporting_failures():
+            async with mounted_files(self._plugins, request.mounted_by, request.name) as root:
+                await stream.send(RestoreUpdate(mounted=True))
+                await stream.receive()
+
+                async def work(on_progress: OnProgress) -> FileNotes:
+                    async with self._turn(self._restores, request.repository) as restic, replacing_files(root) as path:
+                        return await restic.restore(request.backup.id, path, on_progress=on_progress)
+
+                left_out = await _with_progress(stream, RestoreUpdate, work)
+        await stream.send(RestoreUpdate(left_out=left_out))
+
+    @contextlib.asynccontextmanager
+    async def _turn(self, limiter: trio.CapacityLimiter, repository: Repository) -> AsyncIterator[Restic]:
+        async with self._cleaning:
+            if not self._is_clean:  # the previous worker may have been killed during a run
+                await trio.to_thread.run_sync(remove_abandoned_files, self._work_directory)
+                await self._remove_trial()
+                self._is_clean = True
+        async with limiter, open_restic(repository, self._work_directory) as restic:
+            yield restic
+
+    async def _remove_trial(self) -> None:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(lambda: remove_tree(self._trial, ignore_errors=True))
+
+
+def _is_replaced_by_dump(request: VerifyRequest, report: TrialReport) -> bool:
+    """Return whether only the live copy damaged the databases, and the backup command has left a sound one."""
+    changed = request.backup.changed
+    is_partial_list = changed.count > len(changed.examples) and request.backup.has_changed_database
+    names = {each.path.removesuffix("-wal").removesuffix("-journal") for each in changed.examples}
+    were_changing = is_partial_list or all(each.path in names for each in report.corrupt.examples)
+    return request.has_backup_command and were_changing and report.has_sound_copies
+
+
+async def _with_progress(
+    stream: TypedStream[Sent, Received], message: Callable[[int, int], Sent], work: Callable[[OnProgress], Awaitable[T]]
+) -> T:
+    """Run ``work`` and send its latest progress every second, which also shows that a waiting request is alive."""
+    progress = {"bytes": 0, "total": 0}
+
+    async def report() -> None:
+        while True:
+            await trio.sleep(_PROGRESS_SECONDS)
+            await stream.send(message(progress["bytes"], progress["total"]))
+
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(report)
+            with reporting_failures():
+                result = await work(lambda done_bytes, total: progress.update(bytes=done_bytes, total=total))
+            nursery.cancel_scope.cancel()
+    except ExceptionGroup as group:
+        raise group.exceptions[0] from None  # the RPC layer passes on only a plain error
+    return result

@@ -1,0 +1,46 @@
+"""Serves the streams that grow, clone and snapshot ``disk`` volumes, and runs their upkeep."""
+
+from __future__ import annotations
+
+import trio
+
+from orchestr8.rpc.methods import volumes as volume_rpc
+from orchestr8.rpc.service import RpcService
+from orchestr8.worker.agent.context import AgentContext
+from orchestr8.worker.agent.host.volumes.base import volume_failures
+from orchestr8.worker.agent.storage.changes import summarize_changes
+from orchestr8.worker.agent.storage.disk_keeper import DiskKeeper
+from orchestr8.worker.agent.storage.transfer import VolumeReplacer, bind_volume_request
+
+
+class SnapshotService:
+    def __init__(self, context: AgentContext) -> None:
+        self._replacer = VolumeReplacer(context.host.volumes, context.assignments, context.settings.node_name)
+        self._context = context
+        self._disks = context.host.volumes.disks
+        self.service = RpcService(
+            bind_volume_request(volume_rpc.VOLUME_GROW, self._disks.grow),
+            bind_volume_request(volume_rpc.VOLUME_CLONE, self._disks.clone),
+            bind_volume_request(volume_rpc.SNAPSHOT_CREATE, self._disks.create_snapshot),
+            bind_volume_request(volume_rpc.SNAPSHOT_LIST, self._list),
+            bind_volume_request(volume_rpc.SNAPSHOT_CHANGES, self._changes),
+            bind_volume_request(volume_rpc.SNAPSHOT_DELETE, self._disks.delete_snapshot),
+            bind_volume_request(volume_rpc.SNAPSHOT_ROLL_BACK, self._roll_back),
+        )
+
+    async def run(self) -> None:
+        """Keep space free in the node's volumes until cancelled."""
+        await DiskKeeper(self._context).run()
+
+    async def _list(self, query: volume_rpc.SnapshotQuery) -> volume_rpc.SnapshotListing:
+        return volume_rpc.SnapshotListing(await self._disks.list_snapshots(query.volume))
+
+    async def _changes(self, snapshot: volume_rpc.SnapshotReference) -> volume_rpc.ChangeSummary:
+        live_path = await self._context.host.volumes.ensure_directory(snapshot.volume, make=False)
+        async with self._disks.frozen(snapshot.volume, snapshot.id) as frozen:
+            with volume_failures():
+                return await trio.to_thread.run_sync(summarize_changes, frozen.path, live_path)
+
+    async def _roll_back(self, snapshot: volume_rpc.SnapshotReference) -> None:
+        await self._replacer.wait_until_replaceable(snapshot.volume)
+        await self._disks.roll_back(snapshot)

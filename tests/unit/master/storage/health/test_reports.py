@@ -1,0 +1,204 @@
+"""Tests of what status, why, metrics and what-if report about backups and unavailable data."""
+
+from __future__ import annotations
+
+import datetime as dt
+import json
+
+import msgspec
+import pytest
+
+from orchestr8.api.fields import change
+from orchestr8.api.meta import with_metadata
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.backup_policy import COMMAND
+from orchestr8.api.well_known import HOSTNAME_LABEL, OUT_OF_SERVICE_TAINT
+from orchestr8.master.explain.claims import explain_claim
+from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
+from orchestr8.master.status.problems.listing import state_problems
+from orchestr8.master.storage.health.backups import backup_coverage, claimed_volumes
+from orchestr8.master.storage.health.metrics import write_volume
+from orchestr8.master.volume_rules.data_rollback import NEVER_EXPIRES, ROLLBACK
+from orchestr8.master.whatif.volumes import lost_volume_notes
+from orchestr8.util.exposition import Exposition
+from tests.support.master.status import holding
+from tests.support.metrics.endpoint import samples
+from tests.support.problems.listing import EARLIER, NOW, condition
+from tests.support.problems.volumes import BACKED_UP, LONG_AGO, TARGET, claimed, node, user
+
+BACKUP = "a backup that is 3h old (live copy, trial restore passed 120m ago)"
+RESTORE = "orchestr8 volume restore data -n shop --from latest --to "
+FAILED = {**BACKED_UP, "failure": {"at": EARLIER, "error": "the target is unreachable"}}
+DEAD = node("w1", "Unknown")
+STRANDED = {"phase": "Running", "conditions": [condition("Ready", "False", reason="NodeNotReady")]}
+
+
+def problems(*objects):
+    return [each for each in state_problems(holding(*objects), NOW) if each.reason != "NodeNotReady"]
+
+
+def why(pod, *objects):
+    return explain_pod(pod, pod_problem(holding(pod, *objects), pod, NOW), "the scheduler's table", NOW)
+
+
+def test_cluster_without_a_target_is_told_so_but_has_no_problem():
+    objects = [node("w1"), *claimed()]
+    assert problems(*objects) == []
+    assert backup_coverage(holding(*objects), NOW)["line"].startswith("1 volume is NOT backed up: set a target")
+    assert "no backup target" in explain_claim(holding(*objects), "shop", "data", NOW)["text"]
+    assert backup_coverage(holding(node("w1")), NOW) is None
+
+
+@pytest.mark.parametrize(("minutes", "reasons"), [(1, ["VolumeLocked"]), (6, ["VolumeRollbackUnfinished"])])
+def test_rollback_that_does_not_finish_is_reported_with_its_command(minutes, reasons):
+    started = (NOW - dt.timedelta(minutes=minutes)).isoformat()
+    record = {"workload": "deployment/app", "revision": 1, "undoRevision": 2, "startedAt": started}
+    record |= {"fingerprint": "a:b", "snapshot": "old", "undoSnapshot": "new"}
+    objects = [node("w1"), *claimed(annotations={storage.BUSY: f"{NEVER_EXPIRES} mark", ROLLBACK: json.dumps(record)})]
+    assert [each.reason for each in problems(user("data"), *objects)] == reasons
+    assert "orchestr8 rollback deployment/app -n shop --with-data" in why(user("data"), *objects)
+
+
+def test_files_that_changed_are_reported_with_the_fix_for_the_volume():
+    changed = {"count": 3, "examples": [{"path": "app.db", "reason": "SQLite"}]}
+    last = {**BACKED_UP["last"], "changed": changed, "hasChangedDatabase": True}
+
+    def remedies(last, *, has_command=False, **spec):
+        claim, volume = claimed(backup={**BACKED_UP, "last": last})
+        claim = with_metadata(claim, annotations={COMMAND: "dump"} if has_command else {})
+        if spec:
+            volume = change(volume, spec=msgspec.convert(msgspec.to_builtins(volume.spec) | spec, type(volume.spec)))
+            volume = with_metadata(volume, annotations=volume.metadata.annotations | {storage.PROVISIONED_BY: "nas"})
+        found = [each for each in problems(TARGET, node("w1"), claim, volume) if each.reason.startswith("VolumeBackup")]
+        assert all("app.db (SQLite) and 2 more changed" in each.cause and "passed" not in each.cause for each in found)
+        return [each.remedy.partition("  #")[0] for each in found]
+
+    assert remedies(last) == ["orchestr8 volume move data -n shop --class disk --stop-pods"]
+    assert remedies(last, csi={"driver": "nas", "volumeHandle": "1"}) == [
+        f"orchestr8 annotate pvc data -n shop --overwrite {COMMAND}='sqlite3 FILE \".backup FILE.bak\"'"
+    ]
+    assert remedies(last, has_command=True) == ["orchestr8 volume backup data -n shop"]
+    assert remedies(last | {"hadCommand": True}, has_command=True) == []
+
+
+def test_current_backup_is_described():
+    objects = [TARGET, node("w1"), *claimed(backup=BACKED_UP)]
+    assert problems(*objects) == []
+    assert backup_coverage(holding(*objects), NOW)["line"] == "1 of 1 up to date (oldest 3h, 1 as a live copy)"
+    text = explain_claim(holding(*objects), "shop", "data", NOW)["text"]
+    assert text == f"Claim data keeps its data on node w1 and has {BACKUP}."
+
+
+@pytest.mark.parametrize(
+    ("backup", "reason", "words"),
+    [
+        (None, "VolumeBackupMissing", "it has no backup"),
+        ({"last": {"id": "a1", "at": LONG_AGO}}, "VolumeBackupOld", "23d old (snapshot, no trial restore yet)"),
+        (FAILED, "VolumeBackupFailed", f"the target is unreachable; it has {BACKUP}"),
+        ({**BACKED_UP, "verified": {"at": EARLIER, "error": "bad pack"}}, "VolumeVerificationFailed", "bad pack"),
+    ],
+)
+def test_backup_problem_is_reported_per_claim_and_once_for_many(backup, reason, words):
+    (one,) = problems(TARGET, node("w1"), *claimed(backup=backup))
+    assert (one.reason, one.hurts) == (reason, "persistentvolumeclaim shop/data")
+    assert words in one.cause
+    (many,) = problems(TARGET, node("w1"), *(each for n in range(200) for each in claimed(f"c{n}", backup=backup)))
+    assert (many.reason, many.hurts) == (reason, "cluster")
+    assert many.cause.startswith("200 volumes ")
+
+
+@pytest.mark.parametrize(
+    ("nodes", "state"),
+    [
+        ([DEAD], "is not responding"),
+        ([node("w1", "Unknown", taints=[{"key": OUT_OF_SERVICE_TAINT, "effect": "NoExecute"}])], "is fenced"),
+        ([], "was removed from the cluster"),
+    ],
+)
+@pytest.mark.parametrize(
+    "pod",
+    [
+        user("data"),
+        user("data", nodeName="w1", status=STRANDED),
+        user("data", nodeName="w1", status=STRANDED, metadata={"deletionTimestamp": EARLIER}),
+    ],
+    ids=["pending", "bound", "terminating"],
+)
+def test_data_on_a_dead_node_is_reported_with_the_restore_command(nodes, state, pod):
+    objects = [TARGET, *nodes, node("w2"), *claimed(backup=BACKED_UP)]
+    cause = f"its data is on node w1, which {state}; it has {BACKUP}"
+    (problem,) = problems(pod, *objects)
+    assert problem.cause == cause
+    assert problem.remedy.startswith(f"{RESTORE}w2  # ")
+    assert why(pod, *objects).endswith(f"claim data: {cause}\nnext:  {problem.remedy}")
+
+
+def test_without_a_backup_the_node_must_come_back():
+    (problem,) = problems(DEAD, node("w2"), user("data"), *claimed())
+    assert "it has no backup" in problem.cause
+    assert problem.remedy.startswith("bring node w1 back with its disk, and keep the claim")
+
+
+def test_node_that_reports_its_own_fault_needs_no_restore():
+    assert problems(TARGET, node("w1", "False"), *claimed(backup=BACKED_UP)) == []
+
+
+@pytest.mark.parametrize(
+    ("others", "pod", "expected"),
+    [
+        ([node("w3", disk="20Gi")], user("data"), "w3"),
+        ([node("w3", "False", disk="20Gi")], user("data"), "w2"),
+        ([node("w3", disk="20Gi", unschedulable=True)], user("data"), "w2"),
+        ([node("w3", disk="20Gi", features=())], user("data"), "w2"),
+        ([node("w3", disk="20Gi", taints=[{"key": "gpu", "effect": "NoSchedule"}])], user("data"), "w2"),
+        ([node("w3", disk="20Gi")], user("data", nodeSelector={HOSTNAME_LABEL: "w2"}), "w2"),
+        ([node("w3", disk="20Gi"), *claimed("logs", "w2", BACKED_UP)], user("data", "logs"), "w2"),
+        ([node("w3", disk="512Mi")], user("data", nodeSelector={HOSTNAME_LABEL: "w3"}), "NODE"),
+    ],
+)
+def test_suggested_node_can_run_the_pod(others, pod, expected):
+    (problem,) = problems(TARGET, DEAD, node("w2"), *others, pod, *claimed(backup=BACKED_UP))
+    assert problem.remedy.startswith(f"{RESTORE}{expected}  # ")
+
+
+def test_missing_directory_is_restored_on_its_own_node():
+    message = (
+        "MountVolume.SetUp failed: the directory /v of persistentvolume 'pv-data' is missing from this node's disk"
+    )
+    pod = user("data", nodeName="w1", status={"phase": "Pending", "message": message})
+    (problem,) = problems(TARGET, node("w1"), node("w2", disk="1Ti"), pod, *claimed(backup=BACKED_UP))
+    assert problem.cause == f"its data is missing from the disk of node w1; it has {BACKUP}"
+    assert problem.remedy.startswith(f"{RESTORE}w1  # ")
+
+
+@pytest.mark.parametrize(
+    ("annotations", "words"),
+    [
+        ({storage.RESTORE_PENDING: "latest"}, "waiting to be restored"),
+        ({storage.BUSY: f"{EARLIER} restore-x7k2p"}, "locked by an operation in progress (restore)"),
+    ],
+)
+def test_restore_in_progress_is_reported_instead_of_the_dead_node(annotations, words):
+    objects = [TARGET, DEAD, node("w2"), *claimed(backup=BACKED_UP, annotations=annotations)]
+    (problem,) = problems(user("data"), *objects)
+    assert words in problem.cause
+    assert words in why(user("data"), *objects)
+
+
+def test_metrics_describe_the_backup_and_the_restore():
+    view, series = holding(TARGET, DEAD, node("w2"), *claimed(backup=BACKED_UP)), Exposition("orchestr8")
+    write_volume(series, view, claimed_volumes(view)["shop", "data"], NOW)
+    found = {each.name.removeprefix("orchestr8_volume_"): each for each in samples(series.text())}
+    assert found["backup_state"].labels == {"namespace": "shop", "persistentvolumeclaim": "data", "state": "Ok"}
+    values = [found[name].value for name in ("backup_age_seconds", "backup_live_copy", "verification_success")]
+    assert values == [3 * 3600, 1, 1]
+    assert found["unavailable"].labels.items() >= {"node": "w1", "reason": "VolumeNodeDown", "restore_to": "w2"}.items()
+
+
+def test_what_if_lists_the_readable_volumes_of_lost_nodes():
+    volumes = [*claimed(backup=BACKED_UP), *claimed("logs"), *claimed("hidden"), *claimed("far", "w2")]
+    view = holding(TARGET, node("w1"), node("w2"), *volumes)
+    assert lost_volume_notes(view, ["w1"], lambda kind, namespace, name: name != "hidden", NOW) == [
+        "Claim shop/logs keeps its data on node w1 and has no backup",
+        f"Claim shop/data keeps its data on node w1 and has {BACKUP}",
+    ]
