@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api.fields import ApiStruct, Int32, Int64, IntOrString, Time, about, always, change, empty, fill
+from orchestr8.api.fields import ApiStruct, Int32, Int64, IntOrString, about, always, change, empty, fill
 from orchestr8.api.machinery import selectors
 from orchestr8.api.machinery.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, labels_text, template_cells
 from orchestr8.api.machinery.kind import STATUS, Kind
@@ -13,6 +13,7 @@ from orchestr8.api.meta import LabelSelector, Object, ObjectMeta
 from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.workloads.replicas import WorkloadCondition
 from orchestr8.api.workloads.template_validation import (
     check_amount,
     check_selected_template,
@@ -40,14 +41,8 @@ class DaemonSetUpdateStrategy(ApiStruct, frozen=True, kw_only=True):
     type: Annotated[str | None, about("RollingUpdate, or OnDelete to replace pods only when they are deleted.")] = None
 
 
-class DaemonSetCondition(ApiStruct, frozen=True, kw_only=True):
+class DaemonSetCondition(WorkloadCondition, frozen=True, kw_only=True):
     """DaemonSetCondition describes one aspect of the state of a DaemonSet."""
-
-    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
-    message: Annotated[str | None, about("Human-readable explanation.")] = None
-    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
-    status: Annotated[str, about("True, False or Unknown.")] = always("")
-    type: Annotated[str, about("Type of the condition.")] = always("")
 
 
 class DaemonSetSpec(ApiStruct, frozen=True, kw_only=True):

@@ -11,14 +11,18 @@ from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.validation.field_errors import FieldErrors
 
 
-class ReplicaSetCondition(ApiStruct, frozen=True, kw_only=True):
-    """ReplicaSetCondition describes one aspect of the state of a ReplicaSet."""
+class WorkloadCondition(ApiStruct, frozen=True, kw_only=True):
+    """The fields that the conditions of most workloads have."""
 
     last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
     message: Annotated[str | None, about("Human-readable explanation.")] = None
     reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
     status: Annotated[str, about("True, False or Unknown.")] = always("")
     type: Annotated[str, about("Type of the condition.")] = always("")
+
+
+class ReplicaSetCondition(WorkloadCondition, frozen=True, kw_only=True):
+    """ReplicaSetCondition describes one aspect of the state of a ReplicaSet."""
 
 
 class ReplicaSetSpec(ApiStruct, frozen=True, kw_only=True):

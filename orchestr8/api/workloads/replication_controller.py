@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from typing import Annotated
 
-from orchestr8.api.fields import ApiStruct, Int32, Int64, Time, about, always, change, empty, fill
+from orchestr8.api.fields import ApiStruct, Int32, Int64, about, always, change, empty, fill
 from orchestr8.api.machinery.columns import AGE, NAME, TEMPLATE, Cell, Column, age, labels_text, template_cells
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta, with_metadata
@@ -13,18 +13,12 @@ from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.pods.pod_validation import check_template
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.workloads.replicas import SCALE
+from orchestr8.api.workloads.replicas import SCALE, WorkloadCondition
 from orchestr8.api.workloads.template_validation import check_selected_template
 
 
-class ReplicationControllerCondition(ApiStruct, frozen=True, kw_only=True):
+class ReplicationControllerCondition(WorkloadCondition, frozen=True, kw_only=True):
     """ReplicationControllerCondition describes one aspect of the state of a ReplicationController."""
-
-    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
-    message: Annotated[str | None, about("Human-readable explanation.")] = None
-    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
-    status: Annotated[str, about("True, False or Unknown.")] = always("")
-    type: Annotated[str, about("Type of the condition.")] = always("")
 
 
 class ReplicationControllerSpec(ApiStruct, frozen=True, kw_only=True):

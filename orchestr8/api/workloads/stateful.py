@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from orchestr8.api.fields import ApiStruct, Int32, Int64, IntOrString, Time, about, always, change, empty, fill
+from orchestr8.api.fields import ApiStruct, Int32, Int64, IntOrString, about, always, change, empty, fill
 from orchestr8.api.machinery.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, template_cells
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import LabelSelector, Object, ObjectMeta, controller_of
@@ -17,7 +17,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume_validation import check_claim_spec, default_claim_spec
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.workloads.replicas import SCALE
+from orchestr8.api.workloads.replicas import SCALE, WorkloadCondition
 from orchestr8.api.workloads.template_validation import check_amount, check_selected_template, is_zero
 
 
@@ -54,14 +54,8 @@ class StatefulSetUpdateStrategy(ApiStruct, frozen=True, kw_only=True):
     type: Annotated[str | None, about("RollingUpdate, or OnDelete to replace pods only when they are deleted.")] = None
 
 
-class StatefulSetCondition(ApiStruct, frozen=True, kw_only=True):
+class StatefulSetCondition(WorkloadCondition, frozen=True, kw_only=True):
     """StatefulSetCondition describes one aspect of the state of a StatefulSet."""
-
-    last_transition_time: Annotated[Time | None, about("Time of the last status change.")] = None
-    message: Annotated[str | None, about("Human-readable explanation.")] = None
-    reason: Annotated[str | None, about("Machine-readable, one-word reason.")] = None
-    status: Annotated[str, about("True, False or Unknown.")] = always("")
-    type: Annotated[str, about("Type of the condition.")] = always("")
 
 
 class StatefulSetSpec(ApiStruct, frozen=True, kw_only=True):

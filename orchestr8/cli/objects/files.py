@@ -72,6 +72,13 @@ def with_file_options(
     return with_options
 
 
+def ignore_apply_flags(command: F) -> F:
+    """Accept the flags of kubectl that are always on here."""
+    for flag in ("--server-side", "--force-conflicts"):
+        command = click.option(flag, is_flag=True, expose_value=False, hidden=True)(command)
+    return command
+
+
 def place(cluster: Cluster, manifest: Manifest) -> PlacedManifest:
     """Resolve a manifest's resource and namespace.
 

@@ -63,20 +63,7 @@ To get a first manifest, run `orchestr8 example > web.yaml`.
     callback=lambda _, __, value: value != "none",
     help="Validate the objects on the server without changing anything.",
 )
-@click.option(
-    "--server-side",
-    is_flag=True,
-    expose_value=False,
-    hidden=True,
-    help="Accepted for compatibility with kubectl; always on.",
-)
-@click.option(
-    "--force-conflicts",
-    is_flag=True,
-    expose_value=False,
-    hidden=True,
-    help="Accepted for compatibility with kubectl; always on.",
-)
+@files.ignore_apply_flags
 @click.option("--wait", is_flag=True, help="Wait for rollouts to finish, pods to be ready and Jobs to complete.")
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_cluster

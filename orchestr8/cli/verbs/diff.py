@@ -45,20 +45,7 @@ Examples:
     "--revision", type=click.IntRange(1), metavar="N", help="Revision number from `history`; default: the latest."
 )
 @files.with_file_options()
-@click.option(
-    "--server-side",
-    is_flag=True,
-    expose_value=False,
-    hidden=True,
-    help="Accepted for compatibility with kubectl; always on.",
-)
-@click.option(
-    "--force-conflicts",
-    is_flag=True,
-    expose_value=False,
-    hidden=True,
-    help="Accepted for compatibility with kubectl; always on.",
-)
+@files.ignore_apply_flags
 @with_cluster
 def diff(
     cluster: Cluster, what: tuple[str, ...], revision: int | None, sources: tuple[str, ...], recursive: bool
