@@ -25,10 +25,12 @@ from tests.cluster.lab.inside import Inside
 T = TypeVar("T")
 
 patience = 1.0  # scales every timeout here; the demo raises it, because it often runs on busy machines
+pause_per_poll_second = 0.0  # tests raise it to save CPU time; benchmarks must notice a change at once
 
 # About as cheap as the X25519 of Go's clients. A host's OpenSSL may prefer P-384, which takes twenty times as long.
 QUICK_CURVE = "prime256v1"
 _LONGEST_PAUSE_SECONDS = 0.1
+_LONGEST_PAUSE_AFTER_SLOW_POLL_SECONDS = 1.0
 _FAILOVER_SECONDS = 2.0  # how long a master may be silent when there is a safe alternative to waiting
 _HANG_SECONDS = 30.0  # how long it may be silent otherwise; a busy machine can stall any process for seconds
 _KEEP_SECONDS = 1.0  # reconnect often, since only a new connection reveals a rejected certificate
@@ -190,13 +192,15 @@ def until(
 ) -> T:
     """Poll ``poll`` until its result satisfies ``holds``, and return the result. API errors are retried.
 
-    The interval starts at ``step`` and grows, because polling takes CPU time from the cluster.
+    The interval starts at ``step`` and grows, because polling takes CPU time from the cluster. A slow poll, such
+    as one that runs a program, is followed by a longer pause.
     """
     started = time.monotonic()
     deadline = started + seconds * patience
     seen: T | Exception
     with _keeping_connections() as kept:
         while True:
+            polled = time.monotonic()
             try:
                 seen = poll()
                 if holds(seen):
@@ -205,7 +209,9 @@ def until(
                 seen = error
             if time.monotonic() > deadline:
                 raise AssertionError(f"not within {seconds * patience:g} s: {what}; last value: {str(seen)[:3000]}")
-            time.sleep(max(step, min(_LONGEST_PAUSE_SECONDS, (time.monotonic() - started) / 10)))
+            now = time.monotonic()
+            after_slow_poll = min(_LONGEST_PAUSE_AFTER_SLOW_POLL_SECONDS, (now - polled) * pause_per_poll_second)
+            time.sleep(max(step, min(_LONGEST_PAUSE_SECONDS, (now - started) / 10), after_slow_poll))
             if time.monotonic() > kept.since + _KEEP_SECONDS:
                 kept.close()
 

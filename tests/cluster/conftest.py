@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from tests.cluster import api
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.leaks import machine_state
@@ -16,6 +17,8 @@ from tests.support.errors import check_logs
 
 MakeLab = Callable[..., AbstractContextManager[Lab]]
 FAILED = pytest.StashKey[bool]()
+
+api.pause_per_poll_second = 4.0
 
 
 @pytest.fixture
@@ -40,9 +43,13 @@ def machine_unchanged() -> Iterator[None]:
 
 
 @pytest.fixture(scope="package")
-def shared_cluster(session_lab_of: MakeLab) -> Iterator[Cluster]:
-    """Run three masters and two workers, each on its own host, and a registry with the test images."""
-    masters, workers = ("m1", "m2", "m3"), ("w1", "w2")
+def shared_cluster(session_lab_of: MakeLab, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """Run the masters and two workers, each on its own host, and a registry with the test images.
+
+    Every master applies and syncs every write, so there is only one unless a selected test is marked ``three_masters``.
+    """
+    needs_three = any(item.get_closest_marker("three_masters") for item in request.session.items)
+    masters, workers = ("m1", "m2", "m3") if needs_three else ("m1",), ("w1", "w2")
     with session_lab_of(*masters, *workers, registry=True) as lab, Cluster(lab, masters, workers) as cluster:
         registry.start(lab)
         cluster.start_masters()

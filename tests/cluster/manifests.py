@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.cluster.lab.registry import BUSYBOX, WEB
 
-FOR_EVER = "trap 'exit 0' TERM; while true; do sleep 0.1; done"
+FOR_EVER = "trap 'exit 0' TERM; while true; do sleep 3600 & wait; done"
 _QUICK = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 1}
 # Keep serving in-flight requests while a terminating pod is removed from the Service.
 _LAST_REQUESTS = {"preStop": {"exec": {"command": ["sleep", "1"]}}}

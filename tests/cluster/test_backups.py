@@ -16,6 +16,8 @@ from tests.cluster.space import Space, space
 from tests.cluster.traffic import answering, traffic
 from tests.cluster.watcher import watching
 
+pytestmark = pytest.mark.three_masters
+
 _NAME = re.compile(r"orchestr8-\S+\.o8b")
 
 

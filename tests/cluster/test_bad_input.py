@@ -8,6 +8,7 @@ import json
 import random
 import ssl
 import struct
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -28,7 +29,7 @@ NOW = dt.datetime.now(dt.UTC)
 @pytest.fixture(scope="module")
 def idle_cluster(shared_cluster: Cluster) -> None:
     """Wait until new nodes and the terminating pods of other tests have stopped writing."""
-    settled(shared_cluster, polls=50)
+    settled(shared_cluster, quiet_seconds=5)
 
 
 @pytest.fixture
@@ -49,16 +50,20 @@ def stranger(idle_cluster: None, cluster: Cluster) -> Iterator[Stranger]:
     assert all(is_ready(node) for node in cluster.api.items(NODES))
 
 
-def settled(cluster: Cluster, polls: int = 3) -> list[int]:
-    """Wait until all masters stay at the same revision for ``polls`` polls, and return their revisions."""
-    seen: list[list[int]] = []
+def settled(cluster: Cluster, quiet_seconds: float = 0.2) -> list[int]:
+    """Wait until all masters stay at the same revision for ``quiet_seconds``, and return their revisions."""
+    revisions, changed_at = [], 0.0
 
     def is_stable() -> bool:
-        seen.append([cluster.api.at(m.ip).get("/orchestr8/v1/status")["revision"] for m in cluster.masters])
-        return len(seen) >= polls and len({tuple(each) for each in seen[-polls:]}) == len(set(seen[-1])) == 1
+        nonlocal revisions, changed_at
+        polled_at, previous = time.monotonic(), revisions
+        revisions = [cluster.api.at(m.ip).get("/orchestr8/v1/status")["revision"] for m in cluster.masters]
+        if revisions != previous:
+            changed_at = time.monotonic()
+        return len(set(revisions)) == 1 and polled_at - changed_at >= quiet_seconds
 
-    until("the revision stops changing", is_stable, holds=bool, step=0.1)
-    return seen[-1]
+    until("the revision stops changing", is_stable, holds=bool, step=0.1, seconds=90)
+    return revisions
 
 
 def logged(cluster: Cluster, host: Host, *words: str) -> None:
@@ -166,6 +171,7 @@ def join(host: Host, address: str, token: str, name: str, *options: str) -> tupl
     return done.returncode, done.stderr
 
 
+@pytest.mark.three_masters
 def test_used_token_is_rejected(cluster: Cluster) -> None:
     address = f"{cluster.masters[0].ip}:{RPC_PORT}"
     token = cluster.cli("token", "create", "--quiet").strip()
@@ -179,6 +185,7 @@ def test_used_token_is_rejected(cluster: Cluster) -> None:
     assert settled(cluster) == before
 
 
+@pytest.mark.three_masters
 def test_expired_foreign_or_wrong_role_token_is_rejected(cluster: Cluster) -> None:
     host, address = cluster.workers[1], f"{cluster.masters[1].ip}:{RPC_PORT}"
     good = cluster.cli("token", "create", "--quiet").strip()
@@ -203,6 +210,7 @@ def test_expired_foreign_or_wrong_role_token_is_rejected(cluster: Cluster) -> No
         cluster.api.request("DELETE", f"{secrets}/{join_tokens.object_name(join_tokens.parse(token).id)}")
 
 
+@pytest.mark.three_masters
 def test_token_guessing_is_rate_limited_per_client(cluster: Cluster, stranger: Stranger) -> None:
     guesser, other = cluster.workers
     address = f"{cluster.masters[2].ip}:{RPC_PORT}"

@@ -25,6 +25,7 @@ def here(shared_cluster: Cluster) -> Iterator[Space]:
 
 
 @pytest.mark.conformance("Conformance tests minimum number of nodes.")
+@pytest.mark.three_masters
 def test_three_masters_and_two_workers_are_one_cluster(cluster: Cluster) -> None:
     status = until(
         "the status reports no problem other than a slow disk",
@@ -42,6 +43,7 @@ def test_three_masters_and_two_workers_are_one_cluster(cluster: Cluster) -> None
     assert len(ranges) == 2 and all(each.startswith("10.70.") for each in ranges)
 
 
+@pytest.mark.three_masters
 def test_every_master_lists_the_same_nodes(cluster: Cluster) -> None:
     for master in cluster.masters:
         output = cluster.kubectl(f"--server=https://{master.ip}:6443", "get", "nodes", "-o", "name")

@@ -21,6 +21,8 @@ from tests.cluster.manifests import config_map, deployment, service
 from tests.cluster.space import Space
 from tests.cluster.traffic import answering, traffic
 
+pytestmark = pytest.mark.three_masters
+
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 KUBELET_PORT = 10250
 _PATIENCE_SECONDS = 30

@@ -21,6 +21,8 @@ from tests.cluster.lab import Host
 from tests.support.cluster.worker_faults import broken_podman
 from tests.support.problems.advice import fixes
 
+pytestmark = pytest.mark.three_masters
+
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 Report = dict[str, Any]
 

@@ -26,6 +26,7 @@ def space(cluster):
     cluster.cli("delete", "persistentvolume/history", "--ignore-not-found")
 
 
+@pytest.mark.three_masters
 def test_deleted_namespace_is_restored_while_the_deleting_master_is_down(cluster, space):
     at = {host.name: cluster.api.at(host.ip) for host in cluster.masters}
     victim = min(set(at) - {cluster.leader()})

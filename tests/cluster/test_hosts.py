@@ -145,6 +145,7 @@ def test_pods_dns_and_node_ports_work_alongside_docker_and_ufw(cluster: Cluster,
             )
 
 
+@pytest.mark.three_masters
 def test_status_reports_a_master_api_blocked_by_a_firewall(cluster: Cluster) -> None:
     m1, m2, _ = cluster.masters
     with rules([m2], "-A INPUT -p tcp --dport 6443 -j DROP"):

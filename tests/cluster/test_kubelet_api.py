@@ -108,6 +108,7 @@ def test_prometheus_and_metrics_server_find_their_series(cluster: Cluster, here:
     assert 0 < claim["kubelet_volume_stats_available_bytes"].value < claim["kubelet_volume_stats_capacity_bytes"].value
 
 
+@pytest.mark.three_masters
 def test_masters_proxy_requests_to_the_node(cluster: Cluster, here: Space) -> None:
     proxy, uid = "/api/v1/nodes/w1/proxy", here.get("Pod", "busy")["metadata"]["uid"]
     for master in cluster.masters:  # only one of them has the node's connection

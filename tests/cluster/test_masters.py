@@ -19,6 +19,8 @@ from tests.cluster.space import Space, space
 from tests.cluster.traffic import answering, traffic
 from tests.cluster.watcher import Watcher, watching
 
+pytestmark = pytest.mark.three_masters
+
 
 @pytest.fixture(scope="module")
 def here(shared_cluster: Cluster) -> Iterator[Space]:

@@ -85,6 +85,7 @@ def test_the_environment_comes_from_values_maps_secrets_and_fields(cluster: Clus
     assert line == f"plain green hunter2 env env {node} {ip} 32 big plain-green-$(PLAIN) 10.96.0.1 unset"
 
 
+@pytest.mark.three_masters
 def test_secrets_are_encrypted_on_disk_before_and_after_key_rotation(cluster: Cluster, here: Space) -> None:
     def files_with_secret() -> dict[str, str]:
         """Return each host's files that contain the Secret's value, in plaintext or base64."""
@@ -209,6 +210,7 @@ def test_missing_image_is_reported(cluster: Cluster, here: Space) -> None:
 # -- logs and exec ------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.three_masters
 def test_logs_and_commands_reach_any_worker_through_any_master(cluster: Cluster, here: Space) -> None:
     count = "$(ls /scratch | wc -l)"
     script = f"echo attempt {count}; if [ {count} = 0 ]; then touch /scratch/first; exit 1; fi; {FOR_EVER}"

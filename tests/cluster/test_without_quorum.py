@@ -15,6 +15,8 @@ from tests.cluster.cluster import API_PORT, KUBECTL, ORCHESTR8, Cluster
 from tests.cluster.manifests import container, pod
 from tests.cluster.space import Space, space
 
+pytestmark = pytest.mark.three_masters
+
 _AGE = re.compile(r"^\(stale: (\d+) s old, answered by (m\d)\)$", re.MULTILINE)
 
 

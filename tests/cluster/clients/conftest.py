@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +14,8 @@ from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.lab.inside import entered
 from tests.cluster.space import Space
 
+_case_numbers = itertools.count(1)
+
 
 @pytest.fixture(scope="package")
 def viewer_kubeconfig(shared_cluster: Cluster) -> Path:
@@ -23,13 +26,14 @@ def viewer_kubeconfig(shared_cluster: Cluster) -> Path:
 
 
 @pytest.fixture
-def namespace(shared_cluster: Cluster, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[str]:
-    """Create a namespace named after the test, and delete it afterwards.
+def namespace(shared_cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[str]:
+    """Create a namespace named after the test, and delete it in the background afterwards.
 
     Clients run on the lab's network segment, outside the hosts.
     """
-    name = request.node.name.removeprefix("test_").replace("_", "-").split("[")[0][:50].strip("-")
-    kubectl = Program("kubectl", shared_cluster.kubeconfig, tmp_path)
+    name = request.node.name.removeprefix("test_").replace("_", "-").split("[")[0][:46].strip("-")
+    if hasattr(request.node, "callspec"):  # the namespace of the previous case may still be terminating
+        name += f"-{next(_case_numbers)}"
     shared_cluster.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": name}}, timeout_seconds=60)
     space = Space(shared_cluster.api, name)
     until(
@@ -39,7 +43,7 @@ def namespace(shared_cluster: Cluster, tmp_path: Path, request: pytest.FixtureRe
     )
     with entered(shared_cluster.lab.segment):
         yield name
-        kubectl("delete", "namespace", name, "--timeout=100s")
+    shared_cluster.api.request("DELETE", f"/api/v1/namespaces/{name}")
 
 
 @pytest.fixture

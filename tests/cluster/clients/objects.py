@@ -10,7 +10,7 @@ IMAGE = registry.BUSYBOX
 OTHER_IMAGE = registry.WEB  # has the same shell
 ROOT_CA = "configmap/kube-root-ca.crt"  # exists in every namespace, and is re-created if deleted
 NO_IMAGE = "nowhere/none:1"  # cannot be pulled
-RUNS = "trap 'exit 0' TERM; echo started; while true; do sleep 0.2; done"
+RUNS = "trap 'exit 0' TERM; echo started; while true; do sleep 3600 & wait; done"
 SAYS = ("sh", "-c", "echo out; echo err >&2; exit 4")  # a command
 # Script fragment that blocks until the test runs LET_GO in the container. It also waits for LET_GO to exit, because
 # a container that exits first would kill that process.

@@ -389,6 +389,7 @@ def test_why_shows_the_node_of_a_running_pod(cli: Program, kubectl: Program) -> 
     assert '"none" not found' in cli("why", "none", code=3).stderr
 
 
+@pytest.mark.three_masters
 def test_status_and_version_of_a_healthy_cluster(cli: Program) -> None:
     # Warnings that an earlier test caused, such as slow fsyncs, take up to a minute to expire.
     output = cli.until(("status",), lambda text: text.startswith("Cluster healthy"), seconds=120)
@@ -463,6 +464,7 @@ def test_apply_into_a_missing_namespace_fails(cli: Program) -> None:
     assert 'namespaces "nowhere" not found' in output
 
 
+@pytest.mark.three_masters
 def test_connection_error_lists_every_server(cli: Program) -> None:
     text = cli.kubeconfig.read_text()
     dead = replace(cli, kubeconfig=cli.home / "dead.kubeconfig")

@@ -14,6 +14,8 @@ from tests.cluster.clients.objects import RELEASE, WAIT, config_map, deployment,
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import API_PORT, Cluster
 
+pytestmark = pytest.mark.three_masters
+
 
 @pytest.fixture(autouse=True)
 def restart_masters(cluster: Cluster, namespace: str) -> Iterator[None]:

@@ -53,6 +53,7 @@ def test_kr8s(kubectl: Program) -> None:
     Program("python", kubectl.kubeconfig, kubectl.home)("-m", "tests.cluster.clients.session_by_kr8s")
 
 
+@pytest.mark.three_masters
 def test_prometheus_parses_the_metrics_of_every_master(shared_cluster: Cluster, kubectl: Program) -> None:
     expected = {
         "orchestr8_state_digest_mismatch": 0.0,

@@ -58,7 +58,8 @@ def test_problems_are_live_escaped_and_filtered_by_permissions(cluster, shop, vi
 
     for tab in (admin, visit("viewer")):
         expect(card(tab, "frame-foreign")).to_be_visible()
-        expect(tab.page.locator(".tiles")).to_contain_text("Masters3/3Nodes ready2/2")
+        masters = len(cluster.masters)
+        expect(tab.page.locator(".tiles")).to_contain_text(f"Masters{masters}/{masters}Nodes ready2/2")
     expect(card(member, "frame-own")).to_contain_text(HOSTILE_SHOWN)
     expect(card(member, "frame-own")).to_contain_text(re.compile(r"for \d+ s.*Next: fix the image name"))
     expect(card(member, "frame-foreign")).to_have_count(0)

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
@@ -80,6 +81,7 @@ def test_a_viewer_reads_the_timeline_without_secrets_and_cannot_revert(shop, vis
     expect(page.locator("main")).to_contain_text('cannot list resource "auditentries"')
 
 
+@pytest.mark.three_masters
 def test_admin_searches_the_audit_log_and_restores_a_namespace(cluster, shop, visit):
     namespace = "/api/v1/namespaces/history-gone"
     cluster.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "history-gone"}})

@@ -6,6 +6,7 @@ import re
 import select
 import subprocess
 
+import pytest
 import yaml
 from playwright.sync_api import expect
 
@@ -34,6 +35,7 @@ def on_a_terminal(cluster, *words):
         return shown.decode()
 
 
+@pytest.mark.three_masters
 def test_login_link_works_once_and_relogin_keeps_the_page(cluster, shop, people, visit):
     printed = on_a_terminal(
         cluster, "run", "login", "-n", "shop", f"--image={BUSYBOX}", "--restart=Never", "--", "true"
@@ -85,6 +87,7 @@ def test_token_session_ends_with_its_account_and_logout_covers_all_tabs(cluster,
     assert tab.page.evaluate(with_copy, key) == 401
 
 
+@pytest.mark.three_masters
 def test_certificate_logs_in_automatically_but_not_cross_origin(cluster, people, visit):
     user = yaml.safe_load((cluster.lab.directory / "member.kubeconfig").read_text())["users"][0]["user"]
     pem = {

@@ -2,11 +2,14 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.cluster import manifests
 from tests.cluster.api import until
 from tests.cluster.manifests import config_map
+
+pytestmark = pytest.mark.three_masters
 
 _PAGE_NAMES = "async () => (await import('/ui/frame/pages.js')).PAGES.map((each) => each.name)"
 _RELOAD_MS = 90_000  # the page reads certificates and backups once a minute, and a slow host may miss a read

@@ -11,6 +11,8 @@ from tests.cluster.lab.inside import entered
 from tests.support.identity_provider.laptop import Laptop, printed_login_arguments
 from tests.support.identity_provider.provider import IdentityProvider, client, sign_in
 
+pytestmark = pytest.mark.three_masters
+
 MASTERS = ("m1", "m2", "m3")
 
 

@@ -27,6 +27,7 @@ def block_pruning(node: Host, namespace: str) -> None:
     node.run(["nft", "-f", "-"], input=f"table inet prune\ndelete table inet prune\ntable inet prune {{ {chain}; }}\n")
 
 
+@pytest.mark.three_masters
 def test_backup_counts_only_once_it_is_complete(cluster: Cluster, space: Space, s3: Garage, tmp_path: Path) -> None:
     def volume(*words: str) -> str:
         return cluster.cli("volume", *words, "-n", space.name, timeout_seconds=180)

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.cluster.api import is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.images import archives, server
 from tests.cluster.images.helpers import pod_with_image
 from tests.cluster.lab.images import Image
 from tests.cluster.space import Space
+
+pytestmark = pytest.mark.three_masters
 
 _OBJECTS = "/apis/orchestr8.io/v1/loadedimages"
 _BLOBS = ["find", "/var/lib/orchestr8", "-ignore_readdir_race", "-path", "*image-blobs/*", "-type", "f"]

@@ -17,6 +17,7 @@ from tests.cluster.api import Refused, until
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.ingress.authority import pebble
 from tests.cluster.ingress.conftest import SETTINGS, apply
+from tests.cluster.lab.lab import REGISTRY_HOST
 from tests.cluster.manifests import pod, service
 from tests.cluster.services.conftest import POOL, use_pools
 from tests.support.cluster.ingress.ingress import AUTHORITY, ingress, wait_for_response, web
@@ -107,7 +108,7 @@ def test_host_moves_from_ingress_to_gateway_and_gets_a_certificate(gateways_on, 
         )
     assert asking.count and not asking.failures
     with pebble(
-        gateways_on, gateways_on.masters[2], AUTHORITY, dt.datetime.now(dt.UTC), names_are=nodes[1]
+        gateways_on, gateways_on.lab[REGISTRY_HOST], AUTHORITY, dt.datetime.now(dt.UTC), names_are=nodes[1]
     ) as authority:
         use_authority(gateways_on, authority)
         for node in nodes:
@@ -140,7 +141,9 @@ def test_gateways_get_pool_addresses_and_reach_every_service_type(gateways_on, h
     assert [ask(worker.ip, "a.lab")[0] for worker in gateways_on.workers] == [404, 404]
     second = kubectl.out("get", "gateway", "second", "-o", "jsonpath={.status.addresses[0].value}").strip()
     assert second not in ("", address)
-    with pebble(gateways_on, gateways_on.masters[2], AUTHORITY, dt.datetime.now(dt.UTC), names_are=second) as authority:
+    with pebble(
+        gateways_on, gateways_on.lab[REGISTRY_HOST], AUTHORITY, dt.datetime.now(dt.UTC), names_are=second
+    ) as authority:
         use_authority(gateways_on, authority)
         assert wait_for_response(second, "own.lab", WHO, trust=authority.issuer).startswith("a-")
     kubectl.until(("describe", "gateway", "second"), lambda text: "CertificateObtained" in text)

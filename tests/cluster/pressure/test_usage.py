@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.manifests import container, pod
@@ -13,6 +15,7 @@ METRICS = "/apis/metrics.k8s.io/v1beta1"
 BUSY = "while true; do :; done"
 
 
+@pytest.mark.three_masters
 def test_kubectl_top_shows_nodes_pods_and_containers_through_every_master(cluster: Cluster, here: Space) -> None:
     limits = {"limits": {"cpu": "100m", "memory": "64Mi"}}
     busy = container(BUSY, name="busy", resources=limits)

@@ -6,6 +6,8 @@ import hashlib
 import random
 import threading
 
+import pytest
+
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.streams.forwarded import forwarding, page, said_again
@@ -38,6 +40,7 @@ def test_kubectl_forwards_to_the_pod_localhost(kubectl: Program) -> None:
         assert page(port) == b"hello\n"
 
 
+@pytest.mark.three_masters
 def test_any_master_forwards_and_runs_commands(cluster: Cluster, kubectl: Program) -> None:
     """The pod's worker is connected to only one of the masters."""
     start(kubectl)

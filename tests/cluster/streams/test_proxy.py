@@ -27,6 +27,7 @@ exec httpd -f -p 8080 -h /tmp/www
 
 
 @pytest.mark.conformance("Proxy through apiserver to a Service")
+@pytest.mark.three_masters
 def test_pod_and_service_proxy_work_through_any_master(cluster: Cluster, kubectl: Program) -> None:
     container = {
         "name": "main",

@@ -13,6 +13,8 @@ from tests.cluster.cluster import RPC_PORT, Cluster
 from tests.cluster.strangers import Stranger
 from tests.cluster.trust.attempts import Caller
 
+pytestmark = pytest.mark.three_masters
+
 
 @pytest.mark.cannot("join a master")
 def test_worker_token_never_yields_the_key_of_the_ca(cluster: Cluster) -> None:

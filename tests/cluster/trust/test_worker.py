@@ -92,6 +92,7 @@ def test_assignments_hold_only_the_secrets_of_the_nodes_pods(w1: Caller, here: S
 
 
 @pytest.mark.cannot("read other Secrets")
+@pytest.mark.three_masters
 def test_node_cannot_read_through_the_methods_of_masters(cluster: Cluster, w1: Caller, m2: Caller, here: Space) -> None:
     revision = int(here.get("Secret", "on-w2")["metadata"]["resourceVersion"])
     history = ("history.entries", {"after": revision - 1, "until": revision})
@@ -180,6 +181,7 @@ def test_node_can_report_only_on_its_own_pods(cluster: Cluster, w1: Caller, here
 
 
 @pytest.mark.cannot("change other objects")
+@pytest.mark.three_masters
 def test_node_cannot_propose_a_write_as_masters_do(cluster: Cluster, w1: Caller, here: Space) -> None:
     leader = cluster.lab[cluster.leader()]
     follower = next(host for host in cluster.masters if host is not leader)

@@ -40,7 +40,7 @@ _LOSSES = Faults(
 
 # Each search starts at the first seed that currently fails. The remaining seeds allow for changes to the simulation.
 CASES = [
-    (broken.WithOldIds, _LOSSES, 21, "without the committed entry"),
+    (broken.WithOldIds, _LOSSES, 97, "without the committed entry"),
     (broken.WithoutG1, None, 4, "without the committed entry"),
     (broken.WithoutG4, _VOTES, 31, "two leaders in term"),
     (broken.WithoutG5, None, 12, "not converged"),
