@@ -20,6 +20,7 @@ from orchestr8.master.ingress.acme.dns01 import route as dns01_check
 from orchestr8.master.logs.route import LogsRoute
 from orchestr8.master.sources import route as sources
 from orchestr8.master.status import masters_route, problems_route
+from orchestr8.master.storage.rollback import points_route
 from orchestr8.master.storage.rollback import route as rollback
 from orchestr8.master.storage.route import VolumeHandler
 from orchestr8.master.storage.trash import route as trash
@@ -42,6 +43,7 @@ ROUTES: Mapping[str, OwnRoute] = {
     "sources": sources.answer,
     "wake": sources.wake,
     "why": explain.why,
+    "restore-points": points_route.answer,
     "reach": explain.reach,
     "rollback": rollback.answer,
     "ingress-certificates": certificates_route.answer,

@@ -30,6 +30,7 @@ BUSY = "orchestr8.io/busy"  # annotation of a volume that is being moved or rest
 STALE_ON = "orchestr8.io/stale-on"
 LEFT_ON = "orchestr8.io/left-on"  # what released masters write instead; released workers respond by erasing the copy
 NAMESPACE_UID = "orchestr8.io/namespace-uid"  # annotation of a managed volume: the namespace that owns its data
+RESTORE_POINT_DELETED = "RestorePointDeleted"  # event reason: a full volume has lost a recent automatic snapshot
 RESTORE_PENDING = "orchestr8.io/restore-pending"  # annotation: restore the newest backup unless the data still exists
 
 

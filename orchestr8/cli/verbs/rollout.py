@@ -17,6 +17,7 @@ from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects.rollouts import KINDS, PodProblemFinder, revisions_of, rollout_progress
 from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
+from orchestr8.cli.restore_points import print_restore_points
 from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.rollback import roll_back_with_data
@@ -27,8 +28,11 @@ _POLL_SECONDS = 0.2
 with_data_option = click.option(
     "--with-data",
     is_flag=True,
-    help="Also restore the namespace's disk volumes to their state before the image changed. "
+    help="Also restore the namespace's disk volumes to their state before the bad image first ran. "
     "Requires permission to patch the workload and to delete the namespace's claims.",
+)
+to_point_option = click.option(
+    "--to-point", metavar="POINT", help="Restore point from `rollout history` to roll back to. Implies --with-data."
 )
 yes_option = click.option("-y", "--yes", is_flag=True, help="With --with-data, do not ask for confirmation.")
 
@@ -37,7 +41,7 @@ yes_option = click.option("-y", "--yes", is_flag=True, help="With --with-data, d
     epilog="""\b
 Examples:
   orchestr8 rollout status deploy/web   # Wait until the rollout is complete
-  orchestr8 rollout history deploy/web  # List the revisions
+  orchestr8 rollout history deploy/web  # List the revisions and restore points
   orchestr8 rollout undo deploy/web     # Roll back to the previous revision
   orchestr8 rollout restart deploy/web  # Replace all pods with a rolling update
 """
@@ -71,7 +75,10 @@ def status(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions,
 @with_selection_options
 @with_cluster
 def history(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, revision: int | None) -> None:
-    """List the revisions of a workload."""
+    """List the revisions and restore points of a workload.
+
+    A restore point is a snapshot of the namespace's disk volumes, with the images that ran when it was taken.
+    """
     for item in selected_workloads(cluster, what, selection):
         revisions = revisions_of(cluster, cluster.get(item))
         if revision is not None:
@@ -79,6 +86,7 @@ def history(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions
             continue
         table = output.TextTable(["Revision", "Images", "Change-Cause"])
         table.show([number, ",".join(each.images), each.change_cause] for number, each in sorted(revisions.items()))
+        print_restore_points(cluster, item)
 
 
 @rollout.command(
@@ -108,6 +116,7 @@ Examples:
 @click.option("--wait", is_flag=True, help="Wait until the rollout is complete.")
 @click.option("--timeout", default="10m", show_default=True, metavar="TIME", help="Timeout for --wait.")
 @with_data_option
+@to_point_option
 @yes_option
 @with_selection_options
 @with_cluster
@@ -162,10 +171,13 @@ def undo_rollouts(
     wait: bool,
     timeout: str,
     with_data: bool,
+    to_point: str | None,
     yes: bool,
 ) -> None:
     """Roll back the selected workloads. A ``to_revision`` of 0 means the previous revision, or a prompt."""
-    wait_seconds = duration_seconds(timeout)
+    if to_point == "" or (to_point and (to_revision or interactive)):
+        raise click.UsageError("--to-point needs a restore point, and excludes --to-revision and --interactive")
+    wait_seconds, with_data = duration_seconds(timeout), with_data or bool(to_point)
     items = selected_workloads(cluster, what, selection)
     if (interactive or with_data) and len(items) != 1:
         raise BadRequest("specify exactly one workload: deploy/NAME, sts/NAME or ds/NAME")
@@ -180,7 +192,7 @@ def undo_rollouts(
             confirm(f"Roll back {items[0].text} to revision {to_revision}?", default=True)
     for item in items:
         if with_data:
-            roll_back_with_data(cluster, item, to_revision, dry_run=dry_run, yes=yes)
+            roll_back_with_data(cluster, item, to_revision, to_point or "", dry_run=dry_run, yes=yes)
         elif dry_run:
             _print_diff(cluster, item, to_revision)
         else:

@@ -19,7 +19,7 @@ from orchestr8.master.status.problems import (
     upgrade,
     workloads,
 )
-from orchestr8.master.storage.health import availability, backups, growth, layout, replication
+from orchestr8.master.storage.health import availability, backups, growth, layout, replication, restore_points
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -29,6 +29,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     nodes.node_problems,
     availability.data_problems,
     growth.growth_problems,
+    restore_points.deleted_restore_points,
     workloads.failed_images,
     workloads.unserved_addresses,
     store_usage.large_namespaces,

@@ -29,6 +29,7 @@ WORKLOAD_TYPES: dict[str, type[Workload]] = {
 SHARING_WINDOW = dt.timedelta(seconds=60)
 _MAX_WORKLOADS = 100  # a workload that is not in a note gets its own snapshot
 _FINGERPRINT_BYTES = 6
+_IMAGE_CHARS = 1_000
 
 
 def name_of(workload: Workload) -> str:
@@ -72,6 +73,7 @@ def build_note(view: View, workload: Workload, now: dt.datetime) -> dict[str, st
         "revision": str(current_revision(view, workload)),
         "time": now.isoformat(),  # the nodes' clocks may differ, so their times cannot order snapshots
         "images": " ".join(fingerprint(each) for each in [workload, *others][:_MAX_WORKLOADS]),
+        "running": " ".join(images_of(workload.spec.template.spec))[:_IMAGE_CHARS],  # outlives the revision
     }
 
 
@@ -80,21 +82,21 @@ def can_share(snapshots: Sequence[Sequence[SnapshotInfo]], workload: Workload, n
 
     A second snapshot could contain the other workload's migration, and enough of them would push out the first one.
     """
-    newest = [max(_with_notes(each), key=taken_at, default=None) for each in snapshots]
+    newest = [max(with_notes(each), key=taken_at, default=None) for each in snapshots]
     first = newest[0] if newest else None
     return (
         first is not None
         and all(each is not None and each.id == first.id for each in newest)
         and "restores" not in first.note  # a rollback has replaced the data since then
         and first.note["workload"] != name_of(workload)
-        and fingerprint(workload) in first.note["images"].split()
+        and fingerprint(workload) in fingerprints_in(first)
         and dt.timedelta() <= now - taken_at(first) <= SHARING_WINDOW
     )
 
 
 def choose_snapshot(snapshots: Iterable[SnapshotInfo], workload: Workload, wanted: str) -> SnapshotInfo | None:
     """Return the last snapshot from the time when the workload had the fingerprint ``wanted``."""
-    matches = [each for each in _with_notes(snapshots) if wanted in each.note["images"].split()]
+    matches = [each for each in with_notes(snapshots) if wanted in fingerprints_in(each)]
     if not matches:
         return None
     newest = max(matches, key=taken_at)
@@ -109,17 +111,28 @@ def choose_snapshot(snapshots: Iterable[SnapshotInfo], workload: Workload, wante
 
 def changed_since(snapshot: SnapshotInfo, workloads: Iterable[Workload]) -> list[str]:
     """Return the names of the workloads that had other images when the snapshot was taken."""
-    recorded = {each.partition(":")[0]: each for each in snapshot.note["images"].split()}
+    recorded = {each.partition(":")[0]: each for each in fingerprints_in(snapshot)}
     current = {name_of(each): fingerprint(each) for each in workloads}
     return [name for name, each in current.items() if recorded.get(each.partition(":")[0], each) != each]
+
+
+def fingerprints_in(snapshot: SnapshotInfo) -> list[str]:
+    """Return the fingerprints of the namespace's workloads. The first is of the workload that caused the snapshot."""
+    return snapshot.note["images"].split()
+
+
+def recorded_fingerprint(snapshot: SnapshotInfo, workload: Workload) -> str:
+    """Return the workload's fingerprint at the time of the snapshot, or "" if it did not exist yet."""
+    prefix = f"{_digest(workload.metadata.uid)}:"
+    return next((each for each in fingerprints_in(snapshot) if each.startswith(prefix)), "")
 
 
 def taken_at(snapshot: SnapshotInfo) -> dt.datetime:
     return dt.datetime.fromisoformat(snapshot.note["time"])
 
 
-def _with_notes(snapshots: Iterable[SnapshotInfo]) -> list[SnapshotInfo]:
-    return [each for each in snapshots if each.note.keys() >= {"workload", "time", "images"}]
+def with_notes(snapshots: Iterable[SnapshotInfo]) -> list[SnapshotInfo]:
+    return [each for each in snapshots if all(map(each.note.get, ("workload", "time", "images")))]
 
 
 def _digest(text: str) -> str:

@@ -11,7 +11,7 @@ from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.volume import BUSY, PersistentVolume
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
-from orchestr8.api.workloads.revision_list import Revision, revision_by_number
+from orchestr8.api.workloads.revision_list import Revision
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import BadRequest, Conflict, NotFound, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
@@ -26,6 +26,7 @@ from orchestr8.master.storage.rollback.claims import (
     snapshot_claims,
 )
 from orchestr8.master.storage.rollback.notes import Workload
+from orchestr8.master.storage.rollback.points import RestorePoint, RestorePoints
 from orchestr8.master.volume_rules.data_rollback import RollbackRecord, unfinished_rollback
 from orchestr8.rpc.methods.volumes import SNAPSHOT_CHANGES, SnapshotInfo, SnapshotReference
 from orchestr8.store.view import View
@@ -44,6 +45,8 @@ class RollbackPlan:
     claims: Sequence[BoundClaim]
     skipped: Failures
     unfinished: RollbackRecord | None
+    change: str
+    later_points: Sequence[RestorePoint]  # with the same images, so that they would discard fewer writes
 
     @property
     def volumes(self) -> list[PersistentVolume]:
@@ -55,9 +58,11 @@ class RollbackPlan:
         return " ".join([str(self.revision.number), self.snapshot.id, *sorted(v.metadata.uid for v in self.volumes)])
 
 
-async def plan_rollback(deps: FeatureDeps, workload: Workload, number: int) -> RollbackPlan:
-    """Plan the rollback to a revision. ``number`` 0 means the last revision with other images. Changes nothing."""
-    view, name, namespace = deps.store.view(), notes.name_of(workload), workload.metadata.namespace
+async def plan_rollback(deps: FeatureDeps, workload: Workload, number: int, point_id: str = "") -> RollbackPlan:
+    """Plan the rollback to a restore point, to a revision, or else to the default point. Changes nothing."""
+    view, namespace = deps.store.view(), workload.metadata.namespace
+    if number and point_id:
+        raise BadRequest("specify either a revision or a restore point, not both")
     claims, skipped = snapshot_claims(view, namespace)
     if not claims:
         raise BadRequest(
@@ -65,20 +70,15 @@ async def plan_rollback(deps: FeatureDeps, workload: Workload, number: int) -> R
             "omit --with-data to roll back only the pod template"
         )
     _check_workload(view, workload)
-    unfinished = _find_unfinished(claims, workload, number)
-    revision = _choose_revision(view, workload, number, unfinished)
+    unfinished = _find_unfinished(claims, workload, number, point_id)
     snapshots, failures = await list_snapshots(deps, claims, _LIST_SECONDS)
     if failures:
         raise Unavailable(f"cannot list the snapshots, so nothing was changed: {describe_failures(failures)}")
-    candidates = [each for found in snapshots.values() for each in found]
+    points = restore_points(view, workload, snapshots)
     if unfinished is not None:
-        candidates = [each for each in candidates if each.id == unfinished.snapshot]
-    snapshot = notes.choose_snapshot(candidates, workload, notes.fingerprint(workload, revision))
-    if snapshot is None:
-        raise NotFound(
-            f"there is no snapshot from the time when {name} ran revision {revision.number}: none was taken, or newer "
-            "snapshots replaced it. Omit --with-data, or restore a backup with `orchestr8 volume restore`"
-        )
+        point_id, number = unfinished.snapshot, unfinished.revision
+    point = points.by_id(point_id) if point_id else points.of_revision(number) if number else points.default()
+    snapshot, revision = point.snapshot, notes.revisions_of(view, workload).get(number) or _revision_of(workload, point)
     included = []
     for bound in claims:
         claim = bound.claim.metadata.name
@@ -87,9 +87,17 @@ async def plan_rollback(deps: FeatureDeps, workload: Workload, number: int) -> R
             included.append(bound)
         else:
             skipped[claim] = "it has no snapshot from that time"
-    plan = RollbackPlan(workload, revision, snapshot, included, skipped, unfinished)
+    later = [each for each in points.points[points.points.index(point) + 1 :] if each.fingerprint == point.fingerprint]
+    plan = RollbackPlan(workload, revision, snapshot, included, skipped, unfinished, point.change, later)
     lock_steps.check_replaceable(view, plan.volumes)
     return plan
+
+
+def restore_points(view: View, workload: Workload, snapshots: Mapping[str, Sequence[SnapshotInfo]]) -> RestorePoints:
+    """Return the workload's restore points, given the snapshots of each claim."""
+    found = (each for held in snapshots.values() for each in held)
+    others = notes.workloads_in(view, workload.metadata.namespace)
+    return RestorePoints(workload, notes.revisions_of(view, workload), found, others)
 
 
 async def describe_plan(deps: FeatureDeps, plan: RollbackPlan) -> dict[str, Any]:
@@ -110,15 +118,19 @@ async def describe_plan(deps: FeatureDeps, plan: RollbackPlan) -> dict[str, Any]
         claim = bound.claim.metadata.name
         return {"name": claim, "changes": changes.get(claim), "problem": failures.get(claim, "")}
 
+    restarted = {_owner_name(view, pod) for pod in lock_steps.pods_using(view, plan.volumes)}
     return {
         "token": plan.token,
+        "point": plan.snapshot.id,
+        "change": plan.change,
+        "laterPoints": [each.id for each in plan.later_points],
         "revision": plan.revision.number,
         "images": plan.revision.images,
         "takenAt": notes.taken_at(plan.snapshot).isoformat(timespec="seconds"),
         "takenFor": plan.snapshot.note["workload"],
         "claims": [describe_claim(each) for each in plan.claims],
         "skipped": plan.skipped,
-        "restarted": sorted({name, *(_owner_name(view, pod) for pod in lock_steps.pods_using(view, plan.volumes))}),
+        "restarted": sorted(restarted if plan.revision.is_current else restarted | {name}),
         "newerImages": notes.changed_since(plan.snapshot, others),
         "unfinished": plan.unfinished is not None,
     }
@@ -142,10 +154,15 @@ def _check_workload(view: View, workload: Workload) -> None:
             )
 
 
-def _find_unfinished(claims: Sequence[BoundClaim], workload: Workload, number: int) -> RollbackRecord | None:
+def _find_unfinished(
+    claims: Sequence[BoundClaim], workload: Workload, number: int, point_id: str
+) -> RollbackRecord | None:
     """Return the unfinished rollback that this request continues. Raises Conflict if it is a different one."""
     record = next(filter(None, (unfinished_rollback(each.volume) for each in claims)), None)
-    if record is not None and (record.workload != notes.name_of(workload) or number not in (0, record.revision)):
+    if record is None:
+        return None
+    is_same_target = number in (0, record.revision) and point_id in ("", record.snapshot)
+    if record.workload != notes.name_of(workload) or not is_same_target:
         raise Conflict(
             f"the rollback of {record.workload} to revision {record.revision} is unfinished: finish it with "
             f"`{record.command(workload.metadata.namespace)}`, or abandon it by removing the annotation {BUSY} "
@@ -154,24 +171,14 @@ def _find_unfinished(claims: Sequence[BoundClaim], workload: Workload, number: i
     return record
 
 
-def _choose_revision(view: View, workload: Workload, number: int, unfinished: RollbackRecord | None) -> Revision:
-    name, revisions = notes.name_of(workload), notes.revisions_of(view, workload)
-    images = {each.number: notes.fingerprint(workload, each) for each in revisions.values()}
-    if unfinished is not None:
-        # The revision has a new number if the earlier attempt had already set the template.
-        renumbered = max((each for each in images if images[each] == unfinished.fingerprint), default=0)
-        return revisions.get(unfinished.revision) or revision_by_number(name, revisions, renumbered)
-    current = notes.fingerprint(workload)
-    number = number or max((each for each in images if images[each] != current), default=0)
-    if not number:
-        raise NotFound(f"{name} has no earlier revision with a different image")
-    revision = revision_by_number(name, revisions, number)
-    if images[number] == current:
-        raise BadRequest(
-            f"revision {number} has the same images as {name} has now, and snapshots are taken only when an image "
-            "changes: choose another revision, or omit --with-data"
+def _revision_of(workload: Workload, point: RestorePoint) -> Revision:
+    if point.revision is None:
+        raise NotFound(
+            f"the revision of {point.id} has been removed (spec.revisionHistoryLimit): first set the images of "
+            f"{notes.name_of(workload)} to {', '.join(point.images) or 'those of that time'}, and then run the "
+            f"command again with --to-point {point.id}"
         )
-    return revision
+    return point.revision
 
 
 def _owner_name(view: View, pod: Pod) -> str:

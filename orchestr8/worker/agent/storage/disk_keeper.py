@@ -1,16 +1,19 @@
 """Keeps space free in each ``disk`` volume of this node, and reports those that have an outdated layout.
 
 A volume that runs low on space first loses its oldest automatic snapshots, and is then compacted. The other order would
-free nothing, because a snapshot holds the overwritten data too.
+free nothing, because a snapshot holds the overwritten data too. A volume that is about to grow keeps its snapshots.
 """
 
 from __future__ import annotations
 
+import datetime as dt
+
 import trio
 
 from orchestr8.api.core.events import EventSubject
+from orchestr8.api.storage import growth
 from orchestr8.api.storage.layout import CURRENT_LAYOUT, OUTDATED_LAYOUT, layout_of, outdated_layout_nodes
-from orchestr8.api.storage.volume import BUSY, PersistentVolume
+from orchestr8.api.storage.volume import BUSY, RESTORE_POINT_DELETED, PersistentVolume
 from orchestr8.error_boundary import raising
 from orchestr8.logs import get_logger
 from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
@@ -19,6 +22,8 @@ from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
 _RESYNC_SECONDS = 5.0
+_GROWTH_SECONDS = 15.0  # a volume that has not grown by then probably cannot
+_RECENT = dt.timedelta(days=1)  # a release of this age may still need to be undone
 
 
 class DiskKeeper:
@@ -26,6 +31,7 @@ class DiskKeeper:
         self._context = context
         self._disks = context.host.volumes.disks
         self._kept: set[str] = set()
+        self._growth_deadlines: dict[str, tuple[int, float]] = {}  # by volume, with the size that it wants to exceed
 
     async def run(self) -> None:
         """Run until cancelled. Each volume has its own task, because a compaction is long and a copy can freeze."""
@@ -44,7 +50,7 @@ class DiskKeeper:
                 while (volume := self._context.assignments().volume(name)) is not None and layout_of(volume).fs_type:
                     # A locked volume may be about to roll back to its oldest snapshot, or to get new data.
                     if BUSY not in volume.metadata.annotations:
-                        for trimmed in await self._disks.trim_automatic(name):
+                        for trimmed in () if self._awaits_growth(volume) else await self._disks.trim_automatic(name):
                             self._record_deletion(volume, trimmed)
                         await self._report_layout(volume)
                     await self._disks.compact(name)
@@ -53,6 +59,17 @@ class DiskKeeper:
             get_logger().warning("failed to free space in a volume", volume=name, why=error.message)
         finally:
             self._kept.discard(name)
+            self._growth_deadlines.pop(name, None)
+
+    def _awaits_growth(self, volume: PersistentVolume) -> bool:
+        """Return whether the volume has just asked for more space, which a fast migration may need before it comes."""
+        name, size_bytes, request = volume.metadata.name, layout_of(volume).size_bytes, growth.read_request(volume)
+        if request is None or request.size_bytes <= size_bytes:
+            self._growth_deadlines.pop(name, None)
+            return False
+        if name not in self._growth_deadlines or self._growth_deadlines[name][0] != size_bytes:
+            self._growth_deadlines[name] = size_bytes, trio.current_time() + _GROWTH_SECONDS
+        return trio.current_time() < self._growth_deadlines[name][1]
 
     async def _report_layout(self, volume: PersistentVolume) -> None:
         meta = volume.metadata
@@ -65,6 +82,11 @@ class DiskKeeper:
     def _record_deletion(self, volume: PersistentVolume, trimmed: TrimmedSnapshot) -> None:
         meta = volume.metadata
         regarding = EventSubject("PersistentVolume", meta.name, uid=meta.uid)
+        workload, taken_at = trimmed.snapshot.note.get("workload"), trimmed.snapshot.created_at
+        if trimmed.for_space and workload and dt.datetime.now(dt.UTC) - taken_at < _RECENT:
+            lost = f"restore point {trimmed.snapshot.id}, from before {workload} changed at {taken_at:%H:%M} UTC"
+            self._context.outbox.event(regarding, "Warning", RESTORE_POINT_DELETED, f"Deleted {lost}")
+            return
         kind, reason = "Normal", "the volume has too many"
         if trimmed.for_space:
             kind, reason = (
@@ -72,5 +94,5 @@ class DiskKeeper:
                 "the volume is nearly full, so `rollback --with-data` cannot return to it. Raise the claim's storage "
                 "request to keep snapshots longer",
             )
-        message = f"Deleted the automatic snapshot of {trimmed.snapshot.created_at:%Y-%m-%d %H:%M} UTC because {reason}"
+        message = f"Deleted the automatic snapshot of {taken_at:%Y-%m-%d %H:%M} UTC because {reason}"
         self._context.outbox.event(regarding, kind, "SnapshotDeleted", message)
