@@ -16,35 +16,45 @@ from orchestr8.errors import NotFound, OutcomeUnknown, Unavailable
 from orchestr8.util.terminal_text import sanitized
 
 
-def roll_back_with_data(cluster: Cluster, item: ResourceRef, revision: int, *, dry_run: bool, yes: bool) -> None:
-    """Roll back a workload and its namespace's data. A ``revision`` of 0 means the last one with other images."""
+def roll_back_with_data(
+    cluster: Cluster, item: ResourceRef, revision: int, point: str, *, dry_run: bool, yes: bool
+) -> None:
+    """Roll back a workload and its namespace's data: to ``point``, to ``revision``, or else to the default point."""
     path = f"/orchestr8/v1/rollback/{quote(item.namespace)}/{item.resource.kind.lower()}s/{quote(item.name)}"
     command = f"orchestr8 rollback {item.text} -n {item.namespace} --with-data"
     try:
-        plan = cluster.api.get(f"{path}?revision={revision}")
+        plan = cluster.api.get(f"{path}?revision={revision}&point={quote(point)}")
     except NotFound as error:
         if "could not find the requested resource" not in error.message:
             raise
         raise Failure("this master is too old for --with-data", "upgrade the cluster: orchestr8 upgrade") from error
+    if point and plan.get("point") != point:
+        raise Failure("this master is too old for --to-point", "upgrade the cluster: orchestr8 upgrade")
     for line in _describe_plan(item.text, plan):
         echo(sanitized(line))
+    if later := plan.get("laterPoints"):
+        echo(sanitized(f"A later restore point has the same images: --to-point {later[-1]}"))
+    echo(f"To list all restore points: orchestr8 rollout history {item.text} -n {item.namespace}")
     if dry_run:
         return
     if not yes:
         if not sys.stdin.isatty():
-            chosen = f" --to-revision {revision}" if revision else ""
+            chosen = f" --to-revision {revision}" if revision else f" --to-point {point}" if point else ""
             raise Failure(
                 "nothing was changed because there is no terminal for the confirmation",
                 f"{command}{chosen} --yes",
                 exit_code=2,
             )
         confirm("Discard these writes and roll back?")
+    body = {"revision": revision, "token": plan["token"], **({"point": point} if point else {})}
     try:
-        result = run_with_progress(cluster, path, {"revision": revision, "token": plan["token"]}, "restored")
+        result = run_with_progress(cluster, path, body, "restored")
     except (OutcomeUnknown, Unavailable) as error:
         raise Failure(error.message, f"see whether the rollback is unfinished: {command} --dry-run") from error
     echo(f"{item.text} and its data rolled back to revision {result['revision']}")
-    if result["undoRevision"]:
+    if result.get("undoPoint"):
+        echo(f"To undo this rollback: {command} --to-point {result['undoPoint']}")
+    elif result["undoRevision"]:
         echo(f"To undo this rollback: {command} --to-revision {result['undoRevision']}")
 
 
@@ -52,7 +62,8 @@ def _describe_plan(workload: str, plan: dict[str, Any]) -> Iterator[str]:
     if plan["unfinished"]:
         yield "An earlier rollback is unfinished, and its volumes are locked. This command finishes it."
     yield f"{workload} returns to revision {plan['revision']} ({', '.join(plan['images'])})."
-    yield f"The data returns to the snapshot taken before the image of {plan['takenFor']} changed."
+    change = plan.get("change") or f"the image of {plan['takenFor']} changed"
+    yield f"The data returns to the snapshot taken before {change}."
     for claim in plan["claims"]:
         yield f"Claim {claim['name']} loses all writes since {plan['takenAt']} ({output.age_of(plan['takenAt'])} ago):"
         changes = claim["changes"]
@@ -65,7 +76,7 @@ def _describe_plan(workload: str, plan: dict[str, Any]) -> Iterator[str]:
             yield f"    {change:<8}  {name if name.isprintable() else ascii(name)}"
     for name, reason in sorted(plan["skipped"].items()):
         yield f"Claim {name} is not rolled back: {reason}."
-    yield f"These workloads restart: {', '.join(plan['restarted'])}."
+    yield f"These workloads restart: {', '.join(plan['restarted']) or 'none'}."
     for name in plan["newerImages"]:
         yield f"Warning: {name} also has a newer image than the snapshot, and will run it on the old data."
     yield "The present data is kept in a snapshot, so you can undo the rollback."

@@ -27,6 +27,7 @@ from orchestr8.master.storage.rollback.runner import DataRollback
 class _RollbackParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     revision: int
     token: str
+    point: str = ""
 
 
 async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
@@ -41,15 +42,15 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
     if workload is None:
         raise NotFound(f'{plural}.apps "{name}" not found in namespace "{namespace}"')
     if request.method == "GET":
-        plan = await plan_rollback(deps, workload, request.query.number("revision") or 0)
+        plan = await plan_rollback(deps, workload, request.query.number("revision") or 0, request.query.text("point"))
         return json_response(await describe_plan(deps, plan))
     params = request.json(_RollbackParams)
-    plan = await plan_rollback(deps, workload, params.revision)
+    plan = await plan_rollback(deps, workload, params.revision, params.point)
     if plan.token != params.token:
         raise Conflict("the revisions or snapshots have changed, so nothing was rolled back: run the command again")
 
     async def roll_back(progress: Progress) -> dict[str, Any]:
         record = await DataRollback(deps, plan, call.identity, progress.step).run()
-        return {"revision": record.revision, "undoRevision": record.undo_revision}
+        return {"revision": record.revision, "undoRevision": record.undo_revision, "undoPoint": record.undo_snapshot}
 
     return progress_response(roll_back)
