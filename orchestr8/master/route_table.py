@@ -23,6 +23,7 @@ from orchestr8.master.status import masters_route, problems_route
 from orchestr8.master.storage.rollback import points_route
 from orchestr8.master.storage.rollback import route as rollback
 from orchestr8.master.storage.route import VolumeHandler
+from orchestr8.master.storage.trash import earlier_data
 from orchestr8.master.storage.trash import route as trash
 from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.master.whatif.route import WhatIf
@@ -39,6 +40,7 @@ ROUTES: Mapping[str, OwnRoute] = {
     "live": live.answer,
     "edit": edit.answer,
     "deploy-plan": deploy_plan.answer,
+    "earlier-data": earlier_data.answer,
     "join-token": join_token.answer,
     "sources": sources.answer,
     "wake": sources.wake,

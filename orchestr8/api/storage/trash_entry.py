@@ -14,10 +14,11 @@ from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.volume import NAMESPACE_UID, PersistentVolume
 
 DELETED, REPLACED, MOVED = "deleted", "replaced", "moved"
+SUPERSEDED = "superseded"  # replaced while its node was down, so it may have writes that the replacement lacks
 
 
 class TrashOrigin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The volume that data belonged to, and the ``reason`` why it left: DELETED, REPLACED or MOVED.
+    """The volume that data belonged to, and the ``reason`` why it left: one of the above, or volume.DISCARDED.
 
     Earlier releases record no ``namespace_uid``.
     """

@@ -29,6 +29,9 @@ BUSY = "orchestr8.io/busy"  # annotation of a volume that is being moved or rest
 # Annotation of a moved or restored volume: the nodes, separated by commas, that still have to trash their old copy.
 STALE_ON = "orchestr8.io/stale-on"
 LEFT_ON = "orchestr8.io/left-on"  # what released masters write instead; released workers respond by erasing the copy
+# Volume annotation, "NODE=REASON,...": the reason for the trash entry of a node's old copy, unless the data was moved.
+OLD_COPIES = "orchestr8.io/old-copies"
+DISCARDED = "discarded"  # the reason for a second copy that is no longer needed
 NAMESPACE_UID = "orchestr8.io/namespace-uid"  # annotation of a managed volume: the namespace that owns its data
 RESTORE_POINT_DELETED = "RestorePointDeleted"  # event reason: a full volume has lost a recent automatic snapshot
 RESTORE_PENDING = "orchestr8.io/restore-pending"  # annotation: restore the newest backup unless the data still exists
@@ -167,9 +170,23 @@ def stale_nodes(volume: PersistentVolume) -> frozenset[str]:
     return frozenset({*annotations.get(STALE_ON, "").split(","), annotations.get(LEFT_ON, "")} - {""})
 
 
-def with_stale_nodes(volume: PersistentVolume, nodes: frozenset[str]) -> PersistentVolume:
-    annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in (STALE_ON, LEFT_ON)}
-    return with_metadata(volume, annotations=annotations | ({STALE_ON: ",".join(sorted(nodes))} if nodes else {}))
+def old_copy_reasons(volume: PersistentVolume) -> dict[str, str]:
+    pairs = (each.partition("=") for each in volume.metadata.annotations.get(OLD_COPIES, "").split(","))
+    return {node: reason for node, _, reason in pairs if reason}
+
+
+def with_stale_nodes(volume: PersistentVolume, nodes: frozenset[str], reason: str = DISCARDED) -> PersistentVolume:
+    """Return the volume with these stale nodes. ``reason`` applies to the new ones, and is "" for a move.
+
+    A reason stays after the node has trashed its copy, so that the status can report the entry.
+    """
+    reasons = old_copy_reasons(volume) | dict.fromkeys(nodes - stale_nodes(volume), reason)
+    values = {
+        STALE_ON: ",".join(sorted(nodes)),
+        OLD_COPIES: ",".join(f"{node}={each}" for node, each in sorted(reasons.items()) if each),
+    }
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in (*values, LEFT_ON)}
+    return with_metadata(volume, annotations=annotations | {key: value for key, value in values.items() if value})
 
 
 def node_of(volume: PersistentVolume) -> str:

@@ -14,6 +14,7 @@ from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.cli.builds.distribution import LOADED_IMAGES
 from orchestr8.cli.builds.images import BuildRequest, build_image
 from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, refuse_terminating
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.waiting import wait_for_new_pods
@@ -31,7 +32,12 @@ _FLAGS = {"envSecrets": "env-from", "healthPath": "health-path", "volume.storage
 
 
 def deploy_application(
-    cluster: Cluster, sender: ChangeSender, app: Application, source: BuildRequest | None, wait_seconds: float
+    cluster: Cluster,
+    sender: ChangeSender,
+    app: Application,
+    source: BuildRequest | None,
+    wait_seconds: float,
+    deleted_data: str | None,
 ) -> None:
     """Deploy the image that ``source`` builds, or else ``app.image``."""
     names, unbuilt = object_names(app.name), replace(app, image=app.image or app.name)
@@ -39,6 +45,7 @@ def deploy_application(
     live = read_objects(cluster, names)
     _plan(unbuilt, live, (_ANY_PORT,) if source and (app.host or app.health_path) else ())  # fail before a long build
     _require_secrets(cluster, app)
+    refuse_terminating([live[CLAIM]] if CLAIM in live else [])
     own = {
         kind: each
         for kind, each in live.items()
@@ -47,6 +54,8 @@ def deploy_application(
     hosts = ingress_hosts(own.get("Ingress"))
     if site := HttpsSite(cluster, app.host or hosts[0]) if app.host or hosts else None:
         site.check(app.name)
+    creates_claim = app.volume is not None and CLAIM not in live
+    earlier = choose_data(cluster, names[CLAIM], deleted_data, dry_run=sender.is_dry) if creates_claim else None
     app = replace(app, is_image_loaded=source is not None or _is_loaded(cluster, app.image))
     ensure_namespace(cluster, sender)
     ports: Sequence[int] = ()
@@ -58,6 +67,9 @@ def deploy_application(
             built.ports,
             built.volumes,
         )
+    if earlier is not None:
+        claims = [each for each in _plan(app, live, ports) if each["kind"] == CLAIM]
+        create_with_data(cluster, names[CLAIM], earlier, lambda: write_objects(cluster, sender, names, lambda _: claims))
     written = write_objects(cluster, sender, names, lambda current: _plan(app, current, ports))
     deployment = next(each for each in written if each["kind"] == "Deployment")
     _warn_about_data(deployment, own, volumes)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-import time
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -12,11 +12,12 @@ import click
 
 from orchestr8.cli.builds.compose import build_project
 from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, refuse_terminating
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, write_objects
 from orchestr8.cli.objects.changes import ChangeSender
-from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects, key_of
+from orchestr8.cli.objects.compose_project import CLAIM, WORKLOADS, ProjectObjects, key_of
 from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
 from orchestr8.compose import frontend as frontends
 from orchestr8.compose.convert import convert
@@ -37,6 +38,7 @@ class ProjectOptions:
     port: int | None
     local: bool
     no_cache: bool
+    deleted_data: str | None
 
 
 def deploy_project(
@@ -45,6 +47,7 @@ def deploy_project(
     written = load(Options(name=options.name, directory=str(directory), environ=os.environ), ())
     cluster.namespace = cluster.explicit_namespace or object_name(written.name)
     objects, names = ProjectObjects(cluster, written.name), frontends.object_names(written)
+    refuse_terminating(objects.of_kinds(CLAIM))
     frontend, project = _choose_frontend(cluster, written, options), written
     site = HttpsSite(cluster, frontend.host) if frontend else None
     if frontend and site:
@@ -61,7 +64,6 @@ def deploy_project(
     plan = partial(frontends.frontend_objects, written, conversion, frontend, cluster.namespace) if frontend else None
     if plan:
         plan(read_objects(cluster, names))  # refuses names that are in use before any service changes
-    deadline = time.monotonic() + wait_seconds
     if sender.has_format:
         adjust(conversion)
         for each in conversion.objects:
@@ -76,15 +78,26 @@ def deploy_project(
         remove_orphans=False,
         dry_run=sender.is_dry,
         adjust=adjust,
+        prepare_claims=partial(_restore_claims, cluster, options.deleted_data, dry_run=sender.is_dry),
     )
     with keeping_stdout_for_objects(sender), showing_crash_logs(cluster, partial(objects.of_kinds, *WORKLOADS)):
-        ComposeUp(objects, project, sources, up_options).run()
+        up = ComposeUp(objects, project, sources, up_options)
+        up.run()
     if plan and site:
         write_objects(cluster, sender, names, plan)
         if not sender.is_dry:
             site.enable_ingress()
             with keeping_stdout_for_objects(sender):
-                site.wait_until_served(names["Ingress"], deadline)
+                site.wait_until_served(names["Ingress"], up.deadline)
+
+
+def _restore_claims(
+    cluster: Cluster, choice: str | None, creators: Mapping[str, Callable[[], None]], *, dry_run: bool
+) -> None:
+    chosen = {claim: choose_data(cluster, claim, choice, dry_run=dry_run) for claim in creators}
+    for claim, place in chosen.items():
+        if place is not None:
+            create_with_data(cluster, claim, place, creators[claim])
 
 
 def _choose_frontend(cluster: Cluster, project: Project, options: ProjectOptions) -> frontends.Frontend | None:

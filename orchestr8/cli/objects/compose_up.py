@@ -7,7 +7,8 @@ import dataclasses
 import datetime as dt
 import json
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 
 import click
 
@@ -49,6 +50,8 @@ class UpOptions:
     remove_orphans: bool
     dry_run: bool
     adjust: Callable[[ConvertedProject], None] = lambda _: None  # edits the objects before they are applied
+    # Gets the names of the new claims, each with the function that creates it, before anything changes.
+    prepare_claims: Callable[[Mapping[str, Callable[[], None]]], None] | None = None
 
 
 class ComposeUp:
@@ -57,7 +60,7 @@ class ComposeUp:
     def __init__(self, objects: ProjectObjects, project: Project, sources: BindSources, options: UpOptions) -> None:
         self._objects, self._cluster = objects, objects.cluster
         self._project, self._sources, self._options = project, sources, options
-        self._deadline = time.monotonic() + options.wait_seconds
+        self.deadline = time.monotonic() + options.wait_seconds
         self._live = {key_of(each): each for each in objects.of_kinds(*KINDS)}
         self._workloads = [each for each in self._live.values() if each["kind"] in WORKLOADS]
         claims = [each for each in self._live.values() if each["kind"] == CLAIM]
@@ -76,6 +79,7 @@ class ComposeUp:
         split = self._split_workloads(conversion)
         has_namespace = self._objects.ensure_namespace(self._options.dry_run)
         if self._options.dry_run:
+            self._prepare_claims(conversion)
             self._show_changes(self._convert(self._forced()), has_namespace)
             return
         validated = self._documents(conversion)
@@ -83,9 +87,18 @@ class ComposeUp:
         conversion = self._with_images(conversion)
         self._validate([each for each in self._documents(conversion) if each not in validated])
         self._require_claims_together(conversion)
-        self._objects.delete(split, self._deadline)
+        self._prepare_claims(conversion)
+        self._objects.delete(split, self.deadline)
         self._live = {key: each for key, each in self._live.items() if each not in split}
         self._apply_project(conversion)
+
+    def _prepare_claims(self, conversion: ConvertedProject) -> None:
+        if self._options.prepare_claims is None or not (claims := self._new_claims(conversion)):
+            return
+        started = time.monotonic()
+        self._options.prepare_claims({key_of(each)[1]: partial(self._apply_all, [each]) for each in claims})
+        self.deadline += time.monotonic() - started  # a prompt or a restore can take any time
+        self._live |= {key_of(each): each for each in self._objects.of_kinds(CLAIM)}
 
     def _warn(self, warnings: Iterable[str]) -> None:
         new = [each for each in dict.fromkeys(warnings) if each not in self._warned]
@@ -112,7 +125,7 @@ class ComposeUp:
 
     def _with_images(self, before: ConvertedProject) -> ConvertedProject:
         """Pull and inspect the images, and convert the project again with the results."""
-        images, pull = ProjectImages(self._objects, before, self._nodes, self._deadline), self._options.pull
+        images, pull = ProjectImages(self._objects, before, self._nodes, self.deadline), self._options.pull
         if pull == "always":
             images.pull(self._project.services)
         elif pull == "policy" and images.can_pull():
@@ -238,7 +251,7 @@ class ComposeUp:
                 self._warn(result.warnings)
                 verb = result.verb
             click.echo(f"{self._objects.ref(*key_of(each)).text} {verb} (dry run)")
-        self._objects.delete(self._leftovers(conversion, self._options.remove_orphans), self._deadline, dry_run=True)
+        self._objects.delete(self._leftovers(conversion, self._options.remove_orphans), self.deadline, dry_run=True)
         click.echo(
             "A dry run does not inspect images, so it shows no newer image and no claim for a new VOLUME.", err=True
         )
@@ -301,10 +314,10 @@ class ComposeUp:
 
     def _apply_project(self, conversion: ConvertedProject) -> None:
         leftovers, services = self._leftovers(conversion, self._options.remove_orphans), conversion.services
-        waiter = ServiceWaiter(self._objects, conversion, self._deadline)
+        waiter = ServiceWaiter(self._objects, conversion, self.deadline)
         self._warn_of_unmounted_claims(conversion)
         self._objects.delete(
-            [each for each in leftovers if not self._belongs_to_selected_service(each)], self._deadline
+            [each for each in leftovers if not self._belongs_to_selected_service(each)], self.deadline
         )
         self._apply_all(self._new_claims(conversion))
         # Create Services first, because a container may resolve a name that it does not declare as a dependency.
@@ -339,9 +352,9 @@ class ComposeUp:
         replaced = [each for each in leftovers if each["kind"] in WORKLOADS]
         if self._is_outdated_job(objects[-1]):
             replaced.append(self._live[key_of(objects[-1])])
-        self._objects.delete(replaced, self._deadline)
+        self._objects.delete(replaced, self.deadline)
         self._apply_all(each for each in objects if each["kind"] != "Service")
-        self._objects.delete([each for each in leftovers if each["kind"] not in WORKLOADS], self._deadline)
+        self._objects.delete([each for each in leftovers if each["kind"] not in WORKLOADS], self.deadline)
 
     def _apply_all(self, documents: Iterable[Object]) -> None:
         for each in documents:

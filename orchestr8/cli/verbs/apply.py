@@ -19,6 +19,7 @@ from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_c
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects import files, rollouts
+from orchestr8.cli.objects.earlier_data import warn_of_earlier_data
 from orchestr8.cli.objects.files import PlacedManifest
 from orchestr8.cli.transport.http import APPLY, JSON, MERGE, ApiClient, ApiResponse
 from orchestr8.client import manifests, server_side
@@ -116,6 +117,8 @@ def apply(
             failed[-1].show()
             continue
         output.print_warnings(result.warnings)
+        if (item.resource.kind, result.verb) == ("PersistentVolumeClaim", "created"):
+            warn_of_earlier_data(cluster, result.value)
         if item.resource.kind == "CustomResourceDefinition" and not dry_run:
             defined |= _defined_kinds(result.value["spec"])
         applied.append((item, result.value))

@@ -12,6 +12,7 @@ import click
 from orchestr8.cli.builds.images import BuildRequest
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.deployment.application import deploy_application
+from orchestr8.cli.deployment.deleted_data import IGNORE, RESTORE
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.new_objects import container_name_for
 from orchestr8.compose.files import COMPOSE_FILE_NAMES
@@ -45,6 +46,11 @@ Examples:
 @click.option("--env-from", multiple=True, metavar="SECRET", help="Set a variable for each key of this Secret.")
 @click.option("--volume", metavar="MOUNT[:SIZE]", help="Mount a persistent volume, such as /data:10Gi.")
 @click.option("--storage-class", metavar="CLASS", help="Storage class of the volume; default: one with snapshots.")
+@click.option(
+    "--deleted-data",
+    type=click.Choice((RESTORE, IGNORE)),
+    help="What to do if a new claim's name has data in the trash or the backup target; default: ask.",
+)
 @click.option(
     "--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; default: 1, or the current number."
 )
@@ -97,7 +103,7 @@ def deploy(cluster: Cluster, directory: Path | None, sender: ChangeSender, timeo
         health_path=options["health_path"] or "",
     )
     source = _build_request(app.name, directory, options) if directory else None
-    deploy_application(cluster, sender, app, source, wait_seconds)
+    deploy_application(cluster, sender, app, source, wait_seconds, options["deleted_data"])
 
 
 def _build_request(name: str, directory: Path, options: dict[str, Any]) -> BuildRequest:

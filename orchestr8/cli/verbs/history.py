@@ -173,7 +173,8 @@ def revert(
     """Restore any object from its history, even a deleted one.
 
     The diff is shown first, and only those changes are written. A restored claim gets its data back if its volume
-    was retained or is still in a node's trash. Its pods wait until the data is back.
+    was retained or is still in a node's trash. Its pods wait until the data is back. If a deleted claim is still
+    Terminating, its deletion is cancelled and its pods keep running.
     """
     if to_revision and before:
         raise click.UsageError("--to-revision cannot be combined with --before")

@@ -16,6 +16,7 @@ import {
   path,
 } from "../lib/ui.js";
 import { named } from "./object_parts.js";
+import { DataChoice, restorePoints } from "./restore_points.js";
 
 const RESTARTED_AT = "kubectl.kubernetes.io/restartedAt";
 const PAUSED = "The rollout is paused, so no pods would change. Resume it first.";
@@ -122,7 +123,8 @@ export const rollBackButton = (workload, number) =>
 async function rollBack(workload, number) {
   const { name } = workload.metadata;
   await throwIfPaused(workload);
-  const earlier = (await api.get(revisionsPath(workload))).revisions.filter((each) => !each.isCurrent);
+  const [{ revisions }, points] = await Promise.all([api.get(revisionsPath(workload)), restorePoints(workload)]);
+  const earlier = revisions.filter((each) => !each.isCurrent);
   if (!earlier.length) throw new Error(`${name} has no earlier revision.`);
   const option = (each) =>
     h("option", { value: each.number }, `${each.number}: ${each.images.join(", ")} (${healthText(each)})`);
@@ -141,13 +143,17 @@ async function rollBack(workload, number) {
   }
   await load();
   const run = async () => {
+    if (data.point) return data.rollBack();
     const rollback = await api.get(revisionsPath(workload, choice.value)); // fetched again because annotations may change
     await api.patch(pathOf(workload), rollback.patch, rollback.patchType);
   };
   const hint = "Only the pod template is rolled back. Replicas, ConfigMaps and data are unchanged.";
-  const body = h("div", { class: "stack" }, field("Revision", choice, hint), shown);
+  const templateOnly = h("div", { class: "stack" }, field("Revision", choice, hint), shown);
+  const slot = h("div", templateOnly);
+  const data = new DataChoice(workload, points, () => fill(slot, !data.point && templateOnly));
+  const body = h("div", { class: "stack" }, points.length > 0 && data.element, slot);
   if (await dialog({ title: `Roll back ${name}`, body, submit: "Roll back", wide: true, run })) {
-    announce(`${name} is rolling back to revision ${choice.value}.`);
+    announce(data.point ? `${name} and its data were rolled back.` : `${name} is rolling back to revision ${choice.value}.`);
   }
 }
 

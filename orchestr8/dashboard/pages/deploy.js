@@ -1,5 +1,6 @@
 // The Deploy page: previews the objects for an image or a Compose file, writes them, and follows the rollout.
 
+import { confirmEmptyClaims } from "../components/deploy/earlier_data.js";
 import { composeForm, imageForm } from "../components/deploy/forms.js";
 import { Rollout, workloadsOf } from "../components/deploy/rollout.js";
 import { changesExisting, planView, siteView, workloadLinks } from "../components/deploy/views.js";
@@ -97,6 +98,8 @@ class DeployForm {
 
   async deploy(request, reviewed) {
     const { namespace, signal, body } = request;
+    const emptyClaims = new Set();
+    if (!(await confirmEmptyClaims(namespace, reviewed, emptyClaims))) return;
     const progress = h("div", { "aria-live": "polite" });
     const report = (message, tone = "busy") => {
       const text = tone === "bad" ? `${message}\n\n${RETRY_ADVICE}` : message;
@@ -111,6 +114,8 @@ class DeployForm {
     try {
       const plan = await this.confirmPlan(request, reviewed, rollout);
       if (!plan) return;
+      // Inspecting the images can add claims.
+      if (!(await confirmEmptyClaims(namespace, plan, emptyClaims))) return this.showPlan(request, plan);
       await rollout.apply(plan);
       fill(footer, workloadLinks(workloads));
       for (const each of workloads) await rollout.waitForWorkload(each);

@@ -15,12 +15,15 @@ from orchestr8.api.network.dns_service import DNS_SERVICE
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import claims_of
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import CronJob, Job
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.owners import owner_chain
+from orchestr8.master.storage.health.deleted_claims import CLAIM_DELETED, CLAIM_TERMINATING
 from orchestr8.master.storage.health.failover import FAILOVER_REASONS, protected_claims
 from orchestr8.master.storage.health.replication import pod_replication_warnings
+from orchestr8.master.storage.health.superseded import WRITES_SUPERSEDED
 from orchestr8.problems import Problem, affected_object, by_id, problem_json, worst_first
 from orchestr8.store.view import View
 
@@ -30,6 +33,7 @@ KINDS = (
 )
 _MAX_SERVICES = 20  # per Ingress; each takes a pass over the namespace's pods
 _MAX_PROBLEMS = 10
+_CLAIM_REASONS = (CLAIM_TERMINATING, CLAIM_DELETED, WRITES_SUPERSEDED)  # the pods' own problems do not show these
 
 
 class _Findings(msgspec.Struct):
@@ -52,11 +56,10 @@ def explain_application(view: View, obj: Object, known: Iterable[Problem], now: 
     # Pod problems are computed afresh, because the cluster's list omits those that have only just started.
     pods = found.pods.values()
     claims = {each.subject for each in protected_claims(view, pods)}
-    listed = (
-        each
-        for each in known
-        if each.hurts in (claims if each.reason in FAILOVER_REASONS else found.subjects) and not each.pods
-    )
+    namespace = obj.metadata.namespace
+    used = {affected_object("PersistentVolumeClaim", namespace, use.claim) for pod in pods for use in claims_of(pod)}
+    subjects = dict.fromkeys(FAILOVER_REASONS, claims) | dict.fromkeys(_CLAIM_REASONS, used)
+    listed = (each for each in known if each.hurts in subjects.get(each.reason, found.subjects) and not each.pods)
     current = (*workload_problems(view, pods, now), *pod_replication_warnings(view, pods, now))
     problems = worst_first([*current, *map(_without_referral, listed)])
     if len(problems) > _MAX_PROBLEMS:

@@ -14,21 +14,34 @@ from orchestr8.errors import NotFound
 from orchestr8.master.status.problems.workloads import pending_claims
 from orchestr8.master.storage.health.availability import unavailable_data
 from orchestr8.master.storage.health.backups import backup_problem, claimed_volumes, describe_backup
+from orchestr8.master.storage.health.deleted_claims import EarlierData, deletion_problem, termination_problem
 from orchestr8.master.storage.health.growth import growth_problem
 from orchestr8.master.storage.health.layout import layout_warning
 from orchestr8.master.storage.health.replication import replication_warning
+from orchestr8.master.storage.health.restore_points import restore_point_warning
 from orchestr8.master.volume_rules.volume_backups import NO_TARGET, backup_health
 from orchestr8.problems import Problem, ProblemSubject, problem_json
 from orchestr8.store.view import View
 
 
 def explain_claim(
-    view: View, namespace: str, name: str, now: dt.datetime, warnings: Sequence[Problem] = ()
+    view: View,
+    namespace: str,
+    name: str,
+    now: dt.datetime,
+    warnings: Sequence[Problem] = (),
+    earlier: Sequence[EarlierData] = (),
 ) -> dict[str, Any]:
-    """Return the response of `orchestr8 why pvc/NAME`. ``warnings`` are those about its failover. Raises NotFound."""
+    """Return the response of `orchestr8 why pvc/NAME`. Raises NotFound.
+
+    ``warnings`` are the claim's problems that the state does not show. ``earlier`` is the data of earlier claims.
+    """
     claim = view.get(PersistentVolumeClaim, namespace, name)
     if claim is None:
-        raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
+        if (problem := deletion_problem(namespace, name, earlier)) is None:
+            raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
+        text = f"Claim {name}: {problem.cause}\nnext:  {problem.remedy}{_describe_earlier(namespace, name, earlier[1:])}"
+        return {"text": text, "backup": None, "problem": problem_json(problem.id, problem)}
     claimed, health = claimed_volumes(view).get((namespace, name)), None
     if claimed is None:
         subject = ProblemSubject("persistentvolumeclaim", namespace, name)
@@ -40,16 +53,25 @@ def explain_claim(
         health, unavailable = backup_health(view, claimed.volume, now), unavailable_data(view, claimed, now)
         problem = unavailable.problem if unavailable is not None else replication_warning(view, claimed, now)
         problem = problem or growth_problem(view, claimed, now) or backup_problem(claimed, health, now)
-        if (outdated := layout_warning(view, claimed)) is not None:
-            warnings = (*warnings, outdated)
+        warnings = (*warnings, *filter(None, (layout_warning(view, claimed), restore_point_warning(view, claimed, now))))
         text = f"Claim {name} keeps its data {_location(claimed.volume)} and has {describe_backup(health, now)}."
         if health.state == NO_TARGET:
             text += "\nnext:  orchestr8 backup target set --help"
+    if (termination := termination_problem(view, claim)) is not None:
+        problem, warnings = termination, (*filter(None, [problem]), *warnings)
     if problem is not None:
         text = f"Claim {name}: {problem.cause}\nnext:  {problem.remedy}"
     text += "".join(f"\nwarning: {each.cause}\nnext:  {each.remedy}" for each in warnings)
+    text += _describe_earlier(namespace, name, earlier)
     problem = problem or next(iter(warnings), None)
     return {"text": text, "backup": health, "problem": problem_json(problem.id, problem) if problem else None}
+
+
+def _describe_earlier(namespace: str, name: str, earlier: Sequence[EarlierData]) -> str:
+    lines = [f"\nThe data of an earlier claim with this name is in {each.description}." for each in earlier]
+    if source := next((each.source for each in earlier if each.source), ""):
+        lines.append(f"\nTo restore it: orchestr8 volume restore {name} -n {namespace} --from {source}")
+    return "".join(lines)
 
 
 def _location(volume: PersistentVolume) -> str:

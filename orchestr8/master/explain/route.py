@@ -15,6 +15,8 @@ import msgspec
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import claims_of
+from orchestr8.api.validation import syntax
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import run_within_cpu_limit
@@ -30,10 +32,14 @@ from orchestr8.master.status import problems_route
 from orchestr8.master.status.problems.cluster import explain_pod, pod_problem
 from orchestr8.master.storage.health.availability import pod_data_problem
 from orchestr8.master.storage.health.backups import claimed_volumes
+from orchestr8.master.storage.health.deleted_claims import deletion_problem, missing_claims
 from orchestr8.master.storage.health.failover import is_protected, protected_claims
 from orchestr8.master.storage.health.failover_forecast import failover_warnings
 from orchestr8.master.storage.health.replication import pod_replication_warnings
-from orchestr8.problems import problem_json
+from orchestr8.master.storage.health.superseded import superseded_problems
+from orchestr8.master.storage.trash.earlier_data import find_earlier_data
+from orchestr8.master.volume_rules.volume_backups import backup_health
+from orchestr8.problems import Problem, problem_json
 
 _CLAIMS = "persistentvolumeclaims"
 _LEADS_TO = {"Ingress": ("", "services"), "CronJob": ("batch", "jobs")}
@@ -58,15 +64,32 @@ async def why(deps: FeatureDeps, call: Call) -> Response:
     assert pod is not None  # explain() would have raised
     if not sees_cluster:
         explanation = explain.without_others(explanation, pod.spec.node_name)
-    if pod_data_problem(view, pod, now) is not None:
+    deleted = await _deleted_claim_problem(deps, call, pod)
+    if deleted is not None or pod_data_problem(view, pod, now) is not None:
         explanation = msgspec.structs.replace(explanation, hints=())  # the scheduler would suggest moving the volume
-    problem = pod_problem(view, pod, now)
+    problem = deleted or pod_problem(view, pod, now)
     text = explain_pod(pod, problem, explain.format_table(explanation, now), now)
     warnings = pod_replication_warnings(view, [pod], now) + await failover_warnings(deps, protected_claims(view, [pod]))
     for warning in warnings:
         text = f"{text.rstrip()}\nwarning: {warning.text(now)}"
     problem_data = problem_json(problem.id, problem) if problem is not None else None
     return json_response({"text": text, "explanation": explanation, "problem": problem_data})
+
+
+async def _deleted_claim_problem(deps: FeatureDeps, call: Call, pod: Pod) -> Problem | None:
+    """Return the problem of a pod that waits for a deleted claim, if the caller may read that claim."""
+    if pod.spec.node_name:
+        return None
+    namespace, missing = pod.metadata.namespace, missing_claims(deps.store.view())
+    name = next((use.claim for use in claims_of(pod) if (namespace, use.claim) in missing), None)
+    permissions = Attributes("get", path=call.request.path), Attributes("get", "", _CLAIMS, namespace=namespace)
+    if name is None or not any(map(call.may, permissions)):
+        return None
+    search = await find_earlier_data(deps, call, (namespace, name), with_backups=False)
+    if (problem := deletion_problem(namespace, name, search.found)) is None:
+        return None
+    hurts = f"pod {namespace}/{pod.metadata.name}"
+    return msgspec.structs.replace(problem, cause=f"claim {name}: {problem.cause}", hurts=hurts, pods=1)
 
 
 async def _why_claim(deps: FeatureDeps, call: Call) -> Response:
@@ -76,7 +99,15 @@ async def _why_claim(deps: FeatureDeps, call: Call) -> Response:
         call.require(Attributes("get", resource=_CLAIMS, namespace=namespace, name=name))
     claimed = claimed_volumes(deps.store.view()).get((namespace, name))
     warnings = await failover_warnings(deps, [claimed] if claimed is not None and is_protected(claimed) else [])
-    return json_response(explain_claim(deps.store.view(), namespace, name, deps.clock.now(), warnings))
+    if syntax.label(namespace) or syntax.subdomain(name):  # both become part of a path in the target
+        raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
+    has_backup = claimed is not None and backup_health(deps.store.view(), claimed.volume, deps.clock.now()).last
+    search = await find_earlier_data(deps, call, (namespace, name), with_backups=not has_backup)
+    warnings = [*warnings, *(superseded_problems(claimed, search.trash) if claimed is not None else ())]
+    response = explain_claim(deps.store.view(), namespace, name, deps.clock.now(), warnings, search.found)
+    if search.unread and not has_backup:
+        response["text"] += f"\nCannot read {' or '.join(search.unread)}, which may have the data of an earlier claim."
+    return json_response(response)
 
 
 async def _why_application(deps: FeatureDeps, call: Call) -> Response:

@@ -16,6 +16,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL, TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, NotFound
@@ -25,6 +26,7 @@ from orchestr8.master.history.access import KindNames, Reader, names_of, names_o
 from orchestr8.master.history.claim_data import RevertedClaim, replaced_claim_note, trash_note
 from orchestr8.master.history.entry import CREATED, DELETED, HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, Ledger
+from orchestr8.master.history.rescue import without_deletion
 from orchestr8.master.volume_rules.deleted_data import approval
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
@@ -41,7 +43,8 @@ class RevertStep:
     """One API request, which sends ``body`` to turn ``live`` into ``wanted``.
 
     A step that ``waits`` cannot be attempted until the first step has restored its namespace or CRD.
-    ``undeletes`` is the UID of the deleted claim whose data the new claim may have.
+    ``undeletes`` is the UID of the deleted claim whose data the new claim may have. ``rescues`` is the claim
+    whose deletion the step cancels (rescue.py), in which case the request is only a dry run.
     """
 
     key: Key
@@ -53,6 +56,7 @@ class RevertStep:
     content_type: str = "application/json"
     waits: bool = False
     undeletes: str = ""
+    rescues: PersistentVolumeClaim | None = None
 
     def approved_body(self, view: View) -> Document:
         """Return the body to send. An approval names the namespace's UID, which an earlier step may have assigned."""
@@ -136,6 +140,16 @@ def trash_query(entry: HistoryEntry, json: bytes) -> TrashListRequest | None:
     return None
 
 
+def plan_rescue(claim: PersistentVolumeClaim, view: View) -> RevertPlan:
+    """Plan to cancel the deletion of a claim. That needs no history, because the deletion may be weeks old."""
+    meta = claim.metadata
+    key, rescued = Key(_CLAIM, meta.namespace, meta.name), without_deletion(view, claim)
+    live, wanted = codec.to_builtins(claim), codec.to_builtins(rescued)
+    step = RevertStep(key, names_of(_CLAIM, view), "PUT", live, wanted, live, rescues=claim)
+    note = f"The claim {key.name} is still being deleted. This cancels the deletion: its data and pods are not affected."
+    return RevertPlan(HistoryEntry(int(meta.resource_version or 0), 0, key, DELETED), steps=[step], notes=[note])
+
+
 async def plan_revert(
     entry: HistoryEntry, json: bytes, revisions: Ledger, view: View, reader: Reader, trash: TrashSurvey, pause: Pause
 ) -> RevertPlan:
@@ -171,9 +185,7 @@ def _check_possible(key: Key, earlier: Document, view: View) -> None:
     if key.namespace and (namespace is None or namespace.obj.metadata.deletion_timestamp is not None):
         raise Conflict(f"namespace {key.namespace} was deleted: run `orchestr8 revert namespace/{key.namespace}` first")
     if stored is not None and stored.obj.metadata.deletion_timestamp is not None:
-        volume = earlier["spec"].get("volumeName") if key.kind == _CLAIM else None
-        rescue = f"; to save its data, set spec.persistentVolumeReclaimPolicy of the volume {volume} to Retain now"
-        raise Conflict(f"{label} is still being deleted: revert it when it is gone{rescue if volume else ''}")
+        raise Conflict(f"{label} is still being deleted: revert it when it is gone")
     if stored is None and key.kind == "Node":
         raise Conflict(f"{label} can only be restored by rejoining its host: run `orchestr8 join` there")
     if stored is None and key.kind == "Pod" and any(each.get("controller") for each in _existing_owners(earlier, view)):

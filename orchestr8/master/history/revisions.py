@@ -37,7 +37,8 @@ def revision_of(change: Change) -> HistoryEntry | None:
     if before is None:
         return _entry(change, CREATED, None, after)
     if before.obj.metadata.deletion_timestamp is not None:
-        return None
+        is_rescued = after is not None and after.obj.metadata.deletion_timestamp is None and change.author
+        return _entry(change, CREATED, None, after) if is_rescued else None
     if after is None or after.obj.metadata.deletion_timestamp is not None:
         return _entry(change, DELETED, before, None) if change.author or _is_user_created(before) else None
     if change.author and _authored(before.obj) != _authored(after.obj):

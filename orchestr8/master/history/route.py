@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashSurvey
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.manifests import diff as differences
@@ -29,9 +30,19 @@ from orchestr8.master.history.access import Reader, find_kind, names_of, require
 from orchestr8.master.history.entry import HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, retention_cutoff_millis
 from orchestr8.master.history.recorder import History
-from orchestr8.master.history.revert import RevertPlan, RevertStep, choose, find_revision, plan_revert, trash_query
+from orchestr8.master.history.rescue import rescuable_claim, without_deletion
+from orchestr8.master.history.revert import (
+    RevertPlan,
+    RevertStep,
+    choose,
+    find_revision,
+    plan_rescue,
+    plan_revert,
+    trash_query,
+)
+from orchestr8.master.state.batches import put, unchanged
 from orchestr8.rpc.methods import StreamOpener
-from orchestr8.store.command import Key
+from orchestr8.store.command import Key, Txn
 from orchestr8.store.view import View
 
 SurveyTrash = Callable[[View, StreamOpener, TrashListRequest], Awaitable[TrashSurvey]]
@@ -41,6 +52,7 @@ _MANAGER = "fieldManager=orchestr8-revert"
 _WORK_SECONDS = limits.HTTP_REQUEST_SECONDS * 2 / 3  # after this, a revert responds and lists the remaining steps
 _SERVED_SECONDS, _POLL_SECONDS = 5.0, 0.1  # a restored CRD is not served immediately
 _ATTEMPTS = 5
+_AUTHOR_CHARS = 256
 _MEMORY_PER_BYTE = 4  # of JSON, once it is decoded
 _CLAIM = "PersistentVolumeClaim"
 
@@ -177,6 +189,10 @@ class _HistoryRequest:
         to, before = self._query.number("to"), self._query.number("before")
         if to is not None and before is not None:
             raise BadRequest("specify either to or before, not both")
+        if self._subject is not None and (claim := rescuable_claim(self._deps.store.view(), self._subject)):
+            names = names_of(_CLAIM, self._deps.store.view())
+            self._call.require(required_permission("create", names, self._subject))  # as for a claim that is gone
+            return plan_rescue(claim, self._deps.store.view())
         entry, json = choose(self.revisions(), self._label, to=to, before=before)
         # The view is older than the survey, so a volume that moves to the trash meanwhile appears in one of them.
         view, trash = self._deps.store.view(), TrashSurvey()
@@ -247,11 +263,23 @@ class _HistoryRequest:
 
     async def _send(self, step: RevertStep, *, dry_run: bool = False) -> tuple[int, str]:
         """Send a step as the caller, and return the HTTP status and the error message, if any."""
-        query = f"{_MANAGER}&dryRun=All" if dry_run else _MANAGER
+        query = f"{_MANAGER}&dryRun=All" if dry_run or step.rescues else _MANAGER
         body = step.body if dry_run else step.approved_body(self._deps.store.view())
         response = await self._call.api(step.method, step.path, query, msgspec.json.encode(body), step.content_type)
         assert isinstance(response, Response)
-        return response.status, "" if response.status < 300 else msgspec.json.decode(response.body)["message"]
+        if response.status >= 300:
+            return response.status, msgspec.json.decode(response.body)["message"]
+        return await self._rescue(step.rescues) if step.rescues and not dry_run else (response.status, "")
+
+    async def _rescue(self, claim: PersistentVolumeClaim) -> tuple[int, str]:
+        deps, author = self._deps, self._call.identity.user[:_AUTHOR_CHARS]
+        write = put(without_deletion(deps.store.view(), claim))
+        try:
+            await deps.store.propose(Txn(deps.names.uid(), (unchanged(claim),), (write,), author=author))
+        except Conflict as error:
+            await deps.store.read_barrier()
+            return 409, error.message
+        return 200, ""
 
 
 def _describe_step(step: RevertStep) -> dict[str, str]:

@@ -34,6 +34,7 @@ from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
 from orchestr8.master.status.proxy_checks import ProxyChecks
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
+from orchestr8.master.storage.health.trash_checks import TrashChecks
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.problems import Problem, RecentStatus
 from orchestr8.raft.store import ReplicatedStore
@@ -173,6 +174,7 @@ class ClusterStatus:
         self._ping = ping
         self._proxies = ProxyChecks(nodes.workers)
         self._failover = failover
+        self._trash = TrashChecks(nodes.workers)
         # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.
         self._clock_problems: list[Problem] = []
         self._peer_problems: dict[str, tuple[Problem, ...]] = {}
@@ -225,6 +227,7 @@ class ClusterStatus:
         await warm_up(ingress.warm_caches, store.view(), self._clock)  # the status reports unserved Ingresses
         masters = status.master_list(store.status(), store.members(), measured.progress)["masters"]
         await self._failover.refresh(store.view(), masters)
+        await self._trash.refresh(store.view())
         return measured
 
     async def _ping_host(self, measured: _Measured, subject: str, address: str) -> None:
@@ -255,6 +258,7 @@ class ClusterStatus:
             *self._clock_problems,
             *measured.problems,
             *self._failover.problems(view),
+            *self._trash.problems(view),
             *self._backup_problems(now),
             *(each for name in sorted(raft.connected) for each in self._peer_problems.get(name, ())),
             *certificate_problems(view, self._keeper.hosts(), self._keeper.trust.authorities, now),

@@ -95,12 +95,14 @@ def volume_rows(view: View, used: Mapping[str, Mapping[str, int] | str], now: dt
         reported = used.get(place, {})
         reference = volume.spec.claim_ref
         claim, namespace = (reference.name or "", reference.namespace or "") if reference is not None else ("", "")
+        bound = view.get(PersistentVolumeClaim, namespace, claim) if volume.status.phase == "Bound" else None
+        is_deleted = any(each is not None and each.metadata.deletion_timestamp for each in (volume, bound))
         rows.append(
             VolumeRow(
                 volume=volume.metadata.name,
                 namespace=namespace,
                 claim=claim,
-                phase="Terminating" if volume.metadata.deletion_timestamp else volume.status.phase or "",
+                phase="Terminating" if is_deleted else volume.status.phase or "",
                 node=storage.node_of(volume),
                 storage_class=class_of(volume) or "",
                 policy=volume.spec.persistent_volume_reclaim_policy or "",

@@ -19,7 +19,7 @@ from orchestr8.master.status.problems import (
     upgrade,
     workloads,
 )
-from orchestr8.master.storage.health import availability, backups, growth, layout, replication, restore_points
+from orchestr8.master.storage.health import availability, backups, deleted_claims, growth, layout, replication, restore_points
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 
@@ -28,6 +28,7 @@ _FINDERS: tuple[Callable[[View, dt.datetime], Iterable[Problem]], ...] = (
     upgrade.upgrade_problems,
     nodes.node_problems,
     availability.data_problems,
+    deleted_claims.terminating_claims,
     growth.growth_problems,
     restore_points.deleted_restore_points,
     workloads.failed_images,

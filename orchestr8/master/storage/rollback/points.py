@@ -73,6 +73,8 @@ class RestorePoints:
                 raise NotFound(f"{self._name} has no revision {number}: see `{self.list_command}`")
             return renumbered[-1]
         wanted, default = self._revisions[number][0], self.find_default()
+        if wanted == self._current and self._lineage()[1]:
+            return self.default()  # raises, because the command may be meant to repeat that rollback or to undo it
         point = default if default and default.fingerprint == wanted else self._last_with(self.points, wanted)
         if point is None:
             raise NotFound(

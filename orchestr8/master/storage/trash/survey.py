@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 import msgspec
 import trio
 
@@ -19,11 +21,21 @@ _LIST_SECONDS, _MEASURE_SECONDS = 5.0, 30.0  # for each page
 _PAGES_MAX = 100
 
 
-async def survey_trash(view: View, sessions: StreamOpener, query: TrashListRequest) -> TrashSurvey:
-    """Return the entries that ``query`` selects. A place whose list is incomplete is reported as a problem."""
+async def survey_trash(
+    view: View,
+    sessions: StreamOpener,
+    query: TrashListRequest,
+    *,
+    only_nodes: Collection[str] | None = None,
+    page_seconds: float = _LIST_SECONDS,
+) -> TrashSurvey:
+    """Return the entries that ``query`` selects. A place whose list is incomplete is reported as a problem.
+
+    With ``only_nodes``, no other node and no export is asked.
+    """
     items: list[TrashItem] = []
     problems: dict[str, str] = {}
-    seconds = _MEASURE_SECONDS if query.measure else _LIST_SECONDS
+    seconds = _MEASURE_SECONDS if query.measure else page_seconds
 
     async def read_pages(node: str, export: NfsExport | None, timeout: trio.CancelScope) -> str:
         """Return why the list is incomplete, or ""."""
@@ -52,8 +64,9 @@ async def survey_trash(view: View, sessions: StreamOpener, query: TrashListReque
 
     async with trio.open_nursery() as nursery:
         for node in filter(has_trash, view.list(Node)):
-            nursery.start_soon(ask, node.metadata.name, None)
-        for export, reader in known_exports(view):
+            if only_nodes is None or node.metadata.name in only_nodes:
+                nursery.start_soon(ask, node.metadata.name, None)
+        for export, reader in known_exports(view) if only_nodes is None else ():
             if reader is None:
                 problems[export.address] = NO_NFS_NODE
             else:

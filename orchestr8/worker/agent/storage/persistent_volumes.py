@@ -95,9 +95,12 @@ class VolumeDirectoryCleanup:
         # Earlier removals may have taken long enough for the volume to return to this node.
         if volume is None or report not in self._tasks((volume,), ()).remove:
             return
+        reason = DELETED
+        if report.what == "left":
+            reason = storage.old_copy_reasons(volume).get(self._context.settings.node_name, MOVED)
         try:
             with raising(VolumeFailed, "the removal of a volume", VolumeFailed, volume=report.name):
-                await self._context.host.volumes.remove(origin_of(volume, MOVED if report.what == "left" else DELETED))
+                await self._context.host.volumes.remove(origin_of(volume, reason))
         except VolumeFailed as error:
             get_logger().error("failed to remove a volume directory", volume=report.name, why=error.message)
             regarding = EventSubject("PersistentVolume", report.name, uid=report.uid)

@@ -1,0 +1,118 @@
+"""Ask before `deploy` creates a claim whose name has the data of a deleted claim, and restore that data."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterable
+
+import click
+
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.deployment.writing import reference
+from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.objects.earlier_data import Place, find_earlier_data
+from orchestr8.cli.objects.history import request_history
+from orchestr8.cli.transport.http import MERGE
+from orchestr8.cli.volumes.common import claim_path, run_with_progress
+from orchestr8.compose.objects import claims_in
+from orchestr8.errors import Conflict, NotFound, Orchestr8Error
+from orchestr8.manifests.application import Document
+from orchestr8.manifests.application_update import CLAIM
+from orchestr8.util.terminal_text import sanitized
+
+RESTORE, IGNORE = "restore", "ignore"
+_STOP_SECONDS, _POLL_SECONDS = 60.0, 0.1
+
+
+def refuse_terminating(claims: Iterable[Document]) -> None:
+    """Raise Failure if a claim is being deleted. It would disappear as soon as the rollout stops its pod."""
+    for meta in (each["metadata"] for each in claims if each["metadata"].get("deletionTimestamp")):
+        raise Failure(
+            f"nothing was deployed, because the claim {meta['name']} is being deleted",
+            f"keep it with `orchestr8 revert pvc/{meta['name']} -n {meta['namespace']}`, or delete the pods that use it",
+        )
+
+
+def choose_data(cluster: Cluster, claim: str, choice: str | None, *, dry_run: bool) -> Place | None:
+    """Return the data that a new claim is to get, or None. Raises Failure if the user must choose but cannot."""
+    places = [] if choice == IGNORE else find_earlier_data(cluster, cluster.namespace, claim)
+    if not places:
+        return None
+    lines = [f"The claim {claim} does not exist, but the data of a deleted claim with that name is in:"]
+    echo(sanitized("\n  ".join([*lines, *(each["description"] for each in places)])), err=True)
+    if dry_run:
+        return None
+    if choice is None and not _has_terminal():
+        raise Failure(
+            f"nothing was deployed, because the claim {claim} would start empty",
+            f"add `--deleted-data {RESTORE}` to use the data listed first, or `--deleted-data {IGNORE}` to start empty",
+            exit_code=2,
+        )
+    question = "Restore the data listed first, or ignore it and start empty?"
+    choice = choice or click.prompt(question, type=click.Choice((RESTORE, IGNORE)), err=True)
+    return places[0] if choice == RESTORE else None
+
+
+def _has_terminal() -> bool:
+    return sys.stdin.isatty()
+
+
+def create_with_data(cluster: Cluster, claim: str, place: Place, create: Callable[[], object]) -> None:
+    """Bring the claim back with its data. ``create`` creates it empty, in case it cannot be reverted."""
+    if not _revert(cluster, claim, place):
+        if not place["source"]:
+            hint = f"see `orchestr8 volume list`, or add `--deleted-data {IGNORE}` to start empty"
+            raise Failure(f"cannot revert the claim {claim}, whose data is still in {place['description']}", hint)
+        _restore(cluster, claim, place["source"], create)
+    echo(sanitized(f"persistentvolumeclaim/{claim} restored from {place['description']}"), err=True)
+
+
+def _revert(cluster: Cluster, claim: str, place: Place) -> bool:
+    """Revert the claim if the history has it with this volume. Its pods then wait until the data is back."""
+    if not place["volume"]:
+        return False
+    item = reference(cluster, CLAIM, claim)
+    try:
+        plan = request_history(cluster, "history/revert", item)
+    except (NotFound, Conflict):
+        return False
+    has_volume = any(f"volumeName: {place['volume']}\n" in step["after"] for step in plan["steps"])
+    if not has_volume or any(step["problem"] for step in plan["steps"]):
+        return False
+    steps = request_history(cluster, "history/revert", item, method="POST", plan=plan["plan"])["steps"]
+    if problems := [step["problem"] for step in steps if step["problem"]]:
+        raise Failure(f"cannot revert the claim {claim}: {problems[0]}", "fix the cause and deploy again")
+    return True
+
+
+def _restore(cluster: Cluster, claim: str, source: str, create: Callable[[], object]) -> None:
+    """Create and fill the claim. Its Deployments are scaled down meanwhile, or their pods would start without data."""
+    deployments = cluster.api.get(cluster.path(reference(cluster, "Deployment", "")))["items"]
+    users = {each["metadata"]["name"]: each["spec"]["replicas"] for each in deployments if claim in claims_in(each)}
+    remaining = [
+        f"orchestr8 volume restore {claim} -n {cluster.namespace} --from {source}",
+        *(f"orchestr8 scale deploy/{name} -n {cluster.namespace} --replicas {count}" for name, count in users.items()),
+    ]
+    try:
+        _scale(cluster, dict.fromkeys(users, 0))
+        create()
+        run_with_progress(cluster, claim_path(cluster, claim, "restore"), {"source": source}, "restored")
+    except (Orchestr8Error, Failure, KeyboardInterrupt):
+        output.print_warnings([f"the claim {claim} may be empty. Before you deploy again: {' && '.join(remaining)}"])
+        raise
+    _scale(cluster, users)
+
+
+def _scale(cluster: Cluster, replicas: dict[str, int]) -> None:
+    """Set the replica counts, and wait until the Deployments that were set to 0 have no pods."""
+    deadline = time.monotonic() + _STOP_SECONDS
+    for name, count in replicas.items():
+        item = reference(cluster, "Deployment", name)
+        cluster.api.request("PATCH", cluster.path(item), {"spec": {"replicas": count}}, content_type=MERGE)
+        while not count and cluster.get(item).get("status", {}).get("replicas"):
+            if time.monotonic() > deadline:
+                raise Failure(f"the pods of {item.text} did not stop", exit_code=TIMED_OUT)
+            time.sleep(_POLL_SECONDS)

@@ -1,0 +1,43 @@
+"""Report the data that a node has brought back after a restore replaced it during the node's outage. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.trash_entry import SUPERSEDED
+from orchestr8.api.storage.trash_messages import TrashItem
+from orchestr8.master.storage.health.backups import ClaimedVolume
+from orchestr8.problems import Problem
+
+WRITES_SUPERSEDED = "VolumeWritesSuperseded"
+_DAY_SECONDS = 86_400
+
+
+def returned_nodes(claimed: ClaimedVolume) -> list[str]:
+    """Return the nodes that have moved a superseded copy of the volume to their trash, if they still had it."""
+    waiting = storage.stale_nodes(claimed.volume)
+    reasons = storage.old_copy_reasons(claimed.volume)
+    return [node for node, reason in reasons.items() if reason == SUPERSEDED and node not in waiting]
+
+
+def superseded_problems(claimed: ClaimedVolume, trash: Sequence[TrashItem]) -> Iterator[Problem]:
+    """Yield a problem for each such copy that is still in the ``trash``, which is sorted oldest first."""
+    meta = claimed.volume.metadata
+    for node in returned_nodes(claimed):
+        own = (each for each in trash if (each.node, each.entry.origin.uid) == (node, meta.uid))
+        items = [each for each in own if each.entry.origin.reason == SUPERSEDED]
+        if not items:
+            continue
+        entry, days = items[-1].entry, max(items[-1].remaining_seconds, 0) / _DAY_SECONDS
+        expiry = "" if items[-1].is_pinned else f", for another {days:.1f} days"
+        yield Problem(
+            reason=WRITES_SUPERSEDED,
+            cause=f"node {node} has returned with newer data than the backup that replaced it. The writes between that "
+            f"backup and the outage are missing from the claim, and are in the node's trash as {entry.id}{expiry}",
+            hurts=claimed.subject,
+            remedy=f"orchestr8 volume restore {claimed.arguments} --from {entry.id}  # moves the writes since the "
+            "restore to the trash instead; to compare both, restore it into a new claim; to keep the present data, "
+            f"run: orchestr8 annotate pv/{meta.name} {storage.OLD_COPIES}-",
+            lasting=True,
+        )
