@@ -6,7 +6,7 @@ import { muted } from "./object_parts.js";
 export const VOLUMES = "/orchestr8/v1/volumes";
 export const ADMINISTRATOR = { verb: "*", group: "*", resource: "*" };
 const INTERRUPTED = "The restore was interrupted. If it had already replaced the data, the old data is in the trash.";
-const TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
+export const TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
 
 /**
  * Runs a long operation on a claim (see master/storage/progress.py), and resolves to its result.
@@ -14,8 +14,14 @@ const TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: 
  * @param {string} verb
  * @param {{body?: object, signal?: AbortSignal, report?: (text: string) => unknown}} options
  */
-export async function runOperation({ namespace, claim }, verb, { body, signal, report }) {
-  const address = `${VOLUMES}/${encodeURIComponent(namespace)}/${encodeURIComponent(claim)}/${verb}`;
+export const runOperation = ({ namespace, claim }, verb, options) =>
+  followOperation(`${VOLUMES}/${encodeURIComponent(namespace)}/${encodeURIComponent(claim)}/${verb}`, options);
+
+/**
+ * @param {string} address
+ * @param {{body?: object, signal?: AbortSignal, report?: (text: string) => unknown}} options
+ */
+export async function followOperation(address, { body, signal, report }) {
   const post = body && { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
   for await (const line of api.lines(address, { ...post, signal })) {
     const message = JSON.parse(line);

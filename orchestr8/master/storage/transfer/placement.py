@@ -28,6 +28,7 @@ from orchestr8.api.storage.replication import (
     with_new_replication,
     without_replication,
 )
+from orchestr8.api.storage.trash_entry import REPLACED, SUPERSEDED
 from orchestr8.api.storage.volume import LocalVolumeSource, PersistentVolume, PersistentVolumeSpec, StorageClass
 from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.master.state.batches import TransactionStep
@@ -45,11 +46,15 @@ _Stored = TypeVar("_Stored", PersistentVolume, PersistentVolumeClaim)
 
 
 class Destination(msgspec.Struct, frozen=True):
-    """Where a volume's data will be. ``storage_class`` is set if the volume changes its class."""
+    """Where a volume's data will be. ``storage_class`` is set if the volume changes its class.
+
+    ``old_copy`` is the reason with which the previous node trashes its data, or "" if that data is moved.
+    """
 
     node: Node
     layout: VolumeLayout
     storage_class: StorageClass | None = None
+    old_copy: str = ""
 
 
 def destination(
@@ -69,7 +74,7 @@ def destination(
         node = _best_node(view, volume, features)
     if problem := _node_problem(view, volume, node, layout, features):
         raise BadRequest(problem)
-    return Destination(node, layout, storage_class)
+    return Destination(node, layout, storage_class, REPLACED if own is not None and own.is_ready else SUPERSEDED)
 
 
 def will_be_replicated(volume: PersistentVolume, new_class: StorageClass | None) -> bool:
@@ -105,7 +110,7 @@ def move_destination(view: View, bound: BoundClaim, node_name: str, class_name: 
             f"`orchestr8 volume restore {claim.name} -n {claim.namespace} --from latest`"
         )
     check_has_newest_data(view, bound)
-    to = destination(view, bound.volume, node_name, class_name)
+    to = msgspec.structs.replace(destination(view, bound.volume, node_name, class_name), old_copy="")
     record = read_replication(bound.volume)
     if to.node.metadata.name == source and to.storage_class is None:
         if needs_conversion(view, bound.volume):
@@ -240,7 +245,7 @@ def placed(view: View, volume: PersistentVolume, to: Destination) -> PersistentV
     annotations[storage.DIRECTORY_CREATED] = "yes"
     annotations[storage.PROVISIONED_BY] = storage.DISK_PROVISIONER if to.layout.fs_type else storage.PROVISIONER
     changed = with_metadata(msgspec.structs.replace(volume, spec=spec), annotations=annotations)
-    return storage.with_stale_nodes(placed_on(changed, to.node), stale - {to.node.metadata.name, ""})
+    return storage.with_stale_nodes(placed_on(changed, to.node), stale - {to.node.metadata.name, ""}, to.old_copy)
 
 
 def _in_class(obj: _Stored, class_name: str) -> _Stored:
