@@ -196,7 +196,8 @@ def test_deployed_volume_has_snapshots_and_grows_as_it_fills(lab: Lab) -> None:
     shell("orchestr8 volume backup notes-data")
     (backup,) = json.loads(shell("orchestr8 volume backups notes-data -o json"))["backups"]
     assert not backup["isLiveCopy"]
-    shell(f"orchestr8 delete deploy/notes pvc/notes-data; {deploy}")
+    shell(f"orchestr8 delete deploy/notes pvc/notes-data; {deploy} --deleted-data ignore")
+    assert f"backup {backup['id']}" in shell("orchestr8 why pvc/notes-data")
     assert capacity_mib() == 512
     shell("orchestr8 volume restore notes-data --from latest --yes; orchestr8 rollout status deploy/notes")
     read = "orchestr8 exec deploy/notes -- cat /data/a"

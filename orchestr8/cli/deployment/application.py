@@ -69,7 +69,9 @@ def deploy_application(
         )
     if earlier is not None:
         claims = [each for each in _plan(app, live, ports) if each["kind"] == CLAIM]
-        create_with_data(cluster, names[CLAIM], earlier, lambda: write_objects(cluster, sender, names, lambda _: claims))
+        create_with_data(
+            cluster, names[CLAIM], earlier, lambda: write_objects(cluster, sender, names, lambda _: claims)
+        )
     written = write_objects(cluster, sender, names, lambda current: _plan(app, current, ports))
     deployment = next(each for each in written if each["kind"] == "Deployment")
     _warn_about_data(deployment, own, volumes)

@@ -32,7 +32,7 @@ def refuse_terminating(claims: Iterable[Document]) -> None:
     for meta in (each["metadata"] for each in claims if each["metadata"].get("deletionTimestamp")):
         raise Failure(
             f"nothing was deployed, because the claim {meta['name']} is being deleted",
-            f"keep it with `orchestr8 revert pvc/{meta['name']} -n {meta['namespace']}`, or delete the pods that use it",
+            f"keep it with `orchestr8 revert pvc/{meta['name']} -n {meta['namespace']}`, or delete its workload",
         )
 
 

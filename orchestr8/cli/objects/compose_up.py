@@ -316,9 +316,7 @@ class ComposeUp:
         leftovers, services = self._leftovers(conversion, self._options.remove_orphans), conversion.services
         waiter = ServiceWaiter(self._objects, conversion, self.deadline)
         self._warn_of_unmounted_claims(conversion)
-        self._objects.delete(
-            [each for each in leftovers if not self._belongs_to_selected_service(each)], self.deadline
-        )
+        self._objects.delete([each for each in leftovers if not self._belongs_to_selected_service(each)], self.deadline)
         self._apply_all(self._new_claims(conversion))
         # Create Services first, because a container may resolve a name that it does not declare as a dependency.
         self._apply_all(each for objects in services.values() for each in objects if each["kind"] == "Service")

@@ -153,7 +153,9 @@ async function rollBack(workload, number) {
   const data = new DataChoice(workload, points, () => fill(slot, !data.point && templateOnly));
   const body = h("div", { class: "stack" }, points.length > 0 && data.element, slot);
   if (await dialog({ title: `Roll back ${name}`, body, submit: "Roll back", wide: true, run })) {
-    announce(data.point ? `${name} and its data were rolled back.` : `${name} is rolling back to revision ${choice.value}.`);
+    announce(
+      data.point ? `${name} and its data were rolled back.` : `${name} is rolling back to revision ${choice.value}.`,
+    );
   }
 }
 

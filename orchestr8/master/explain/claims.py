@@ -40,7 +40,9 @@ def explain_claim(
     if claim is None:
         if (problem := deletion_problem(namespace, name, earlier)) is None:
             raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
-        text = f"Claim {name}: {problem.cause}\nnext:  {problem.remedy}{_describe_earlier(namespace, name, earlier[1:])}"
+        text = (
+            f"Claim {name}: {problem.cause}\nnext:  {problem.remedy}{_describe_earlier(namespace, name, earlier[1:])}"
+        )
         return {"text": text, "backup": None, "problem": problem_json(problem.id, problem)}
     claimed, health = claimed_volumes(view).get((namespace, name)), None
     if claimed is None:
@@ -53,7 +55,10 @@ def explain_claim(
         health, unavailable = backup_health(view, claimed.volume, now), unavailable_data(view, claimed, now)
         problem = unavailable.problem if unavailable is not None else replication_warning(view, claimed, now)
         problem = problem or growth_problem(view, claimed, now) or backup_problem(claimed, health, now)
-        warnings = (*warnings, *filter(None, (layout_warning(view, claimed), restore_point_warning(view, claimed, now))))
+        warnings = (
+            *warnings,
+            *filter(None, (layout_warning(view, claimed), restore_point_warning(view, claimed, now))),
+        )
         text = f"Claim {name} keeps its data {_location(claimed.volume)} and has {describe_backup(health, now)}."
         if health.state == NO_TARGET:
             text += "\nnext:  orchestr8 backup target set --help"

@@ -146,7 +146,9 @@ def plan_rescue(claim: PersistentVolumeClaim, view: View) -> RevertPlan:
     key, rescued = Key(_CLAIM, meta.namespace, meta.name), without_deletion(view, claim)
     live, wanted = codec.to_builtins(claim), codec.to_builtins(rescued)
     step = RevertStep(key, names_of(_CLAIM, view), "PUT", live, wanted, live, rescues=claim)
-    note = f"The claim {key.name} is still being deleted. This cancels the deletion: its data and pods are not affected."
+    note = (
+        f"The claim {key.name} is still being deleted. This cancels the deletion: its data and pods are not affected."
+    )
     return RevertPlan(HistoryEntry(int(meta.resource_version or 0), 0, key, DELETED), steps=[step], notes=[note])
 
 

@@ -1,4 +1,4 @@
-"""A PostgreSQL migration is undone with `rollback --with-data`, and then redone with the command that it prints."""
+"""A PostgreSQL migration is undone with `rollback --with-data`, redone, and undone again after a plain rollback."""
 
 from __future__ import annotations
 
@@ -60,3 +60,11 @@ def test_migration_is_undone_and_redone(cluster: Cluster, space: Space) -> None:
     assert query("select * from users order by name").split() == ["ann", "bob"]
     space.live_pods("app", 1)
     assert app_images() == {WEB2}
+
+    cluster.cli("rollout", "undo", "deploy/app", "-n", space.name)
+    points = cluster.cli("rollout", "history", "deploy/app", "-n", space.name).partition("RESTORE-POINT")[2]
+    first, *later = points.splitlines()[1:]
+    assert "(default)" in first and f"the change to {WEB2}" in first and len(later) == 3
+    cluster.cli(*command, "--yes", timeout_seconds=180)
+    assert app_images() <= {WEB}
+    assert query("select * from users") == "ann|ann@example.org"

@@ -17,7 +17,7 @@ from tests.support.backup.servers import Sshd
 from tests.support.problems.advice import fixes
 
 
-@fixes("VolumeNodeDown", "VolumeDataMissing")
+@fixes("VolumeNodeDown", "VolumeDataMissing", "VolumeWritesSuperseded")
 def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, sshd: Sshd) -> None:
     with space(cluster.api, "reports") as here:
 
@@ -44,6 +44,7 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, s
             simulated = cluster.cli("whatif", "lose", dead, check=False)
             assert f"Claim reports/data keeps its data on node {dead} and has a backup that is" in simulated
 
+            inside(cluster, here, "db-0", "echo late > /data/more; sync /data/more /data")
             cluster.lab[dead].power_off()
             cause = f"its data is on node {dead}, which is not responding; it has a backup that is"
             explained = until("why names the dead node", lambda: cli("why", "db-0"), holds=lambda text: cause in text)
@@ -67,6 +68,17 @@ def test_advice_for_data_on_a_dead_node_brings_the_data_back(cluster: Cluster, s
             cluster.cli(*shlex.split(problem["remedy"], comments=True)[1:], "--yes", timeout_seconds=180)
             runs(here, "db-0")
             assert inside(cluster, here, "db-0", "cat /data/rows") == "precious" and not volume_problems()
+
+            cluster.repair()
+            (problem,) = until("the newer writes are reported", volume_problems, holds=bool, seconds=90)
+            trash = json.loads(cluster.cli("volume", "list", "--deleted", "-o", "json"))["items"]
+            (entry,) = (each["entry"] for each in trash if each["entry"]["id"] in problem["cause"])
+            assert (problem["reason"], entry["origin"]["reason"]) == ("VolumeWritesSuperseded", "superseded")
+            assert entry["id"] in cli("why", "pvc/data")
+            cluster.cli(*shlex.split(problem["remedy"], comments=True)[1:], "--yes", timeout_seconds=180)
+            runs(here, "db-0")
+            assert inside(cluster, here, "db-0", "cat /data/more") == "late"
+            until("the problem is gone", volume_problems, holds=lambda found: not found)
         finally:
             cluster.repair()
             cluster.cli("backup", "target", "remove")

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+import shlex
+from pathlib import Path
 
 import pytest
 
 from tests.cluster.api import until
-from tests.cluster.cluster import Cluster
+from tests.cluster.cluster import ORCHESTR8, Cluster
+from tests.cluster.lab.registry import WEB
 from tests.cluster.manifests import FOR_EVER, container, pod
 from tests.cluster.space import Object, Space
 from tests.cluster.space import space as new_space
@@ -22,9 +25,12 @@ from tests.cluster.volumes.objects import (
     of_claim,
     output,
     runs,
+    secret,
     user,
     volume_of,
 )
+from tests.support.backup.servers import Sshd
+from tests.support.problems.advice import fixes
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 CLAIM = "PersistentVolumeClaim"
@@ -85,6 +91,76 @@ def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, sp
     event_when(space, "other", "UndeleteWaiting", "not in the trash")
     assert cluster.cli("volume", "purge", "data", "-n", space.name, "--yes").split() == ["purged", item["entry"]["id"]]
     assert "EMPTY" in cluster.cli("revert", "pvc/data", "-n", space.name, "--dry-run")
+
+
+@fixes("ClaimTerminating", "ClaimDeleted")
+def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster, sshd: Sshd, tmp_path: Path) -> None:
+    with new_space(cluster.api, "bomb") as here:
+
+        def cli(line: str, exit_code: int = 0) -> str:
+            """Return the command's output together with its warnings."""
+            script = f"{ORCHESTR8} {line} -n {here.name} </dev/null 2>&1; echo $?"
+            words = ["env", f"KUBECONFIG={cluster.kubeconfig}", "sh", "-c", script]
+            *printed, status = cluster.lab.outside(words, timeout_seconds=180).split()
+            assert int(status) == exit_code, " ".join(printed)
+            return " ".join(printed)
+
+        def claim_problems() -> list[Object]:
+            return [each for each in cluster.status()["problems"] if each["hurts"].endswith("claim bomb/db-data")]
+
+        def follow(problem: Object) -> None:
+            cluster.cli(*shlex.split(problem["remedy"], comments=True)[1:], "--yes")
+            assert not claim_problems()
+
+        def pod_name() -> str:
+            return str(here.live_pods("db", 1, seconds=120)[0]["metadata"]["name"])
+
+        def lose_claim() -> tuple[Object, str]:
+            name = pod_name()
+            here.delete(CLAIM, "db-data")
+            here.delete("Pod", name)
+            (problem,) = until("status names the trash", claim_problems, holds=lambda found: "trash-" in str(found))
+            (item,) = trashed(cluster, here)
+            assert item["entry"]["id"] in problem["cause"]
+            return problem, item["entry"]["id"]
+
+        deploy = f"deploy --image {WEB} --name db --volume /data:32Mi --storage-class local"
+        cli(deploy)
+        inside(cluster, here, first := pod_name(), "echo precious > /data/rows")
+        here.delete(CLAIM, "db-data")
+        (problem,) = until("status reports the deletion", claim_problems, holds=bool)
+        assert "deleted while in use" in cli("why pvc/db-data") and "Terminating" in cluster.cli("volume", "list")
+        assert "revert pvc/db-data" in cli(deploy, exit_code=1)
+        follow(problem)
+        assert pod_name() == first and "deletionTimestamp" not in here.get(CLAIM, "db-data")["metadata"]
+
+        problem, entry = lose_claim()
+        (waiting,) = here.pods("db")
+        assert entry in cli("why pvc/db-data") and entry in cli(f"why {waiting['metadata']['name']}")
+        until("why names the trash", lambda: cli("why deploy/db"), holds=lambda text: entry in text)
+        follow(problem)
+
+        _, entry = lose_claim()
+        refusal = cli(deploy, exit_code=2)
+        assert entry in refusal and "--deleted-data restore" in refusal and "--deleted-data ignore" in refusal
+        assert not here.objects(CLAIM)
+        cli(f"{deploy} --deleted-data restore")
+        assert inside(cluster, here, pod_name(), "cat /data/rows") == "precious"
+
+        here.create(secret("keys", **sshd.credentials))
+        cli(f"backup target set {sshd.address} --secret=keys")
+        try:
+            cli("volume backup db-data")
+            _, entry = lose_claim()
+            (tmp_path / "claim.json").write_text(json.dumps({"apiVersion": "v1", **claim("db-data")}))
+            assert f"--from {entry}" in cli(f"apply -f {tmp_path}/claim.json --dry-run")
+            cli("volume purge db-data --yes")
+            project = {"services": {"web": {"image": WEB, "volumes": ["db-data:/data"]}}, "volumes": {"db-data": {}}}
+            (tmp_path / "compose.yaml").write_text(json.dumps(project))
+            assert "restored from the backup target" in cli(f"deploy {tmp_path} --name shop --deleted-data restore")
+            assert inside(cluster, here, pod_name(), "cat /data/rows") == "precious"
+        finally:
+            cluster.cli("backup", "target", "remove")
 
 
 @pytest.mark.cannot("get the deleted data of an earlier namespace of the same name")

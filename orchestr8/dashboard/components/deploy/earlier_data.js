@@ -12,7 +12,8 @@ export async function confirmEmptyClaims(namespace, plan, accepted) {
   for (const name of names) {
     const { found, unread } = await api.get(`/orchestr8/v1/earlier-data/${namespace}/${encodeURIComponent(name)}`);
     if (found.length) body.push(describe(namespace, name, found));
-    else if (unread.length) body.push(notice("warn", `Cannot read ${unread.join(" or ")}, which may have data of ${name}.`));
+    else if (unread.length)
+      body.push(notice("warn", `Cannot read ${unread.join(" or ")}, which may have data of ${name}.`));
   }
   if (body.length) {
     body.push(field("Start without this data", h("input", { type: "checkbox", required: true })));
@@ -29,8 +30,14 @@ function describe(namespace, name, found) {
   return h(
     "div",
     { class: "stack" },
-    notice("warn", `The claim ${name} would start empty, but the data of a deleted claim with that name is in:\n${places}`),
-    h("p", volume ? "To keep that data, cancel, run this command, and deploy again:" : "To restore it after deploying:"),
+    notice(
+      "warn",
+      `The claim ${name} would start empty, but the data of a deleted claim with that name is in:\n${places}`,
+    ),
+    h(
+      "p",
+      volume ? "To keep that data, cancel, run this command, and deploy again:" : "To restore it after deploying:",
+    ),
     command(
       volume
         ? `orchestr8 revert pvc/${name} -n ${namespace}`

@@ -19,7 +19,15 @@ from orchestr8.master.status.problems import (
     upgrade,
     workloads,
 )
-from orchestr8.master.storage.health import availability, backups, deleted_claims, growth, layout, replication, restore_points
+from orchestr8.master.storage.health import (
+    availability,
+    backups,
+    deleted_claims,
+    growth,
+    layout,
+    replication,
+    restore_points,
+)
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
 

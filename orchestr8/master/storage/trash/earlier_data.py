@@ -51,7 +51,9 @@ async def answer(deps: FeatureDeps, call: Call) -> Response:
     return json_response({"found": search.found, "unread": search.unread})
 
 
-async def find_earlier_data(deps: FeatureDeps, call: Call, claim: ClaimName, *, with_backups: bool) -> EarlierDataSearch:
+async def find_earlier_data(
+    deps: FeatureDeps, call: Call, claim: ClaimName, *, with_backups: bool
+) -> EarlierDataSearch:
     """Return what the caller may know of. The search also has the namespace's ``trash``, which is not filtered."""
     # The view is older than the survey, so a volume that moves to the trash meanwhile appears in one of them.
     view, sees_all = deps.store.view(), call.may(_ANY_CLAIM)

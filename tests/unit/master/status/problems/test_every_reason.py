@@ -23,7 +23,7 @@ FROM_ELSEWHERE = """
 # Phases, conditions and other capitalised words that the same modules compare with.
 NOT_REASONS = """
     Accepted Bound Complete False ListenersNot Lost PartiallyInvalid PathMTUVerified Pending PodScheduled PodmanSlow
-    Creating Degraded Outdated Rebuilding Waiting
+    Creating Degraded Outdated Rebuilding Retain Waiting
     Pressure Programmed Progressing Ready ReplicaFailure ResolvedRefs Running RuntimeReady Services StartError Succeeded
     TrafficEncrypted True Unknown Upgrade WaitForFirstConsumer WaitForPodScheduled Warning WireGuardMissing
 """
@@ -36,6 +36,7 @@ NO_COMMAND = {
     "the user must repair a host or add one": """
         VolumeDegraded VolumeCreationStuck VolumeCopiesDiffered VolumeNeedsMasters""",
     "the user must choose between changing the pod and changing the node": "VolumeFailoverBlocked",
+    "the restore point is gone, and the user must choose the size for the next migration": "RestorePointDeleted",
     "only the user can decide what to delete": "LowOnSpace DiskNotWritable DiskPressure StoreFull NamespaceFillsStore",
     "data is lost, and the user must choose what to restore": "ClaimLost WritesLost StateDiffers VolumeWaiting",
     "the fault is in a server or process outside the cluster": """

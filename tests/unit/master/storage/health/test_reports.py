@@ -23,7 +23,7 @@ from orchestr8.master.whatif.volumes import lost_volume_notes
 from orchestr8.util.exposition import Exposition
 from tests.support.master.status import holding
 from tests.support.metrics.endpoint import samples
-from tests.support.problems.listing import EARLIER, NOW, condition
+from tests.support.problems.listing import EARLIER, NOW, condition, made
 from tests.support.problems.volumes import BACKED_UP, LONG_AGO, TARGET, claimed, node, user
 
 BACKUP = "a backup that is 3h old (live copy, trial restore passed 120m ago)"
@@ -202,3 +202,27 @@ def test_what_if_lists_the_readable_volumes_of_lost_nodes():
         "Claim shop/logs keeps its data on node w1 and has no backup",
         f"Claim shop/data keeps its data on node w1 and has {BACKUP}",
     ]
+
+
+def test_restore_point_that_a_full_volume_has_lost_is_reported():
+    claim, volume = claimed(backup=BACKED_UP)
+    about = {"kind": "PersistentVolume", "name": "pv-data", "uid": "pv"}
+    event = made("Event", "e", involvedObject=about, reason=storage.RESTORE_POINT_DELETED, message="Deleted auto-1")
+    objects = node("w1"), TARGET, claim, with_metadata(volume, uid="pv"), event
+    (problem,) = problems(*objects)
+    assert problem.cause.endswith(f"Deleted auto-1. The claim has {BACKUP}")
+    assert problem.cause in explain_claim(holding(*objects), "shop", "data", NOW)["text"]
+
+
+def test_claim_that_is_deleted_together_with_its_pod_is_no_problem():
+    claim, volume = claimed()
+    objects = node("w1"), with_metadata(claim, deletion_timestamp=NOW), volume
+    for pod, is_reported in ((user("data"), True), (with_metadata(user("data"), deletion_timestamp=NOW), False)):
+        assert ("ClaimTerminating" in {each.reason for each in problems(*objects, pod)}) == is_reported
+
+
+def test_old_copy_keeps_its_first_reason_until_the_node_has_another_copy():
+    volume = storage.with_stale_nodes(claimed()[1], frozenset({"w1"}), "superseded")
+    volume = storage.with_stale_nodes(storage.with_stale_nodes(volume, frozenset({"w1", "w2"})), frozenset())
+    assert storage.old_copy_reasons(volume) == {"w1": "superseded", "w2": "discarded"}
+    assert storage.old_copy_reasons(storage.with_stale_nodes(volume, frozenset({"w1"}), "")) == {"w2": "discarded"}

@@ -101,9 +101,10 @@ async def migrate(live, node, kind="Deployment"):
     return workload
 
 
-async def roll_back(live, workload, revision=0):
-    plan = await live.request("GET", f"{ROLLBACK}/{workload}?revision={revision}")
-    answer = await live.call("POST", f"{ROLLBACK}/{workload}", {"revision": revision, "token": plan["token"]})
+async def roll_back(live, workload, revision=0, point=""):
+    plan = await live.request("GET", f"{ROLLBACK}/{workload}?revision={revision}&point={point}")
+    body = {"revision": revision, "token": plan["token"], **({"point": point} if point else {})}
+    answer = await live.call("POST", f"{ROLLBACK}/{workload}", body)
     return json.loads(answer.body.splitlines()[-1])
 
 
@@ -125,7 +126,7 @@ async def test_rollback_restores_image_and_data_and_can_be_undone(live, node, au
     assert list(plan["skipped"]) == ["plain"]
     assert set(plan["restarted"]) == {f"{kind.lower()}/app", "deployment/db"}
 
-    assert await roll_back(live, workload) == {"result": {"revision": 1, "undoRevision": 2}}
+    assert (await roll_back(live, workload))["result"].items() >= {"revision": 1, "undoRevision": 2}.items()
     assert "app:2" not in images(live)  # at the moment when the database may start again
     await live.rest(30)
     assert (images(live), node.data, locked(live)) == ({"app:1", "db:1"}, {"a": "old", "b": "old"}, [])
@@ -133,6 +134,31 @@ async def test_rollback_restores_image_and_data_and_can_be_undone(live, node, au
     assert "result" in await roll_back(live, workload, 2)
     await live.rest(30)
     assert (images(live), node.data) == ({"app:2", "db:1"}, {"a": "migrated", "b": "migrated"})
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])
+async def test_data_from_before_the_bad_image_is_the_default_after_a_plain_rollback(live, node, autojump_clock, kind):
+    workload = await migrate(live, node, kind)
+    await set_image(live, workload, "app:1")
+    await live.rest(30)
+    path = f"/orchestr8/v1/restore-points/default/{workload}"
+    assert (await live.call("GET", path, **ANN)).status == 403
+    newer, older = (await live.request("GET", path))["points"]
+    assert (older["images"], older["change"], older["claims"]) == (["app:1"], "the change to app:2", ["a", "b"])
+    assert (older["isDefault"], newer["isDefault"]) == (True, False)
+
+    undo = (await roll_back(live, workload))["result"]["undoPoint"]
+    await live.rest(30)
+    assert (images(live), node.data["a"]) == ({"app:1", "db:1"}, "old")
+    assert (await live.call("GET", f"{ROLLBACK}/{workload}")).status == 409
+    for point, image, data in (
+        (undo, "app:1", "migrated"),
+        (newer["id"], "app:2", "migrated"),
+        (older["id"], "app:1", "old"),
+    ):
+        await roll_back(live, workload, point=point)
+        await live.rest(30)
+        assert (images(live), node.data["a"]) == ({image, "db:1"}, data)
 
 
 async def test_only_a_stored_image_change_takes_snapshots(live, node, autojump_clock):
@@ -198,7 +224,7 @@ async def test_interrupted_rollback_stays_locked_until_the_command_runs_again(li
     assert "db:1" not in images(live)
     assert (await live.call("GET", f"{ROLLBACK}/deployments/db")).status == 409
 
-    assert await roll_back(live, workload) == {"result": {"revision": 1, "undoRevision": 2}}
+    assert (await roll_back(live, workload))["result"].items() >= {"revision": 1, "undoRevision": 2}.items()
     await live.rest(30)
     assert (images(live), node.data, locked(live)) == ({"app:1", "db:1"}, {"a": "old", "b": "old"}, [])
     await roll_back(live, workload, 2)
@@ -216,7 +242,7 @@ async def test_rollback_needs_both_permissions_and_the_confirmed_plan(live, node
         await live.request("POST", f"{RBAC}/rolebindings", binding)
     token = (await live.request("GET", path, **ANN))["token"]
     assert (await live.call("POST", path, {"revision": 0, "token": "stale"}, **ANN)).status == 409
-    assert (await live.call("GET", f"{path}?revision=2")).status == 400
+    assert (await live.call("GET", f"{path}?revision=2")).status == 404
     assert node.data["a"] == "migrated"
     await live.call("POST", path, {"revision": 0, "token": token}, **ANN)
     assert node.data["a"] == "old"

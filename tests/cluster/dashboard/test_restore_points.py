@@ -1,0 +1,69 @@
+"""The Roll back dialog restores data, and the Deploy form asks before it replaces a deleted claim."""
+
+from __future__ import annotations
+
+from playwright.sync_api import expect
+
+from tests.cluster.api import until
+from tests.cluster.dashboard.workload_pages import button
+from tests.cluster.lab.registry import WEB, WEB2
+from tests.cluster.space import space
+from tests.cluster.volumes.objects import gone, inside
+from tests.support.cli.pages import parsed
+
+
+def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(cluster, visit):
+    with space(cluster.api, "journal") as here:
+
+        def run(image, script):
+            (pod,) = until(
+                f"the only pod has {image}",
+                lambda: here.live_pods("notes", 1, seconds=120),
+                holds=lambda pods: pods[0]["spec"]["containers"][0]["image"] == image,
+            )
+            return inside(cluster, here, pod["metadata"]["name"], script)
+
+        options = ("--name=notes", "--volume=/data:32Mi", "--storage-class=disk", "-n", here.name)
+        cluster.cli("deploy", "--image", WEB, *options, timeout_seconds=180)
+        run(WEB, "echo intact > /data/rows")
+        cluster.cli("set", "image", "deploy/notes", f"notes={WEB2}", "-n", here.name)
+        run(WEB2, "echo ruined > /data/rows")
+
+        tab = visit("admin", "workloads/journal/deployment/notes")
+        button(tab.page.locator(".page-head"), "Roll back").click()
+        dialog = tab.page.get_by_role("dialog")
+        expect(dialog.get_by_role("option", name="(suggested)")).to_contain_text(f"{WEB}, before the change to {WEB2}")
+        dialog.get_by_label("Data", exact=True).select_option(index=1)
+        expect(dialog).to_contain_text("Claim notes-data loses all writes since", timeout=90_000)
+        parsed(dialog.locator(".command code").inner_text())
+        tab.check_accessibility()
+        _look(tab, "rollback")
+        dialog.get_by_label("Discard these writes").check()
+        button(dialog, "Roll back").click()
+        expect(dialog).to_have_count(0, timeout=180_000)
+        assert run(WEB, "cat /data/rows") == "intact"
+
+        here.delete("Deployment", "notes")
+        here.delete("PersistentVolumeClaim", "notes-data")
+        gone(here, "PersistentVolumeClaim", "notes-data")
+        tab.go("deploy?namespace=journal")
+        for label, text in {"Image": WEB, "Name": "notes", "Volume path": "/data"}.items():
+            tab.page.get_by_role("tabpanel").get_by_label(label, exact=True).fill(text)
+        button(tab.page, "Preview").click()
+        button(tab.page.get_by_role("region", name="Deployment", exact=True), "Deploy").click()
+        expect(dialog).to_contain_text("The claim notes-data would start empty", timeout=90_000)
+        assert dialog.locator(".command code").inner_text() == "orchestr8 revert pvc/notes-data -n journal"
+        assert not here.objects("PersistentVolumeClaim")
+        _look(tab, "deploy")
+        dialog.get_by_label("Start without this data").check()
+        button(dialog, "Deploy empty").click()
+        until("the claim is created", lambda: here.objects("PersistentVolumeClaim"), holds=bool)
+        tab.page.close()
+
+
+def _look(tab, name):
+    size = tab.page.viewport_size
+    for width in (390, 1440):
+        tab.page.set_viewport_size({"width": width, "height": 850})
+        tab.page.screenshot(path=f"/var/tmp/points-{name}-{width}.png", caret="initial")
+    tab.page.set_viewport_size(size)

@@ -1,0 +1,66 @@
+"""Tests of when a full volume loses a restore point, and of how that is reported."""
+
+from __future__ import annotations
+
+import datetime as dt
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.storage import growth
+from orchestr8.api.storage import volume as storage
+from orchestr8.rpc.methods.volumes import SnapshotInfo, TrimmedSnapshot
+from orchestr8.worker.agent.storage.disk_keeper import DiskKeeper
+
+VOLUME = storage.PersistentVolume(
+    metadata=ObjectMeta(name="pv", annotations={storage.PROVISIONED_BY: storage.DISK_PROVISIONER}),
+    spec=storage.PersistentVolumeSpec(capacity={"storage": "1Gi"}, local=storage.LocalVolumeSource(fs_type="btrfs")),
+)
+
+
+class FullDisk:
+    def __init__(self, age):
+        taken_at = dt.datetime.now(dt.UTC) - age
+        self.snapshots = [SnapshotInfo(volume="pv", id="a", note={"workload": "deployment/app"}, created_at=taken_at)]
+
+    async def trim_automatic(self, volume):
+        deleted, self.snapshots = self.snapshots, []
+        return [TrimmedSnapshot(each, for_space=True) for each in deleted]
+
+    async def wait_until_low_on_space(self, volume, seconds):
+        await trio.sleep(seconds)
+
+    async def compact(self, volume):
+        pass
+
+    async def has_outdated_layout(self, volume):
+        return None
+
+
+def keep(nursery, volume, age):
+    reasons = []
+    context = SimpleNamespace(
+        host=SimpleNamespace(volumes=SimpleNamespace(disks=FullDisk(age))),
+        settings=SimpleNamespace(node_name="w1"),
+        assignments=lambda: SimpleNamespace(volumes=lambda: [volume], volume=lambda name: volume),
+        outbox=SimpleNamespace(event=lambda regarding, kind, reason, message: reasons.append(reason)),
+    )
+    nursery.start_soon(DiskKeeper(context).run)
+    return reasons
+
+
+@pytest.mark.parametrize(("hours", "reason"), [(1, storage.RESTORE_POINT_DELETED), (30, "SnapshotDeleted")])
+async def test_only_a_recent_snapshot_is_reported_as_a_lost_restore_point(nursery, autojump_clock, hours, reason):
+    reasons = keep(nursery, VOLUME, dt.timedelta(hours=hours))
+    await trio.sleep(1)
+    assert reasons == [reason]
+
+
+async def test_volume_that_asks_to_grow_keeps_its_snapshots_until_it_is_clear_that_it_cannot(nursery, autojump_clock):
+    reasons = keep(nursery, growth.with_request(VOLUME, growth.SpaceRequest(2 << 30)), dt.timedelta())
+    await trio.sleep(12)
+    assert reasons == []
+    await trio.sleep(12)
+    assert reasons == [storage.RESTORE_POINT_DELETED]
