@@ -8,7 +8,7 @@ from tests.cluster.api import until
 from tests.cluster.dashboard.workload_pages import button
 from tests.cluster.lab.registry import WEB, WEB2
 from tests.cluster.space import space
-from tests.cluster.volumes.objects import gone, inside
+from tests.cluster.volumes.objects import deployed_pod, gone, inside
 from tests.support.cli.pages import parsed
 
 
@@ -16,17 +16,12 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
     with space(cluster.api, "journal") as here:
 
         def run(image, script):
-            (pod,) = until(
-                f"the only pod has {image}",
-                lambda: here.live_pods("notes", 1, seconds=120),
-                holds=lambda pods: pods[0]["spec"]["containers"][0]["image"] == image,
-            )
-            return inside(cluster, here, pod["metadata"]["name"], script)
+            return inside(cluster, here, deployed_pod(here, "notes", image), script)
 
         options = ("--name=notes", "--volume=/data:32Mi", "--storage-class=disk", "-n", here.name)
         cluster.cli("deploy", "--image", WEB, *options, timeout_seconds=180)
         run(WEB, "echo intact > /data/rows")
-        cluster.cli("set", "image", "deploy/notes", f"notes={WEB2}", "-n", here.name)
+        cluster.cli("set", "image", "deploy/notes", f"*={WEB2}", "-n", here.name)
         run(WEB2, "echo ruined > /data/rows")
 
         tab = visit("admin", "workloads/journal/deployment/notes")

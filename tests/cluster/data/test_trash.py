@@ -16,6 +16,8 @@ from tests.cluster.space import Object, Space
 from tests.cluster.space import space as new_space
 from tests.cluster.volumes.objects import (
     claim,
+    deployed_pod,
+    deployed_pods,
     ended,
     event_when,
     gone,
@@ -113,7 +115,7 @@ def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster,
             assert not claim_problems()
 
         def pod_name() -> str:
-            return str(here.live_pods("db", 1, seconds=120)[0]["metadata"]["name"])
+            return deployed_pod(here, "db", WEB)
 
         def lose_claim() -> tuple[Object, str]:
             name = pod_name()
@@ -135,7 +137,7 @@ def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster,
         assert pod_name() == first and "deletionTimestamp" not in here.get(CLAIM, "db-data")["metadata"]
 
         problem, entry = lose_claim()
-        (waiting,) = here.pods("db")
+        (waiting,) = deployed_pods(here, "db")
         assert entry in cli("why pvc/db-data") and entry in cli(f"why {waiting['metadata']['name']}")
         until("why names the trash", lambda: cli("why deploy/db"), holds=lambda text: entry in text)
         follow(problem)
@@ -152,7 +154,7 @@ def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster,
         try:
             cli("volume backup db-data")
             _, entry = lose_claim()
-            (tmp_path / "claim.json").write_text(json.dumps({"apiVersion": "v1", **claim("db-data")}))
+            (tmp_path / "claim.json").write_text(json.dumps(claim("db-data")))
             assert f"--from {entry}" in cli(f"apply -f {tmp_path}/claim.json --dry-run")
             cli("volume purge db-data --yes")
             project = {"services": {"web": {"image": WEB, "volumes": ["db-data:/data"]}}, "volumes": {"db-data": {}}}

@@ -7,11 +7,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from orchestr8.manifests.application import APPLICATION_LABEL
 from tests.cluster.api import is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Host
 from tests.cluster.manifests import FOR_EVER, container, pod
-from tests.cluster.space import Object, Space
+from tests.cluster.space import Object, Space, is_live
 
 
 def secret(name: str, **data: str) -> Object:
@@ -114,3 +115,21 @@ def event_when(here: Space, name: str, reason: str, words: str) -> None:
         holds=lambda events: any(words in each for each in events),
         seconds=30,
     )
+
+
+def deployed_pods(here: Space, application: str) -> list[Object]:
+    """Return the pods that `orchestr8 deploy` has started for an application."""
+    return [pod for pod in here.objects("Pod") if pod["metadata"]["labels"].get(APPLICATION_LABEL) == application]
+
+
+def deployed_pod(here: Space, application: str, image: str) -> str:
+    """Wait until the application's only pod is live and has this image, and return its name."""
+    (found,) = until(
+        f"the only pod of {application} runs {image}",
+        lambda: deployed_pods(here, application),
+        holds=lambda pods: (
+            [(bool(is_live(each)), each["spec"]["containers"][0]["image"]) for each in pods] == [(True, image)]
+        ),
+        seconds=120,
+    )
+    return str(found["metadata"]["name"])
