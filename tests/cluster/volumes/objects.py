@@ -12,7 +12,7 @@ from tests.cluster.api import is_live, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Host
 from tests.cluster.manifests import FOR_EVER, container, pod
-from tests.cluster.space import Object, Space, is_live
+from tests.cluster.space import Object, Space
 
 
 def secret(name: str, **data: str) -> Object:
