@@ -97,10 +97,18 @@ def _choose_port(deployment: Document | None, image_ports: Sequence[int]) -> tup
     return image_ports[0] if len(image_ports) == 1 else current, True
 
 
+def check_not_deleted(live: Document) -> None:
+    """Raise Conflict if the object is being deleted. A claim would disappear as soon as a rollout stops its pod."""
+    meta = live["metadata"]
+    if meta.get("deletionTimestamp"):
+        revert = f"keep it with `orchestr8 revert pvc/{meta['name']} -n {meta.get('namespace')}`, or "
+        advice = f"{revert if live['kind'] == CLAIM else ''}try again when it is gone"
+        raise Conflict(f"{live['kind']} {meta['name']} is being deleted: {advice}")
+
+
 def _updated(app: Application, new: Document, live: Document) -> Document:
     check_ownership(app.name, live)
-    if live["metadata"].get("deletionTimestamp"):
-        raise Conflict(f"{live['kind']} {live['metadata']['name']} is being deleted: try again when it is gone")
+    check_not_deleted(live)
     if new["kind"] == "Ingress":
         return updated_ingress(new, live)
     result = copy.deepcopy(live)

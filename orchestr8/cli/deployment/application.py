@@ -14,7 +14,7 @@ from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.cli.builds.distribution import LOADED_IMAGES
 from orchestr8.cli.builds.images import BuildRequest, build_image
 from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, refuse_terminating
+from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.waiting import wait_for_new_pods
@@ -45,7 +45,6 @@ def deploy_application(
     live = read_objects(cluster, names)
     _plan(unbuilt, live, (_ANY_PORT,) if source and (app.host or app.health_path) else ())  # fail before a long build
     _require_secrets(cluster, app)
-    refuse_terminating([live[CLAIM]] if CLAIM in live else [])
     own = {
         kind: each
         for kind, each in live.items()

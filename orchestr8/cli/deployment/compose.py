@@ -12,7 +12,7 @@ import click
 
 from orchestr8.cli.builds.compose import build_project
 from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, refuse_terminating
+from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, write_objects
@@ -25,7 +25,7 @@ from orchestr8.compose.files import Options
 from orchestr8.compose.objects import object_name
 from orchestr8.compose.project import Project, load, read_local
 from orchestr8.compose.storage import BindSources
-from orchestr8.manifests.application_update import ingress_hosts
+from orchestr8.manifests.application_update import check_not_deleted, ingress_hosts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +47,8 @@ def deploy_project(
     written = load(Options(name=options.name, directory=str(directory), environ=os.environ), ())
     cluster.namespace = cluster.explicit_namespace or object_name(written.name)
     objects, names = ProjectObjects(cluster, written.name), frontends.object_names(written)
-    refuse_terminating(objects.of_kinds(CLAIM))
+    for claim in objects.of_kinds(CLAIM):
+        check_not_deleted(claim)
     frontend, project = _choose_frontend(cluster, written, options), written
     site = HttpsSite(cluster, frontend.host) if frontend else None
     if frontend and site:

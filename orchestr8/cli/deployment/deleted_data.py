@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 import click
 
@@ -19,21 +19,11 @@ from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.volumes.common import claim_path, run_with_progress
 from orchestr8.compose.objects import claims_in
 from orchestr8.errors import Conflict, NotFound, Orchestr8Error
-from orchestr8.manifests.application import Document
 from orchestr8.manifests.application_update import CLAIM
 from orchestr8.util.terminal_text import sanitized
 
 RESTORE, IGNORE = "restore", "ignore"
 _STOP_SECONDS, _POLL_SECONDS = 60.0, 0.1
-
-
-def refuse_terminating(claims: Iterable[Document]) -> None:
-    """Raise Failure if a claim is being deleted. It would disappear as soon as the rollout stops its pod."""
-    for meta in (each["metadata"] for each in claims if each["metadata"].get("deletionTimestamp")):
-        raise Failure(
-            f"nothing was deployed, because the claim {meta['name']} is being deleted",
-            f"keep it with `orchestr8 revert pvc/{meta['name']} -n {meta['namespace']}`, or delete its workload",
-        )
 
 
 def choose_data(cluster: Cluster, claim: str, choice: str | None, *, dry_run: bool) -> Place | None:

@@ -7,8 +7,9 @@ from playwright.sync_api import expect
 from tests.cluster.api import until
 from tests.cluster.dashboard.workload_pages import button
 from tests.cluster.lab.registry import WEB, WEB2
+from tests.cluster.manifests import container, deployment
 from tests.cluster.space import space
-from tests.cluster.volumes.objects import deployed_pod, gone, inside
+from tests.cluster.volumes.objects import claim, gone, inside, mount, of_claim
 from tests.support.cli.pages import parsed
 
 
@@ -16,10 +17,16 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
     with space(cluster.api, "journal") as here:
 
         def run(image, script):
-            return inside(cluster, here, deployed_pod(here, "notes", image), script)
+            (pod,) = until(
+                f"the only pod has {image}",
+                lambda: here.live_pods("notes", 1, seconds=120),
+                holds=lambda pods: pods[0]["spec"]["containers"][0]["image"] == image,
+            )
+            return inside(cluster, here, pod["metadata"]["name"], script)
 
-        options = ("--name=notes", "--volume=/data:32Mi", "--storage-class=disk", "-n", here.name)
-        cluster.cli("deploy", "--image", WEB, *options, timeout_seconds=180)
+        main = container(image=WEB, volumeMounts=[mount("notes-data", "/data")])
+        notes = deployment("notes", replicas=1, containers=[main], volumes=[of_claim("notes-data")])
+        here.create(claim("notes-data", storageClassName="disk"), notes)
         run(WEB, "echo intact > /data/rows")
         cluster.cli("set", "image", "deploy/notes", f"*={WEB2}", "-n", here.name)
         run(WEB2, "echo ruined > /data/rows")
@@ -42,7 +49,7 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
         here.delete("PersistentVolumeClaim", "notes-data")
         gone(here, "PersistentVolumeClaim", "notes-data")
         tab.go("deploy?namespace=journal")
-        for label, text in {"Image": WEB, "Name": "notes", "Volume path": "/data"}.items():
+        for label, text in {"Image": f"{WEB}-missing", "Name": "notes", "Volume path": "/data"}.items():
             tab.page.get_by_role("tabpanel").get_by_label(label, exact=True).fill(text)
         button(tab.page, "Preview").click()
         button(tab.page.get_by_role("region", name="Deployment", exact=True), "Deploy").click()

@@ -10,7 +10,7 @@ import pytest
 
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
-from tests.cluster.lab.registry import WEB
+from tests.cluster.lab.registry import BUSYBOX, WEB
 from tests.cluster.manifests import FOR_EVER, container, pod
 from tests.cluster.space import Object, Space
 from tests.cluster.space import space as new_space
@@ -120,7 +120,7 @@ def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster,
         def lose_claim() -> tuple[Object, str]:
             name = pod_name()
             here.delete(CLAIM, "db-data")
-            here.delete("Pod", name)
+            here.delete("Pod", name, gracePeriodSeconds=1)
             (problem,) = until("status names the trash", claim_problems, holds=lambda found: "trash-" in str(found))
             (item,) = trashed(cluster, here)
             assert item["entry"]["id"] in problem["cause"]
@@ -132,7 +132,7 @@ def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster,
         here.delete(CLAIM, "db-data")
         (problem,) = until("status reports the deletion", claim_problems, holds=bool)
         assert "deleted while in use" in cli("why pvc/db-data") and "Terminating" in cluster.cli("volume", "list")
-        assert "revert pvc/db-data" in cli(deploy, exit_code=1)
+        assert "revert pvc/db-data" in cli(deploy, exit_code=4)
         follow(problem)
         assert pod_name() == first and "deletionTimestamp" not in here.get(CLAIM, "db-data")["metadata"]
 
@@ -142,27 +142,48 @@ def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster,
         until("why names the trash", lambda: cli("why deploy/db"), holds=lambda text: entry in text)
         follow(problem)
 
-        _, entry = lose_claim()
-        refusal = cli(deploy, exit_code=2)
-        assert entry in refusal and "--deleted-data restore" in refusal and "--deleted-data ignore" in refusal
-        assert not here.objects(CLAIM)
-        cli(f"{deploy} --deleted-data restore")
-        assert inside(cluster, here, pod_name(), "cat /data/rows") == "precious"
-
         here.create(secret("keys", **sshd.credentials))
         cli(f"backup target set {sshd.address} --secret=keys")
         try:
+            assert inside(cluster, here, pod_name(), "cat /data/rows") == "precious"
             cli("volume backup db-data")
             _, entry = lose_claim()
             (tmp_path / "claim.json").write_text(json.dumps(claim("db-data")))
             assert f"--from {entry}" in cli(f"apply -f {tmp_path}/claim.json --dry-run")
             cli("volume purge db-data --yes")
-            project = {"services": {"web": {"image": WEB, "volumes": ["db-data:/data"]}}, "volumes": {"db-data": {}}}
-            (tmp_path / "compose.yaml").write_text(json.dumps(project))
-            assert "restored from the backup target" in cli(f"deploy {tmp_path} --name shop --deleted-data restore")
-            assert inside(cluster, here, pod_name(), "cat /data/rows") == "precious"
+            refusal = cli(deploy, exit_code=2)
+            assert "the backup target" in refusal and "--deleted-data ignore" in refusal and not here.objects(CLAIM)
+            cli(f"{deploy} --deleted-data restore")
+            assert inside(cluster, here, last := pod_name(), "cat /data/rows") == "precious"
         finally:
             cluster.cli("backup", "target", "remove")
+        here.delete("Deployment", "db")
+        here.delete("Pod", last, gracePeriodSeconds=1)
+
+
+def test_compose_project_gets_its_deleted_volume_back(cluster: Cluster, tmp_path: Path) -> None:
+    with new_space(cluster.api, "composed") as here:
+        service = {"image": BUSYBOX, "command": ["sh", "-c", COUNTS_STARTS], "volumes": ["site:/data"]}
+        (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"web": service}, "volumes": {"site": {}}}))
+        deploy = ["deploy", str(tmp_path), "--name=shop", "-n", here.name]
+
+        def wait_for_starts(count: int) -> None:
+            read = ["exec", "deploy/web", "-n", here.name, "--", "cat", "/data/starts"]
+            until(
+                "the starts add up",
+                lambda: cluster.kubectl(*read, check=False).split(),
+                holds=lambda it: len(it) == count,
+            )
+
+        cluster.cli(*deploy, timeout_seconds=180)
+        wait_for_starts(1)
+        here.delete("Deployment", "web")
+        here.delete(CLAIM, "site")
+        gone(here, CLAIM, "site")
+        cluster.cli(*deploy, check=False, timeout_seconds=180)
+        assert not here.objects(CLAIM) and not here.objects("Deployment")
+        cluster.cli(*deploy, "--deleted-data=restore", timeout_seconds=180)
+        wait_for_starts(2)
 
 
 @pytest.mark.cannot("get the deleted data of an earlier namespace of the same name")

@@ -28,7 +28,7 @@ class TrashChecks:
     async def refresh(self, view: View) -> None:
         """Read the entries that ``problems`` needs. A node that does not respond keeps its earlier entries."""
         missing = missing_claims(view)[:_CLAIMS_MAX]
-        returned = {key: nodes for key, each in claimed_volumes(view).items() if (nodes := returned_nodes(each))}
+        returned = {key: names for key, each in claimed_volumes(view).items() if (names := returned_nodes(each))}
         wanted = {*missing, *returned}
         if not wanted:
             self._items, self._subjects = [], None
