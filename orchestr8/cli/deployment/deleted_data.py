@@ -28,7 +28,7 @@ _STOP_SECONDS, _POLL_SECONDS = 60.0, 0.1
 
 def choose_data(cluster: Cluster, claim: str, choice: str | None, *, dry_run: bool) -> Place | None:
     """Return the data that a new claim is to get, or None. Raises Failure if the user must choose but cannot."""
-    places = [] if choice == IGNORE else find_earlier_data(cluster, cluster.namespace, claim)
+    places = [] if choice == IGNORE else find_earlier_data(cluster, claim)
     if not places:
         return None
     lines = [f"The claim {claim} does not exist, but the data of a deleted claim with that name is in:"]

@@ -7,16 +7,15 @@ from urllib.parse import quote
 
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
-from orchestr8.errors import Forbidden, NotFound
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 
 Place = dict[str, Any]  # an EarlierData of master/storage/health/deleted_claims.py
 
 
-def find_earlier_data(cluster: Cluster, namespace: str, claim: str, *, with_backups: bool = True) -> list[Place]:
+def find_earlier_data(cluster: Cluster, claim: str) -> list[Place]:
     """Return the places, the most complete data first. An older master finds none."""
-    query = "" if with_backups else "?backups=false"
     try:
-        search = cluster.api.get(f"/orchestr8/v1/earlier-data/{quote(namespace)}/{quote(claim)}{query}")
+        search = cluster.api.get(_path(cluster.namespace, claim))
     except (NotFound, Forbidden):
         return []
     if search["unread"]:
@@ -30,9 +29,17 @@ def warn_of_earlier_data(cluster: Cluster, claim: dict[str, Any]) -> None:
     namespace, name, spec = claim["metadata"]["namespace"], claim["metadata"]["name"], claim.get("spec", {})
     if spec.keys() & {"volumeName", "dataSource", "dataSourceRef"}:
         return
-    for place in find_earlier_data(cluster, namespace, name, with_backups=False)[:1]:
+    try:
+        found = cluster.api.get(f"{_path(namespace, name)}?backups=false")["found"]
+    except Orchestr8Error:
+        return  # the remaining objects must still be applied
+    for place in found[:1]:
         restore = f"orchestr8 volume restore {name} -n {namespace} --from {place['source']}"
         advice = f". To restore it: {restore}" if place["source"] else ""
         output.print_warnings(
             [f"claim {name} starts empty, but the data of an earlier claim is in {place['description']}{advice}"]
         )
+
+
+def _path(namespace: str, claim: str) -> str:
+    return f"/orchestr8/v1/earlier-data/{quote(namespace)}/{quote(claim)}"

@@ -154,7 +154,8 @@ def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster,
             refusal = cli(deploy, exit_code=2)
             assert "the backup target" in refusal and "--deleted-data ignore" in refusal and not here.objects(CLAIM)
             cli(f"{deploy} --deleted-data restore")
-            assert inside(cluster, here, last := pod_name(), "cat /data/rows") == "precious"
+            last = pod_name()
+            assert inside(cluster, here, last, "cat /data/rows") == "precious"
         finally:
             cluster.cli("backup", "target", "remove")
         here.delete("Deployment", "db")
