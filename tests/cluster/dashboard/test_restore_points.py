@@ -39,7 +39,6 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
         expect(dialog).to_contain_text("Claim notes-data loses all writes since", timeout=90_000)
         parsed(dialog.locator(".command code").inner_text())
         tab.check_accessibility()
-        _look(tab, "rollback")
         dialog.get_by_label("Discard these writes").check()
         button(dialog, "Roll back").click()
         expect(dialog).to_have_count(0, timeout=180_000)
@@ -56,16 +55,7 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
         expect(dialog).to_contain_text("The claim notes-data would start empty", timeout=90_000)
         assert dialog.locator(".command code").inner_text() == "orchestr8 revert pvc/notes-data -n journal"
         assert not here.objects("PersistentVolumeClaim")
-        _look(tab, "deploy")
         dialog.get_by_label("Start without this data").check()
         button(dialog, "Deploy empty").click()
         until("the claim is created", lambda: here.objects("PersistentVolumeClaim"), holds=bool)
         tab.page.close()
-
-
-def _look(tab, name):
-    size = tab.page.viewport_size
-    for width in (390, 1440):
-        tab.page.set_viewport_size({"width": width, "height": 850})
-        tab.page.screenshot(path=f"/var/tmp/points-{name}-{width}.png", caret="initial")
-    tab.page.set_viewport_size(size)
