@@ -65,6 +65,8 @@ RESTART_POLICY = "orchestr8.io/restart-policy"  # on the pod template of a Deplo
 # Declared by a node that implements ALL_PORTS, RESOLVES_TO, DOCKER_OPTIONS and INSPECT_IMAGES
 DOCKER_FEATURE = "DockerCompatibility"
 
+SOURCE_MARK = "orchestr8.io/source"  # annotation: the git source that manages an object
+
 # Secret types
 TLS_SECRET = "kubernetes.io/tls"
 BASIC_AUTH_SECRET = "kubernetes.io/basic-auth"

@@ -17,14 +17,15 @@ from orchestr8.manifests.user_fields import Document, authored_part
 RECORD_KINDS = frozenset(
     {
         *("CertificateSigningRequest", "ComponentStatus", "ControllerRevision", "CSINode", "CSIStorageCapacity"),
-        *("Event", "IPAddress", "Lease", "LoadedImage", "Node", "PodCertificateRequest", "ResourceSlice"),
-        *("StorageVersionMigration", "VolumeAttachment"),
+        *("Event", "IPAddress", "Lease", "LoadedImage", "Node", "Operation", "PodCertificateRequest"),
+        *("ResourceSlice", "StorageVersionMigration", "VolumeAttachment"),
     }
 )
 # Objects that every cluster creates and maintains itself, as NAMESPACE/NAME or NAME by kind.
 _SYSTEM_OBJECTS = {
     "ClusterRole": {
         *(f"orchestr8:gateway-api-{role}" for role in ("admin", "edit", "view")),
+        *(f"orchestr8:operations-{role}" for role in ("admin", "view")),
         *(f"orchestr8:volume-snapshots-{role}" for role in ("edit", "view")),
     },
     "ConfigMap": {"kube-system/extension-apiserver-authentication"},
@@ -105,7 +106,7 @@ _RANKS = {kind: rank - len(_BEFORE) for rank, kind in enumerate(_BEFORE)} | {
 def built_in_kind(document: Document) -> str:
     """Return the object's kind, or "" for a custom kind, which can share its name with a built-in kind."""
     group = document["apiVersion"].rpartition("/")[0]
-    is_built_in = "." not in group or group.endswith(".k8s.io") or group == "orchestr8.io"
+    is_built_in = "." not in group or group.endswith((".k8s.io", ".orchestr8.io")) or group == "orchestr8.io"
     return str(document["kind"]) if is_built_in else ""
 
 

@@ -58,6 +58,7 @@ from orchestr8.master.ingress import host_controller
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.gateway import controller as gateway
 from orchestr8.master.ingress.gateway import installation
+from orchestr8.master.operations import controller as operations
 from orchestr8.master.state.protocols import StateReader, TransactionProposer
 from orchestr8.master.storage.provisioning import (
     attachments,
@@ -196,6 +197,7 @@ def controllers(
         _controller(volume_binding.NAME, volume_binding, *volume_binding.WATCHED_KINDS, pause_seconds=0.02),
         _controller("snapshot-installation-controller", snapshot_installation, *snapshot_installation.WATCHED_KINDS),
         _controller(snapshot_binding.NAME, snapshot_binding, *snapshot_binding.WATCHED_KINDS),
+        _controller("operation-controller", operations, *operations.WATCHED_KINDS, pause_seconds=1.0),
         _controller("volume-replication-controller", replication, *replication.WATCHED_KINDS, names=names),
         _controller("volume-protection-controller", volume_lifecycle, *_STORAGE),
         _controller("volumeattributesclass-protection-controller", volume_attributes, *volume_attributes.WATCHED_KINDS),

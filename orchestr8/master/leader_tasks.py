@@ -24,16 +24,16 @@ from orchestr8.master.controllers.node.failure_detector import NO_HOST_EVIDENCE,
 from orchestr8.master.ingress.acme.issuer import run_issuer
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.master.nodes.service import NodeService
+from orchestr8.master.operations.requested import requested_operations
+from orchestr8.master.operations.runner import run_operations
 from orchestr8.master.sources.leader import run_sources
-from orchestr8.master.storage.backups.leader import run_volume_backups
-from orchestr8.master.storage.provisioning.nas import run_nfs_volumes
-from orchestr8.master.storage.snapshots.leader import run_volume_operations
-from orchestr8.master.storage.transfer.pending_restores import run_pending_restores
-from orchestr8.master.storage.trash.undelete import Undeleter
+from orchestr8.master.storage.jobs import STORAGE_JOBS, STORAGE_OPERATIONS
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.leader import run_rotations
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
+
+JOB_SOURCES = (requested_operations(STORAGE_OPERATIONS), *STORAGE_JOBS)
 
 
 def leader_tasks(
@@ -70,11 +70,7 @@ def leader_tasks(
             start_queued(run_autoscaler, leadership, store, context.clock, context.names, nodes.usage, extensions.get)
             nursery.start_soon(run_rotations, keeper, nodes.workers)
             start_queued(run_migrations, leadership, deps)
-            start_queued(run_volume_backups, leadership, deps)
-            start_queued(run_nfs_volumes, deps)
-            start_queued(Undeleter(deps).run)
-            start_queued(run_pending_restores, deps)
-            start_queued(run_volume_operations, leadership, deps)
+            start_queued(run_operations, leadership, deps, JOB_SOURCES)
             if context.read_commit is not None:
                 internal_cidrs = (ranges.cluster_cidr, ranges.service_cidr)
                 start_queued(run_sources, leadership, deps, context.read_commit, internal_cidrs)

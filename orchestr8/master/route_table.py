@@ -18,6 +18,7 @@ from orchestr8.master.hosts import control, images, usage_history
 from orchestr8.master.ingress import certificates_route, host_route
 from orchestr8.master.ingress.acme.dns01 import route as dns01_check
 from orchestr8.master.logs.route import LogsRoute
+from orchestr8.master.operations import route as operations
 from orchestr8.master.sources import route as sources
 from orchestr8.master.status import masters_route, problems_route
 from orchestr8.master.storage.rollback import route as rollback
@@ -33,7 +34,8 @@ ROUTES: Mapping[str, OwnRoute] = {
     "nodes": AdminRoute(control.control),
     "status": AdminRoute(problems_route.answer_status),
     "trash": AdminRoute(trash.answer),
-    "volumes": AdminRoute(lambda deps, call: VolumeHandler(deps).answer(call)),
+    "volumes": lambda deps, call: VolumeHandler(deps).answer(call),
+    "operations": operations.answer,
     "usage": usage_history.answer,
     "live": live.answer,
     "edit": edit.answer,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from orchestr8.cli.volumes import backups, classes, listing, replication, transfer, trash
+from orchestr8.cli.volumes import backups, classes, listing, operations, replication, transfer, trash
 
 
 @click.group(
@@ -28,6 +28,8 @@ for command in (
     backups.backups,
     transfer.restore,
     transfer.move,
+    operations.follow,
+    operations.cancel,
     replication.protect,
     replication.unprotect,
     replication.recover,

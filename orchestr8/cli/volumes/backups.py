@@ -18,10 +18,11 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, format_size, run_with_progress
+from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, claim_path, run_with_progress
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.util.atomic_files import replacing
+from orchestr8.util.sizes import format_size
 
 _TARGET_PATH = "/api/v1/namespaces/kube-system/configmaps/orchestr8-backup-target"
 _LEFT_OUT_SHOWN = 20
@@ -99,8 +100,10 @@ def _files(result: dict[str, Any], field: str) -> FileNotes:
 def _has_target(cluster: Cluster) -> bool:
     try:
         cluster.api.get(_TARGET_PATH)
-    except (NotFound, Forbidden):  # the backup itself then reports that only administrators may make one
+    except NotFound:
         return False
+    except Forbidden:  # only administrators can download a file, but others may be allowed to use the target
+        return True
     return True
 
 

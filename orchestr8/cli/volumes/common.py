@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from typing import Any
 from urllib.parse import quote
 
@@ -14,12 +15,17 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.failures import from_status
-from orchestr8.errors import Unavailable
+from orchestr8.errors import NotFound, OutcomeUnknown, TooManyRequests, Unavailable
+from orchestr8.util.sizes import format_size
+from orchestr8.util.terminal_text import sanitized
 
 VOLUMES_PATH = "/orchestr8/v1/volumes"
+OPERATIONS_PATH = "/orchestr8/v1/operations"
 IDLE_TIMEOUT_SECONDS = 120.0
 CLAIM_ARGUMENT = click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
-_PROGRESS_TIMEOUT_SECONDS = 30.0  # the master sends a line every second
+_SILENT_SECONDS = 30.0  # the master sends a line every second
+_RECONNECTS, _RECONNECT_SECONDS = 30, 2.0
+_OUTCOME_UNKNOWN = 8
 
 
 def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PATH) -> str:
@@ -30,31 +36,79 @@ def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PAT
 
 
 def run_with_progress(
-    cluster: Cluster, path: str, body: dict[str, Any], done: str, *, silent_seconds: float = _PROGRESS_TIMEOUT_SECONDS
+    cluster: Cluster, path: str, body: dict[str, Any] | None, done: str, *, silent_seconds: float = _SILENT_SECONDS
 ) -> Any:
-    """Start a long operation (master/storage/progress.py), show its progress on a terminal, and return its result.
+    """Start long work (master/operations/progress.py), show its progress on a terminal, and return its result.
 
-    ``done`` follows the number of bytes, as in "5 MiB copied".
+    If the work is a stored operation, it is followed through other masters after a lost connection. ``done`` follows
+    the number of bytes, as in "5 MiB copied". Without a ``body``, the request is a GET.
     """
-    with output.ProgressLine() as progress:
-        chunks = cluster.api.stream(path, silent_seconds=silent_seconds, method="POST", body=body)
-        for line in split_lines(chunks):
-            message = json.loads(line)
-            if "result" in message:
-                return message["result"]
-            if "error" in message:
-                raise from_status(message["error"])
+    follower = _Follower(cluster, done, is_start=body is not None and not path.startswith(OPERATIONS_PATH))
+    try:
+        with output.ProgressLine() as progress:
+            last = follower.last_line(progress, path, body, silent_seconds)
+    except KeyboardInterrupt:
+        if follower.name:
+            echo(f"\nOperation {follower.name} continues in the cluster.", err=True)
+            click.echo(f"To follow it: {follower.command('follow')}", err=True)
+            click.echo(f"To cancel it: {follower.command('cancel')}", err=True)
+        raise
+    if "error" in last:
+        raise from_status(last["error"])
+    return last["result"]
+
+
+class _Follower:
+    """Reads lines of progress. ``name`` is the operation's, once a master has sent it."""
+
+    def __init__(self, cluster: Cluster, done: str, *, is_start: bool) -> None:
+        self.name = ""
+        self._namespace = ""
+        self._cluster = cluster
+        self._done = done
+        self._is_start = is_start
+        self._failures = 0
+
+    def command(self, verb: str) -> str:
+        return f"orchestr8 volume {verb} {self.name} -n {self._namespace}"
+
+    def last_line(self, progress: output.ProgressLine, path: str, body: Any, silent_seconds: float) -> dict[str, Any]:
+        while True:
+            try:
+                return self._read(progress, path, body, silent_seconds)
+            except (Unavailable, OutcomeUnknown, TooManyRequests, NotFound) as error:
+                # A master of an earlier release lacks the route, but another master may have it.
+                if not self.name or (isinstance(error, NotFound) and self.name in error.message):
+                    raise
+                self._failures += 1
+                if self._failures > _RECONNECTS:
+                    raise Failure(
+                        f"operation {self.name} continues in the cluster, but no master reports on it: {error.message}",
+                        f"follow it with `{self.command('follow')}`, or cancel it with `{self.command('cancel')}`",
+                        _OUTCOME_UNKNOWN,
+                    ) from error
+            progress.update(f"reconnecting to follow operation {self.name}")
+            self._cluster.api.next_server()
+            time.sleep(_RECONNECT_SECONDS)
+            path, body, silent_seconds = operation_path(self._namespace, self.name), None, _SILENT_SECONDS
+
+    def _read(self, progress: output.ProgressLine, path: str, body: Any, silent_seconds: float) -> dict[str, Any]:
+        api, method = self._cluster.api, "GET" if body is None else "POST"
+        for line in split_lines(api.stream(path, silent_seconds=silent_seconds, method=method, body=body)):
+            message: dict[str, Any] = json.loads(line)
+            if "result" in message or "error" in message:
+                return message
+            if "operation" in message:
+                if self._is_start and not self.name and not message["isNew"]:
+                    echo(f"note: following operation {message['operation']}, which is already running", err=True)
+                self.name, self._namespace, self._failures = message["operation"], message["namespace"], 0
             total = f" of {format_size(message['total'])}" if message.get("total") else ""
-            progress.update(message.get("step") or f"{format_size(message['bytes'])}{total} {done}")
-    raise Unavailable(f"{cluster.api.server} closed the connection before it finished: see `orchestr8 volume list`")
+            progress.update(sanitized(message.get("step") or f"{format_size(message['bytes'])}{total} {self._done}"))
+        raise Unavailable(f"{api.server} closed the connection before it finished: see `orchestr8 volume list`")
 
 
-def format_size(count: float) -> str:
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if count < 1024:
-            return f"{count:.0f} {unit}" if count >= 10 or unit == "B" else f"{count:.1f} {unit}"
-        count /= 1024
-    return f"{count:.1f} TiB"
+def operation_path(namespace: str, name: str) -> str:
+    return f"{OPERATIONS_PATH}/{quote(namespace)}/{quote(name, safe='')}"
 
 
 def note_new_class(name: str) -> None:

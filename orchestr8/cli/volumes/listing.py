@@ -11,8 +11,9 @@ import click
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, VOLUMES_PATH, format_size
+from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, VOLUMES_PATH
 from orchestr8.cli.volumes.trash import show_deleted
+from orchestr8.util.sizes import format_size
 
 
 @click.command("list")

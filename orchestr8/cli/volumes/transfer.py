@@ -20,12 +20,12 @@ from orchestr8.cli.volumes.common import (
     CLAIM_ARGUMENT,
     IDLE_TIMEOUT_SECONDS,
     claim_path,
-    format_size,
     note_new_class,
     run_with_progress,
 )
 from orchestr8.client.failures import from_status
 from orchestr8.errors import NotFound, Unavailable
+from orchestr8.util.sizes import format_size
 
 _CHUNK_BYTES = 256 * 1024
 _DATA_IS_LOST = "The current data will be lost."
@@ -51,6 +51,8 @@ def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None,
 
     The claim's pods keep running until all data has arrived, and are then restarted. If anything fails before that,
     nothing changes. The replaced data stays in the trash: see `orchestr8 volume list --deleted`.
+
+    A restore with --from continues after Ctrl-C or a lost connection: see `orchestr8 volume follow`.
     """
     if (file is None) == (not source):
         raise click.UsageError("give either FILE or --from, for example `--from latest`")

@@ -15,9 +15,10 @@ from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS, format_size
+from orchestr8.cli.volumes.common import IDLE_TIMEOUT_SECONDS
 from orchestr8.cli.volumes.data_loss import describe_backup
 from orchestr8.errors import BadRequest, NotFound, Unavailable
+from orchestr8.util.sizes import format_size
 from orchestr8.util.terminal_text import sanitized
 
 _PATH = "/orchestr8/v1/trash"

@@ -5,11 +5,11 @@ import { muted } from "./object_parts.js";
 
 export const VOLUMES = "/orchestr8/v1/volumes";
 export const ADMINISTRATOR = { verb: "*", group: "*", resource: "*" };
-const INTERRUPTED = "The restore was interrupted. If it had already replaced the data, the old data is in the trash.";
+const DETACHED = "The restore continues. Follow or cancel it under Operations on the Storage page.";
 const TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
 
 /**
- * Runs a long operation on a claim (see master/storage/progress.py), and resolves to its result.
+ * Runs a long operation on a claim (see master/operations/progress.py), and resolves to its result.
  * @param {ApiObject} target
  * @param {string} verb
  * @param {{body?: object, signal?: AbortSignal, report?: (text: string) => unknown}} options
@@ -23,7 +23,7 @@ export async function runOperation({ namespace, claim }, verb, { body, signal, r
     if ("result" in message) return message.result;
     report?.(message.step ?? `${bytes(message.bytes)}${message.total ? ` of ${bytes(message.total)}` : ""}`);
   }
-  throw new Error("The master closed the connection before it finished. Check the volume before you try again.");
+  throw new Error("The master closed the connection before it finished. See Operations on the Storage page.");
 }
 
 /** Returns the backup buttons for an entry of the volume list. `refresh` is called after a change. */
@@ -90,7 +90,7 @@ async function askAndRestore(target, listSources) {
   async function run() {
     if (!plan) throw new Error("Choose a backup, and wait until it has been checked.");
     if (typed.value.trim() !== claim) throw new Error(`Nothing was changed. Type "${claim}" to confirm.`);
-    const report = (text) => fill(progress, notice("busy", `Restoring: ${text}. Keep this dialog open.`));
+    const report = (text) => fill(progress, notice("busy", `Restoring: ${text}. It continues if you close this dialog.`));
     choice.disabled = true;
     report("starting");
     try {
@@ -98,7 +98,7 @@ async function askAndRestore(target, listSources) {
     } finally {
       choice.disabled = false;
       fill(progress);
-      if (signal.aborted) announce(INTERRUPTED, "warn");
+      if (signal.aborted) announce(DETACHED, "warn");
     }
   }
 

@@ -13,6 +13,7 @@ import {
   stateColumn,
   textColumn,
 } from "../components/object_parts.js";
+import { operationList } from "../components/operations.js";
 import { VOLUMES } from "../components/volume_actions.js";
 import { backupSections } from "../components/volume_backups.js";
 import { replicationOf, replicationView } from "../components/volume_copies.js";
@@ -45,13 +46,14 @@ export default async function (page) {
   };
   const claimEventsPath = `${path("Event", namespace)}?fieldSelector=involvedObject.kind%3DPersistentVolumeClaim`;
   const inScope = (volume) => !namespace || [undefined, namespace].includes(volume.spec.claimRef?.namespace);
-  const [problems, volumes, classes] = await Promise.all([
+  const [problems, volumes, classes, operations] = await Promise.all([
     problemsOf(
       page,
       (subject) => subject.kind === "persistentvolumeclaim" && [subject.namespace, ""].includes(namespace),
     ),
     listOrReason(page, path("PersistentVolume"), volumeTable(), (items) => keep("volumes")(items).filter(inScope)),
     listOrReason(page, path("StorageClass"), classTable()),
+    operationList(page),
     page.live(path("PersistentVolumeClaim", namespace), keep("claims")),
     page.live(path("Pod", namespace), keep("pods"), { optional: true }),
     page.live(claimEventsPath, keep("events"), { optional: true }),
@@ -62,6 +64,7 @@ export default async function (page) {
     problems,
     section("Claims", claims),
     backups,
+    section("Operations", operations),
     section("Volumes", volumes),
     section("Storage classes", classes),
   ];

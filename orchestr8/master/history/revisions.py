@@ -12,6 +12,7 @@ import msgspec
 from orchestr8.api.apply.last_applied import LAST_APPLIED
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.meta import Object, controller_of
+from orchestr8.api.operation import STORED_KIND as OPERATION_KIND
 from orchestr8.api.well_known import DEPLOYMENT_REVISION, HOST_APPROVALS
 from orchestr8.manifests import export
 from orchestr8.master.history.entry import CREATED, DELETED, UPDATED, HistoryEntry
@@ -19,7 +20,7 @@ from orchestr8.master.history.timeline_notes import node_and_owner
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change
 
-_IGNORED_KINDS = frozenset({"Event", "Lease"})
+_IGNORED_KINDS = frozenset({"Event", "Lease", OPERATION_KIND})  # reverting an operation would run it again
 # Annotations that tools use for bookkeeping. Older controllers use the last one as their lease.
 _BOOKKEEPING_ANNOTATIONS = (
     LAST_APPLIED,

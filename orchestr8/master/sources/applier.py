@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from orchestr8.api.apply.layout import fields_of_value
+from orchestr8.api.well_known import SOURCE_MARK
 from orchestr8.errors import BadRequest
 from orchestr8.manifests.user_fields import authored_part
 from orchestr8.master.apiserver.admission.managed_fields import layout_for
@@ -86,7 +87,7 @@ class Applier:
         metadata.pop("namespace", None)
         metadata |= {"namespace": resolved.target.namespace} if resolved.target.namespace else {}
         if resolved.rendered.kind not in ownership.SHARED_KINDS:
-            metadata.setdefault("annotations", {})[ownership.MARK] = self._full_name
+            metadata.setdefault("annotations", {})[SOURCE_MARK] = self._full_name
         return document
 
     async def _release_dropped_fields(self, target: ResourceTarget, document: Document, size: int) -> None:

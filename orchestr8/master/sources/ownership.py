@@ -7,9 +7,9 @@ from typing import Any
 
 from orchestr8.api.apply.field_sets import ITSELF, Fields, union, without_below
 from orchestr8.api.apply.last_applied import KUBECTL
+from orchestr8.api.well_known import SOURCE_MARK
 
 Document = dict[str, Any]
-MARK = "orchestr8.io/source"
 MANAGER_PREFIX = "orchestr8-source/"
 SHARED_KINDS = ("Namespace", "CustomResourceDefinition")  # several sources may define these, so they get no mark
 _DATA_KINDS = (*SHARED_KINDS, "PersistentVolume", "PersistentVolumeClaim")  # they hold data that is not in git
@@ -20,7 +20,7 @@ _REPLICAS: Fields = {"f:spec": {"f:replicas": {}}}
 
 def managing_source(metadata: Any) -> str:
     """Return the full name of the source in a stored object's mark, or ""."""
-    return str(metadata.annotations.get(MARK, ""))
+    return str(metadata.annotations.get(SOURCE_MARK, ""))
 
 
 def may_prune(kind: str, metadata: Any) -> bool:

@@ -6,31 +6,33 @@
     GET  volumes/NS/CLAIM/restore           a WebSocket: the client sends an archive on channel 0 and closes it;
                                             the server responds with a WriteResult on channel 1 and a Status on 3
                                             (query: node=NAME, stopPods=true, size=BYTES)
-    POST volumes/NS/CLAIM/restore           restore from the target or the trash (restore.py), with progress.py's lines
-    POST volumes/NS/CLAIM/move              {node, storageClass, stopPods}; the response is like that of a restore
+    POST volumes/NS/CLAIM/restore           {source, sourceClaim, node, dryRun}: restore from the target or the trash
+    POST volumes/NS/CLAIM/move              {node, storageClass, stopPods}
     POST volumes/NS/CLAIM/protect           {dryRun, wait}: add a second copy (replication/operations.py)
     POST volumes/NS/CLAIM/unprotect         {dryRun}: remove the second copy
     POST volumes/NS/CLAIM/recover           {node, acceptLoss}: continue from an outdated copy
     POST volumes/check-export               {server, path, options}: test an NFS export from the nodes (nas.py)
 
-Everything except the list is limited to administrators, because a client that can read or replace the data of every
-claim can do almost anything.
+A restore or move starts an operation and follows it (master/operations/route.py). Whoever may create operations in a
+namespace may back up and restore its claims. Everything else except the list is limited to administrators, because a
+client that can read or replace the data of every claim can do almost anything.
 """
 
 from __future__ import annotations
 
 import functools
-from typing import Any
 
 import msgspec
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Status
+from orchestr8.api.operation import MOVE, RESTORE, MoveParameters
 from orchestr8.api.storage.archive_suffixes import encode_failure, encode_notes
 from orchestr8.api.storage.file_notes import ArchiveNotes
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import (
@@ -45,10 +47,11 @@ from orchestr8.master.apiserver.messages import (
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
+from orchestr8.master.operations.progress import progress_response
+from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.backups.route import answer_backups
 from orchestr8.master.storage.listing import BoundClaim
-from orchestr8.master.storage.progress import Progress, progress_response
 from orchestr8.master.storage.provisioning.nas import check_export
 from orchestr8.master.storage.replication.operations import (
     ClaimReplication,
@@ -56,19 +59,14 @@ from orchestr8.master.storage.replication.operations import (
     RecoverParams,
     UnprotectParams,
 )
-from orchestr8.master.storage.transfer import placement
+from orchestr8.master.storage.transfer import placement, sources
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore, RestoreParams
 
 SUBPROTOCOL = "v5.channel.k8s.io"
+_DELEGATED = (("POST", "restore"), ("POST", "backups"), ("GET", "backups"))
 _OCTETS = "application/octet-stream"
 _DATA, _RESULT, _STATUS, _CLOSE = 0, 1, 3, 255
-
-
-class _MoveParams(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    node: str = ""
-    storage_class: str = ""
-    stop_pods: bool = False
 
 
 class VolumeHandler:
@@ -79,6 +77,14 @@ class VolumeHandler:
 
     async def answer(self, call: Call) -> AnyResponse:
         """Raises Forbidden, NotFound, BadRequest or Conflict."""
+        match call.rest:
+            case [namespace, claim, verb] if (call.request.method, verb) in _DELEGATED:
+                call.require(operation_permission("create", namespace))
+                await self._store.read_barrier()
+                if verb == "restore":
+                    return self._restore(call, namespace, claim)
+                return answer_backups(self._deps, call, namespace, claim, verb)
+        call.require_path()
         request = call.request
         match request.method, call.rest:
             case "GET", []:
@@ -90,10 +96,10 @@ class VolumeHandler:
             case _, [namespace, claim, verb]:
                 self._require_admin(call.identity)
                 await self._store.read_barrier()
-                if verb in ("backups", "repository"):
-                    return answer_backups(self._deps, request.method, namespace, claim, verb)
+                if verb == "repository":
+                    return answer_backups(self._deps, call, namespace, claim, verb)
                 deps = self._deps
-                restore = ClaimRestore(deps, namespace, claim)
+                restore = ClaimRestore(deps, namespace, claim, call.identity)
                 replication = ClaimReplication(deps, namespace, claim)
                 match request.method, verb:
                     case "POST", "protect":
@@ -106,15 +112,13 @@ class VolumeHandler:
                         return progress_response(functools.partial(replication.recover, request.json(RecoverParams)))
                     case "GET", "restore":
                         return self._restore_archive(request, restore)
-                    case "POST", "restore":
-                        return progress_response(functools.partial(restore.run, request.json(RestoreParams)))
                 bound = listing.find(self._store.view(), namespace, claim)
                 placement.check_not_csi(bound.volume)
                 match request.method, verb:
                     case "GET", "backup":
                         return self._backup(bound, with_notes=request.query.flag("notes"))
                     case "POST", "move":
-                        return self._move(bound, request.json(_MoveParams))
+                        return self._move(call, bound)
         raise NotFound(NO_SUCH_RESOURCE)
 
     def _require_admin(self, identity: Identity) -> None:
@@ -176,11 +180,18 @@ class VolumeHandler:
 
         return SocketResponse(run, SUBPROTOCOL)
 
-    def _move(self, bound: BoundClaim, params: _MoveParams) -> StreamResponse:
-        async def move(progress: Progress) -> dict[str, Any]:
-            to = placement.move_destination(self._store.view(), bound, params.node, params.storage_class)
-            written = await self._manager.move(bound, to, progress, stop_pods=params.stop_pods)
-            is_replicated = placement.will_be_replicated(bound.volume, to.storage_class)
-            return {**msgspec.to_builtins(written), "node": to.node.metadata.name, "isReplicated": is_replicated}
+    def _restore(self, call: Call, namespace: str, claim: str) -> AnyResponse:
+        params = call.request.json(RestoreParams)
+        sources.check_claim_name(namespace, claim)
+        if params.dry_run:
+            restore = ClaimRestore(self._deps, namespace, claim, call.identity)
+            return call.stream(progress_response(functools.partial(restore.preview, params)), None)
+        return start_operation(self._deps, call, namespace, operation_spec(RESTORE, claim, params))
 
-        return progress_response(move)
+    def _move(self, call: Call, bound: BoundClaim) -> AnyResponse:
+        params, claim = call.request.json(MoveParameters), bound.claim.metadata
+
+        def check() -> None:
+            placement.move_destination(self._store.view(), bound, params.node, params.storage_class)
+
+        return start_operation(self._deps, call, claim.namespace, operation_spec(MOVE, claim.name, params), check=check)

@@ -28,7 +28,7 @@ class RollbackRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     started_at: dt.datetime
 
     def command(self, namespace: str) -> str:
-        """Return the command that finishes the rollback."""
+        """Return the command that follows the rollback, or finishes it if the leader does not."""
         return f"orchestr8 rollback {self.workload} -n {namespace} --with-data"
 
 

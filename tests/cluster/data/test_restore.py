@@ -54,6 +54,10 @@ def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Sp
     def rows() -> int:
         return postgres.count_rows(cluster, space, "db")
 
+    def phases(type_: str) -> list[str]:
+        listed = cluster.api.items(f"/apis/ops.orchestr8.io/v1/namespaces/{space.name}/operations")
+        return [each["status"]["phase"] for each in listed if each["spec"]["type"] == type_]
+
     postgres.push_image(cluster)
     data = claim("data", "200Mi", storageClassName="disk")
     data["metadata"]["annotations"] = {"orchestr8.io/backup": "false"}  # so that `latest` is the manual backup
@@ -65,19 +69,14 @@ def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Sp
     old = node_of(volume_of(space, "data"))
     (new,) = (each.name for each in cluster.workers if each.name != old)
 
-    # The leader and the destination lose power during a download.
+    # The client is killed during a download, and then the leader and the destination lose power.
     with slow_restore(cluster, space, new) as restoring:
+        restoring.kill()
         cluster.lab[cluster.leader()].power_off()
         host(cluster, new).power_off()
-        printed, _ = restoring.communicate(timeout=180)
-    assert restoring.returncode != 0, printed
+        until("the next leader has undone the restore", lambda: phases("Restore"), holds=["Failed"].__eq__, seconds=150)
+    assert "orchestr8.io/busy" not in volume_of(space, "data")["metadata"]["annotations"]
     cluster.repair()
-    until(
-        "the lock is released",
-        lambda: volume_of(space, "data"),
-        holds=lambda found: "orchestr8.io/busy" not in found["metadata"]["annotations"],
-        seconds=90,
-    )
     assert node_of(volume_of(space, "data")) == old
     assert postgres.query(cluster, space, "db", "select count(*) from newest") == "0"
 
@@ -88,8 +87,16 @@ def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Sp
         holds=lambda text: f"volume restore data -n {space.name} --from latest --to {new}" in text,
         seconds=90,
     )
-    printed = volume("restore", "data", "--from", "latest", "--to", new, "--yes")
-    assert printed.startswith(f"restored data on {new} from backup ") and printed.count("\n") == 1
+    # The command follows its restore through the death of the leader and of the destination's worker.
+    with slow_restore(cluster, space, new) as restoring:
+        leader = cluster.leader()
+        cluster.kill(leader, "master")
+        cluster.kill(new, "worker")
+        host(cluster, new).run(["nft", "delete table inet slow"])
+        cluster.start_worker(new)
+        printed, _ = restoring.communicate(timeout=180)
+    assert restoring.returncode == 0 and f"restored data on {new} from backup " in printed, printed
+    assert sorted(phases("Restore")) == ["Failed", "Succeeded"]
     assert rows() >= before_backup
     assert postgres.query(cluster, space, "db", "select to_regclass('newest') is null") == "t"
 

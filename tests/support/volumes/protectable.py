@@ -30,6 +30,7 @@ from orchestr8.master.storage.replication import controller
 from orchestr8.store.command import Delete, Txn
 from orchestr8.store.plan import Create, Update
 from tests.support.apiserver.local_api import Api
+from tests.support.operations import running_requests
 from tests.support.volumes import objects
 
 CLAIM_PATH = "/orchestr8/v1/volumes/default/data"
@@ -149,7 +150,7 @@ class ProtectableClaim:
 
     async def post(self, verb: str, **body: Any) -> dict[str, Any]:
         """Run an operation, and return its result, or ``{"error": message}``."""
-        async with self.running():
+        async with self.running(), running_requests(self.api.deps):
             answer = await self.api.call("POST", f"{CLAIM_PATH}/{verb}", body)
         last = json.loads(answer.body.splitlines()[-1])
         return last["result"] if "result" in last else {"error": last.get("error", last)["message"]}

@@ -58,7 +58,7 @@ async def test_queued_jobs_take_turns_in_the_executor_of_the_api(autojump_clock,
     async with world_of(seed=1, masters=1, workers=0) as world:
         await trio.sleep(5)
         executor = world.masters["m1"].deps.executor
-        assert {(executor, "system:job:run_autoscaler"), (executor, "system:job:run_volume_backups")} <= queued
+        assert {(executor, "system:job:run_autoscaler"), (executor, "system:job:run_operations")} <= queued
 
 
 async def test_queued_jobs_can_send_requests_to_a_busy_master(autojump_clock):
@@ -86,7 +86,7 @@ async def test_exception_restarts_only_its_job(autojump_clock, monkeypatch, unex
         await trio.sleep(10)
         assert world.masters["m1"].deps.store.leads
     assert [round(at - bug.times[0]) for at in bug.times] == [0, 1, 3, 7]
-    assert set(unexpected_errors.take()) == {"run_nfs_volumes"}
+    assert set(unexpected_errors.take()) == {"the provisioning of an NFS volume"}
 
 
 async def test_exception_in_a_raft_handler_still_ends_the_master(autojump_clock, monkeypatch):

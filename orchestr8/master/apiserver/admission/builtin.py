@@ -44,6 +44,7 @@ from orchestr8.master.apiserver.admission.checks import check
 from orchestr8.master.apiserver.admission.context import AdmissionContext, AdmissionRequest, Admitted
 from orchestr8.master.apiserver.admission.escalation import check_no_escalation
 from orchestr8.master.apiserver.admission.host_names import with_host_approvals
+from orchestr8.master.apiserver.admission.operations import with_operation_requester
 from orchestr8.master.apiserver.admission.owners import with_distinct_owners
 from orchestr8.master.apiserver.admission.preconditions import (
     check_not_terminating,
@@ -130,6 +131,7 @@ async def check_create(target: ResourceTarget, obj: Any, view: View, context: Ad
     request = AdmissionRequest("CREATE", target, None, obj, view, context)
     warnings = (*distinct.warnings, *check(request))
     await check_no_escalation(request)
+    obj = with_operation_requester(request)
     if isinstance(obj, Service):
         obj = service_addresses.allocate(obj, view, context.current_ranges(view))
     return Admitted(obj, warnings)

@@ -35,6 +35,7 @@ from orchestr8.master.apiserver.admission.certificates import check_signable, ch
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.device_claims import check_admin_access
 from orchestr8.master.apiserver.admission.host_names import warn_about_foreign_hosts
+from orchestr8.master.apiserver.admission.operations import check_operation
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
 from orchestr8.master.apiserver.admission.protected_configmaps import check_leader_records
 from orchestr8.master.apiserver.admission.trust import check_trust
@@ -290,6 +291,7 @@ CHECKS: tuple[Check, ...] = (
     check_admin_access,
     check_backup_policies,
     check_leader_records,
+    check_operation,
     _check_host_addresses,
     warn_about_foreign_hosts,
     _check_limit_ranges,

@@ -47,13 +47,16 @@ def definition_writes(
     stored = {name: view.get(CustomResourceDefinition, "", name) for name in names}
     due = {name for name, each in stored.items() if each is None or needs_upgrade(each)}
     for shipped in load_definitions(packed) if due else ():
-        if shipped.metadata.name not in due:
-            continue
-        old = stored[shipped.metadata.name]
-        new = shipped if old is None else change(old, spec=shipped.spec)
-        annotations = {**new.metadata.annotations, **shipped.metadata.annotations, INSTALLED: version}
-        new = default_definition(with_metadata(new, annotations=annotations))
-        yield Create(with_metadata(new, managed_fields=(_MANAGED,))) if old is None else Update(new)
+        if shipped.metadata.name in due:
+            yield definition_write(stored[shipped.metadata.name], shipped, version)
+
+
+def definition_write(old: CustomResourceDefinition | None, shipped: CustomResourceDefinition, version: str) -> Write:
+    """Return the write that creates or upgrades one CRD."""
+    new = shipped if old is None else change(old, spec=shipped.spec)
+    annotations = {**new.metadata.annotations, **shipped.metadata.annotations, INSTALLED: version}
+    new = default_definition(with_metadata(new, annotations=annotations))
+    return Create(with_metadata(new, managed_fields=(_MANAGED,))) if old is None else Update(new)
 
 
 def class_writes(view: View, definition_name: str, metadata: ObjectMeta, content: dict[str, Any]) -> Iterator[Write]:

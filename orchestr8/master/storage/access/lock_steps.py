@@ -5,14 +5,18 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterable, Sequence
 
+import msgspec
+
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions, Object, controller_of, with_metadata
+from orchestr8.api.operation import Operation
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import is_mount_pod, uses_claim
 from orchestr8.api.storage.volume import BUSY, PersistentVolume
 from orchestr8.errors import Conflict
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
+from orchestr8.master.volume_rules.data_rollback import NEVER_EXPIRES, ROLLBACK, RollbackRecord
 from orchestr8.store.command import Delete, Put
 from orchestr8.store.view import View
 
@@ -36,15 +40,51 @@ def check_not_busy(volume: PersistentVolume, own_mark: str = "") -> None:
 def hold_step(view: View, volumes: Sequence[PersistentVolume], mark: str, now: dt.datetime) -> TransactionStep:
     """Return the step that locks all the volumes. Raises Conflict if another operation holds one of them.
 
-    ``mark`` is one word that identifies the operation.
+    ``mark`` is one word that identifies the operation. A pinned lock stays pinned.
     """
     until = (now + dt.timedelta(seconds=HOLD_SECONDS)).isoformat(timespec="seconds")
     locked = []
     for volume in volumes:
         current = current_volume(view, volume)
         check_not_busy(current, mark)
-        locked.append(with_metadata(current, annotations={**current.metadata.annotations, BUSY: f"{until} {mark}"}))
+        lock = {} if is_pinned(current) else {BUSY: f"{until} {mark}"}
+        locked.append(with_metadata(current, annotations=current.metadata.annotations | lock))
     return put_step(locked)
+
+
+def pin_step(
+    view: View, volumes: Sequence[PersistentVolume], mark: str, record: RollbackRecord | None = None
+) -> TransactionStep:
+    """Return the step that keeps the locks from expiring, so that no pod starts before the outcome is recorded."""
+    check_held(view, volumes, mark)
+    return put_step([pinned(current_volume(view, each), mark, record) for each in volumes])
+
+
+def pinned(volume: PersistentVolume, mark: str, record: RollbackRecord | None) -> PersistentVolume:
+    added = {BUSY: f"{NEVER_EXPIRES} {mark}"} | ({ROLLBACK: msgspec.json.encode(record).decode()} if record else {})
+    return with_metadata(volume, annotations=without_lock(volume).metadata.annotations | added)
+
+
+def is_pinned(volume: PersistentVolume) -> bool:
+    return volume.metadata.annotations.get(BUSY, "").startswith(NEVER_EXPIRES)
+
+
+def mark_of(action: str, operation: Operation) -> str:
+    """Return the mark of a stored operation, by which the next leader recognizes its locks."""
+    return f"{action}-{operation.id}"
+
+
+def owner_id(volume: PersistentVolume) -> str:
+    return holder_of(volume).rpartition("-")[2]
+
+
+def locked_by(view: View, operation: Operation) -> list[PersistentVolume]:
+    return [each for each in view.list(PersistentVolume) if holder_of(each) and owner_id(each) == operation.id]
+
+
+def release_all_step(view: View, operation: Operation) -> TransactionStep | None:
+    volumes = locked_by(view, operation)
+    return put_step([without_lock(each) for each in volumes]) if volumes else None
 
 
 def renew_step(view: View, volumes: Sequence[PersistentVolume], mark: str, now: dt.datetime) -> TransactionStep:
@@ -85,7 +125,7 @@ def unlocked_volume(view: View, volume: PersistentVolume, mark: str) -> Persiste
 
 
 def without_lock(volume: PersistentVolume) -> PersistentVolume:
-    annotations = {key: value for key, value in volume.metadata.annotations.items() if key != BUSY}
+    annotations = {key: value for key, value in volume.metadata.annotations.items() if key not in (BUSY, ROLLBACK)}
     return with_metadata(volume, annotations=annotations)
 
 

@@ -1,7 +1,8 @@
 """Locks volumes while their data is replaced, and stops the pods that use them.
 
 Pods that use a locked volume are not scheduled, and a pod that is bound anyway waits on its node. The lock is an
-annotation that expires unless it is renewed, so the pods start again if the master dies.
+annotation that expires unless it is renewed, so the pods start again if the master dies. An operation *pins* its
+lock before the data changes, and the lock then stays until that operation has finished or undone itself.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from typing import TypeVar
 
 import trio
 
+from orchestr8.api.operation import Operation
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.logs import get_logger
@@ -36,12 +38,19 @@ class VolumeLocks:
         self._clock = clock
         self._names = names
 
-    async def held(self, volumes: Sequence[PersistentVolume], operation: str, work: Callable[[str], Awaitable[T]]) -> T:
-        """Run ``work`` with the volumes locked, and pass it the lock's mark. ``operation`` is one word for users.
+    async def held(
+        self,
+        volumes: Sequence[PersistentVolume],
+        action: str,
+        work: Callable[[str], Awaitable[T]],
+        owner: Operation | None = None,
+    ) -> T:
+        """Run ``work`` with the volumes locked, and pass it the lock's mark. ``action`` is one word for users.
 
-        Raises Conflict if another operation holds a lock, or if the lock is lost, which cancels ``work``.
+        ``owner`` takes over the locks of its earlier attempts. Raises Conflict if another operation holds a lock, or if
+        the lock is lost, which cancels ``work``.
         """
-        mark = f"{operation}-{self._names.suffix()}"
+        mark = lock_steps.mark_of(action, owner) if owner is not None else f"{action}-{self._names.suffix()}"
         results: list[T] = []
         failures: list[Orchestr8Error] = []
 
@@ -59,6 +68,8 @@ class VolumeLocks:
                 except Orchestr8Error as error:
                     get_logger().warning("cannot renew a volume lock", why=error.message)
 
+        if owner is not None and owner.status.committed:  # without its lock, pods may have written since
+            lock_steps.check_held(self._store.view(), volumes, mark)
         try:
             await self.propose(lambda view: lock_steps.hold_step(view, volumes, mark, self._clock.now()))
             async with trio.open_nursery() as nursery:
@@ -101,7 +112,11 @@ class VolumeLocks:
                 return
 
     async def _release(self, volumes: Sequence[PersistentVolume], mark: str) -> None:
+        def release_unless_pinned(view: View) -> TransactionStep | None:
+            current = filter(None, (view.get(PersistentVolume, "", each.metadata.name) for each in volumes))
+            return lock_steps.release_step(view, [each for each in current if not lock_steps.is_pinned(each)], mark)
+
         try:
-            await self.propose(lambda view: lock_steps.release_step(view, volumes, mark))
+            await self.propose(release_unless_pinned)
         except Orchestr8Error as error:  # the lock expires anyway
             get_logger().warning("cannot release a volume lock", why=error.message)

@@ -1,7 +1,7 @@
-"""Serve a claim's backups below /orchestr8/v1/volumes/NS/CLAIM. The caller admits only administrators.
+"""Serve a claim's backups below /orchestr8/v1/volumes/NS/CLAIM. The caller has authorized the request.
 
-POST backups      back up now; responds with progress lines (progress.py) and then the backup
-GET  backups      the backups in the target, also for a deleted claim; responds in the same way
+POST backups      back up now, as an operation (master/operations/route.py) whose result is the backup
+GET  backups      the backups in the target, also for a deleted claim, with the lines of master/operations/progress.py
 GET  repository   the location and password of the claim's restic repository
 """
 
@@ -11,44 +11,38 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api.operation import BACKUP
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import data_uids
-from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.api.validation import syntax
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.errors import NotFound
+from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.apiserver.messages import Send, StreamResponse
+from orchestr8.master.apiserver.messages import AnyResponse, Send, StreamResponse
+from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.operations.progress import Progress, progress_response
+from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.backups.catalog import list_backups
 from orchestr8.master.storage.backups.runner import BackupRunner, doubt_backups
 from orchestr8.master.storage.health.backups import backup_remedy
-from orchestr8.master.storage.progress import Progress, progress_response
+from orchestr8.master.storage.transfer import sources
 from orchestr8.master.volume_rules.backup_target import target_repository
 
 
-def answer_backups(deps: FeatureDeps, method: str, namespace: str, claim: str, verb: str) -> StreamResponse:
+def answer_backups(deps: FeatureDeps, call: Call, namespace: str, claim: str, verb: str) -> AnyResponse:
     """Handle a request. Raises NotFound or BadRequest."""
-    # The claim need not exist, and its name becomes part of a path in the target.
-    if problem := syntax.label(namespace) or syntax.subdomain(claim):
-        raise BadRequest(f"the namespace or the name of the claim is not valid: {problem}")
+    sources.check_claim_name(namespace, claim)
     view = deps.store.view()
-    match method, verb:
+    match call.request.method, verb:
         case "POST", "backups":
-            bound = listing.find(view, namespace, claim)
-            runner = BackupRunner(deps, deps.store.propose, bound)
-
-            async def back_up(progress: Progress) -> dict[str, Any]:
-                backup = await runner.back_up(progress, is_manual=True)
-                return {**msgspec.to_builtins(backup), "remedy": backup_remedy(backup, bound.claim, bound.volume)}
-
-            return progress_response(back_up)
+            BackupRunner(deps, listing.find(view, namespace, claim))  # raises if there is no volume or no target
+            return start_operation(deps, call, namespace, operation_spec(BACKUP, claim))
         case "GET", "backups":
             stored = view.get(PersistentVolumeClaim, namespace, claim)
-            is_bound = stored is not None and stored.status.phase == "Bound"  # any claim can name any volume
-            volume = view.get(PersistentVolume, "", stored.spec.volume_name or "") if stored and is_bound else None
-            own = data_uids(volume) if volume else set()
+            volume = sources.present_volume(view, namespace, claim)
+            own, may_see_all = data_uids(volume) if volume else set(), is_admin(call.identity, view)
 
             async def list_all(_progress: Progress) -> list[dict[str, Any]]:
                 backups = await list_backups(view, deps.sessions, namespace, claim, volume)
@@ -60,9 +54,10 @@ def answer_backups(deps: FeatureDeps, method: str, namespace: str, claim: str, v
                         "remedy": backup_remedy(each, stored, volume),
                     }
                     for each in backups
+                    if may_see_all or not sources.is_of_earlier_namespace(view, namespace, each, volume)
                 ]
 
-            return progress_response(list_all)
+            return call.stream(progress_response(list_all), None)
         case "GET", "repository":
             repository = target_repository(view, volume_repository(namespace, claim))
 

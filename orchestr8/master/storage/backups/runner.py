@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 
 import msgspec
@@ -30,33 +30,29 @@ from orchestr8.backup.restic.address import volume_repository
 from orchestr8.error_boundary import raising
 from orchestr8.errors import BadRequest, Conflict, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
-from orchestr8.master.state.events import record_events
+from orchestr8.master.operations.progress import Progress
+from orchestr8.master.operations.writes import emit_event, propose_steps
+from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access.csi_access import current_user, with_mount_pod
 from orchestr8.master.storage.access.streams import call_restic
 from orchestr8.master.storage.backups import hook, plan
 from orchestr8.master.storage.backups.catalog import check_has_restic, read_repository
 from orchestr8.master.storage.listing import BoundClaim
-from orchestr8.master.storage.progress import Progress
 from orchestr8.master.volume_rules.backup_target import BackupTarget, read_target, target_repository
 from orchestr8.master.volume_rules.volume_backups import status_in
-from orchestr8.store.command import Result, Txn
 from orchestr8.store.plan import PlannedEvent
-from orchestr8.util.retries import OUTDATED_VIEW, Attempts
-
-_ATTEMPTS = 10
+from orchestr8.store.view import View
 
 
 class BackupRunner:
     """Works on one claim and the target that is set when it is created. Raises BadRequest if there is no target."""
 
-    def __init__(self, deps: FeatureDeps, propose: Callable[[Txn], Awaitable[Result]], bound: BoundClaim) -> None:
+    def __init__(self, deps: FeatureDeps, bound: BoundClaim) -> None:
         target = read_target(deps.store.view())
         if target is None:
             raise BadRequest("the cluster has no backup target: set one with `orchestr8 backup target set`")
         self._deps = deps
-        self._propose = propose
         self._bound = bound
         self._node = bound.node.metadata.name
         self._target: BackupTarget = target
@@ -83,6 +79,7 @@ class BackupRunner:
     ) -> restic_rpc.BackupRecord:
         """Back up the volume, after ``prepare`` unless that has run, and record the outcome. Raises a failure."""
         started = prepared_at or await self.prepare(progress)
+        progress.step("reading the files")
         async with self._recording_failure():
             backup = await self._create(progress, is_manual)
         # The schedule is computed from this time, so it comes from the master's clock and not from the node's.
@@ -119,7 +116,10 @@ class BackupRunner:
             await self._emit("Warning", "BackupPruneFailed", f"Cannot remove old backups: {error.message}")
 
     async def verify(self) -> None:
-        """Have the node restore the newest backup to spare space and check it, and record the outcome."""
+        """Have the node restore the newest backup to spare space and check it, and record the outcome.
+
+        Raises the error of a trial that failed or was interrupted.
+        """
         why, report, last = "", restic_rpc.TrialReport(), status_in(self._target, self._bound.volume).last
         try:
             check_has_restic(self._bound.node)
@@ -148,6 +148,8 @@ class BackupRunner:
         )
         await self._record(lambda status: with_verification(status, trial))
         await self._emit(*event)
+        if why:
+            raise BadRequest(why)
 
     async def request_trial(self, listed: Sequence[restic_rpc.BackupRecord]) -> None:
         """Make a trial restore due at once, unless ``listed`` has the last backup or the last trial has failed."""
@@ -220,26 +222,20 @@ class BackupRunner:
 
     async def _record(self, update: Callable[[VolumeBackupStatus], VolumeBackupStatus]) -> None:
         """Update the volume's status, unless the volume or the target has been replaced in the meantime."""
-        attempts = Attempts(_ATTEMPTS, OUTDATED_VIEW)
-        while True:
-            view, meta = self._deps.store.view(), self._bound.volume.metadata
+
+        def step(view: View) -> TransactionStep | None:
+            meta = self._bound.volume.metadata
             volume, target = view.get(PersistentVolume, "", meta.name), read_target(view)
             if not volume or volume.metadata.uid != meta.uid or not target or target.address != self._target.address:
-                return
+                return None
             text = msgspec.json.encode(update(status_in(target, volume))).decode()
             changed = with_metadata(volume, annotations={**volume.metadata.annotations, BACKUP_STATUS: text})
-            step = TransactionStep((unchanged(volume),), (put(changed),))
-            with attempts:
-                await self._propose(transaction(self._deps.names.uid(), [step]))
-                return
+            return TransactionStep((unchanged(volume),), (put(changed),))
+
+        await propose_steps(self._deps, step)
 
     async def _emit(self, type_: str, reason: str, message: str) -> None:
-        event = PlannedEvent(regarding=self._bound.claim, type=type_, reason=reason, message=message)
-        deps = self._deps
-        txn = record_events(deps.store.view(), [("volume-backup", event)], deps.clock.now(), deps.names)
-        if txn.writes:
-            with suppress(Orchestr8Error):  # a lost event does not change the outcome
-                await self._propose(txn)
+        await emit_event(self._deps, "volume-backup", PlannedEvent(self._bound.claim, type_, reason, message))
 
 
 async def doubt_backups(
@@ -251,7 +247,7 @@ async def doubt_backups(
     """
     with suppress(Orchestr8Error):  # the caller's own result matters more
         bound = listing.find(deps.store.view(), namespace, claim)
-        await BackupRunner(deps, deps.store.propose, bound).request_trial(listed)
+        await BackupRunner(deps, bound).request_trial(listed)
 
 
 def _describe_trial(backup: restic_rpc.BackupRecord, report: restic_rpc.TrialReport) -> str:

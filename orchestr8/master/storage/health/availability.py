@@ -87,7 +87,7 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
     if storage.BUSY in annotations:
         operation = annotations[storage.BUSY].partition(" ")[2].rpartition("-")[0] or "a move or restore"
         cause = f"its volume is locked by an operation in progress ({operation})"
-        remedy = "wait: the pods start when the operation ends, or within a minute if it is interrupted"
+        remedy = "wait: the pods start when the operation has finished or undone itself"
         return UnavailableData(Problem(reason=LOCKED, cause=cause, hurts=claimed.subject, remedy=remedy))
     if not storage.is_locally_provisioned(volume):
         return None

@@ -1,12 +1,13 @@
-"""The leader's task that has nodes create and remove the directories of NFS volumes, and expire their trash.
+"""The leader's jobs that have nodes create and remove the directories of NFS volumes, and expire their trash.
 
-Masters cannot mount anything, and an export belongs to no node. Each export has its own task, so a server that is down
+Masters cannot mount anything, and an export belongs to no node. Each export has its own turns, so a server that is down
 delays only its own volumes.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import trio
@@ -18,55 +19,42 @@ from orchestr8.api.storage.nas import NFS_FINALIZER, NfsExport, volume_export
 from orchestr8.api.storage.trash_entry import DELETED, origin_of
 from orchestr8.api.storage.trash_messages import TRASH_CHECK_SECONDS, TrashListRequest
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume
-from orchestr8.error_boundary import RetryBackoff
-from orchestr8.errors import BadRequest, Expired, Orchestr8Error, Unavailable
-from orchestr8.logs import get_logger
+from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.turns import TurnLimit
+from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.state.events import record_events
-from orchestr8.master.storage.access.locks import VolumeLocks
 from orchestr8.master.storage.access.serving_nodes import NO_NFS_NODE, known_exports, node_for_export, node_serving
 from orchestr8.master.storage.access.streams import call_node
 from orchestr8.master.volume_rules.volume_backups import claim_of
 from orchestr8.rpc.methods import Params, Received, RpcStream
 from orchestr8.rpc.methods import volumes as volume_rpc
-from orchestr8.store.command import Delete, Key
+from orchestr8.store.command import Delete
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
+from orchestr8.util.retries import Backoff
 
-_RETRY_SECONDS, _BATCH_SECONDS = 10.0, 0.2
-_TOPIC = Key("PersistentVolume", "", "")
+_RETRY = Backoff(1, 10)
 
 
-async def run_nfs_volumes(deps: FeatureDeps) -> None:
-    """Run until cancelled."""
-    busy: set[str] = set()
-    expire_at: dict[str, float] = {}
-    backoff = RetryBackoff()
+def nfs_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
+    view = deps.store.view()
+    for volume in view.list(PersistentVolume):
+        if (export := volume_export(volume)) is not None and (method := _next_call(volume)) is not None:
+            key = volume.metadata.name, volume.metadata.uid, method.name
+            yield LeaderJob(
+                key, partial(_settle, deps, volume, export), backoff=_RETRY, report=partial(_report, deps, volume)
+            )
+    for export, _ in known_exports(view):
+        yield LeaderJob(export.address, partial(_expire_trash, deps, export), backoff=_RETRY)
 
-    async def reconcile(export: NfsExport, node: Node | None) -> None:
-        while volumes := _unsettled_volumes(deps.store.view(), export):
-            if not all([backoff.is_due(each.metadata.name) and await _settle(deps, each, backoff) for each in volumes]):
-                break
-        if trio.current_time() >= expire_at.setdefault(export.address, trio.current_time() + TRASH_CHECK_SECONDS):
-            try:
-                await _call(deps, node, volume_rpc.TRASH_EXPIRE, TrashListRequest(export=export))
-                del expire_at[export.address]
-            except Orchestr8Error as error:
-                get_logger().warning("cannot expire the trash of an export", export=export.address, why=error.message)
-        busy.discard(export.address)
 
-    async with trio.open_nursery() as nursery:
-        while True:
-            view = deps.store.view()
-            for export, node in known_exports(view):
-                if export.address not in busy:
-                    busy.add(export.address)
-                    nursery.start_soon(reconcile, export, node)
-            with trio.move_on_after(_RETRY_SECONDS), suppress(Expired):
-                async with deps.store.watch(view.revision, _TOPIC) as changes:
-                    await anext(changes)
-            await trio.sleep(_BATCH_SECONDS)
+async def _expire_trash(deps: FeatureDeps, export: NfsExport, run: JobRun) -> None:
+    await trio.sleep(0 if run.failures else TRASH_CHECK_SECONDS)
+    async with run.turn(TurnLimit(export.address, 1)):
+        node = next((node for each, node in known_exports(deps.store.view()) if each.address == export.address), None)
+        await _call(deps, node, volume_rpc.TRASH_EXPIRE, TrashListRequest(export=export))
 
 
 async def check_export(deps: FeatureDeps, export: NfsExport) -> dict[str, Any]:
@@ -88,14 +76,6 @@ async def check_export(deps: FeatureDeps, export: NfsExport) -> dict[str, Any]:
     return {"failures": failures, "squashesRoot": not all(has_root)}
 
 
-def _unsettled_volumes(view: View, export: NfsExport) -> list[PersistentVolume]:
-    return [
-        volume
-        for volume in view.list(PersistentVolume)
-        if (own := volume_export(volume)) is not None and own.address == export.address and _next_call(volume)
-    ]
-
-
 def _next_call(volume: PersistentVolume) -> RpcStream[volume_rpc.ReplaceRequest, None, None] | None:
     meta = volume.metadata
     if meta.deletion_timestamp is None:
@@ -104,8 +84,8 @@ def _next_call(volume: PersistentVolume) -> RpcStream[volume_rpc.ReplaceRequest,
     return volume_rpc.VOLUME_REMOVE if is_due else None
 
 
-async def _settle(deps: FeatureDeps, volume: PersistentVolume, backoff: RetryBackoff) -> bool:
-    """Create or remove a volume's directory and record that. Return whether it succeeded."""
+async def _settle(deps: FeatureDeps, volume: PersistentVolume, export: NfsExport, run: JobRun) -> None:
+    """Create or remove a volume's directory, and record that."""
     meta, method = volume.metadata, _next_call(volume)
 
     def record(view: View) -> TransactionStep | None:
@@ -118,20 +98,17 @@ async def _settle(deps: FeatureDeps, volume: PersistentVolume, backoff: RetryBac
         return TransactionStep((unchanged(current),), (put(created),))
 
     request = volume_rpc.ReplaceRequest(name=meta.name, layout=layout_of(volume), origin=origin_of(volume, DELETED))
-    why = ""
-    with backoff.attempt(meta.name, "the provisioning of an NFS volume", None, volume=meta.name) as boundary:
-        try:
-            if method and record(deps.store.view()) is not None:  # it may have changed while others were being settled
-                await _call(deps, node_serving(deps.store.view(), volume), method, request)
-                await VolumeLocks(deps.store, deps.clock, deps.names).propose(record)
-            return True
-        except Orchestr8Error as error:
-            why = error.message
-    view, reason = deps.store.view(), "VolumeFailedDelete" if meta.deletion_timestamp else "ProvisioningFailed"
-    event = PlannedEvent(claim_of(view, volume) or volume, "Warning", reason, boundary.message or why)
-    with suppress(Orchestr8Error):
-        await deps.store.propose(record_events(view, [("nfs-provisioner", event)], deps.clock.now(), deps.names))
-    return False
+    async with run.turn(TurnLimit(export.address, 1)):
+        if method and record(deps.store.view()) is not None:  # it may have changed while others were being settled
+            run.must_finish = True
+            await _call(deps, node_serving(deps.store.view(), volume), method, request)
+            await propose_steps(deps, record)
+
+
+async def _report(deps: FeatureDeps, volume: PersistentVolume, message: str) -> None:
+    reason = "VolumeFailedDelete" if volume.metadata.deletion_timestamp else "ProvisioningFailed"
+    event = PlannedEvent(claim_of(deps.store.view(), volume) or volume, "Warning", reason, message)
+    await emit_event(deps, "nfs-provisioner", event)
 
 
 async def _call(

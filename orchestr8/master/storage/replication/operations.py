@@ -17,6 +17,7 @@ from orchestr8.api.storage.replication import Replication, ReplicationStatus, re
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict, DeadlineExceeded
 from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.operations.progress import Progress
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
@@ -25,7 +26,6 @@ from orchestr8.master.storage.access.streams import has_volume_data
 from orchestr8.master.storage.health.backups import ClaimedVolume
 from orchestr8.master.storage.health.failover_forecast import failover_warnings
 from orchestr8.master.storage.health.replication import failed_newest_copy
-from orchestr8.master.storage.progress import Progress
 from orchestr8.master.storage.replication import protection, recovery
 from orchestr8.master.storage.replication.protection import ProtectPlan, UnprotectPlan
 from orchestr8.master.storage.replication.recovery import RecoveryPlan

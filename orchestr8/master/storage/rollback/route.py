@@ -1,32 +1,23 @@
 """Serve /orchestr8/v1/rollback, which rolls back a workload together with the data of its namespace.
 
     GET  rollback/NS/PLURAL/NAME?revision=N             the plan; nothing changes
-    POST rollback/NS/PLURAL/NAME  {revision, token}     run that plan, with progress (master/storage/progress.py)
+    POST rollback/NS/PLURAL/NAME  {revision, token}     run that plan as an operation (master/operations/route.py)
 
 The caller must be allowed to patch the workload and to delete the namespace's claims, which also discards their data.
 """
 
 from __future__ import annotations
 
-from typing import Any
-
-import msgspec
-
-from orchestr8.api.access.rules import Attributes
-from orchestr8.errors import Conflict, NotFound
+from orchestr8.api.operation import ROLLBACK, OperationSpec, RollbackParameters
+from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.storage.progress import Progress, progress_response
-from orchestr8.master.storage.rollback.notes import WORKLOAD_TYPES
+from orchestr8.master.operations.route import operation_spec, start_operation
+from orchestr8.master.storage.rollback.notes import WORKLOAD_TYPES, name_of
 from orchestr8.master.storage.rollback.plan import describe_plan, plan_rollback
-from orchestr8.master.storage.rollback.runner import DataRollback
-
-
-class _RollbackParams(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    revision: int
-    token: str
+from orchestr8.master.storage.rollback.runner import check_token, rollback_permissions
 
 
 async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
@@ -34,8 +25,8 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
     if request.method not in ("GET", "POST") or len(call.rest) != 3 or call.rest[1] not in WORKLOAD_TYPES:
         raise NotFound(NO_SUCH_RESOURCE)
     namespace, plural, name = call.rest
-    call.require(Attributes("patch", "apps", plural, namespace=namespace, name=name))
-    call.require(Attributes("delete", "", "persistentvolumeclaims", namespace=namespace))
+    for permission in rollback_permissions(namespace, plural, name):
+        call.require(permission)
     await deps.store.read_barrier()
     workload = deps.store.view().get(WORKLOAD_TYPES[plural], namespace, name)
     if workload is None:
@@ -43,13 +34,12 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
     if request.method == "GET":
         plan = await plan_rollback(deps, workload, request.query.number("revision") or 0)
         return json_response(await describe_plan(deps, plan))
-    params = request.json(_RollbackParams)
+    params, target = request.json(RollbackParameters), name_of(workload)
     plan = await plan_rollback(deps, workload, params.revision)
-    if plan.token != params.token:
-        raise Conflict("the revisions or snapshots have changed, so nothing was rolled back: run the command again")
+    check_token(plan, params.token)
+    spec = operation_spec(ROLLBACK, target, params)
 
-    async def roll_back(progress: Progress) -> dict[str, Any]:
-        record = await DataRollback(deps, plan, call.identity, progress.step).run()
-        return {"revision": record.revision, "undoRevision": record.undo_revision}
+    def is_same(other: OperationSpec) -> bool:  # the token changes once a rollback has set the template
+        return other == spec or (plan.unfinished is not None and (other.type, other.target) == (ROLLBACK, target))
 
-    return progress_response(roll_back)
+    return start_operation(deps, call, namespace, spec, is_same=is_same)

@@ -1,191 +1,338 @@
-"""Runs a rollback with data.
+"""The operation that rolls back a workload with its data.
 
-1. Lock the volumes, stop their pods and snapshot the present data. If the master dies, the locks expire.
-2. Switch to locks that do not expire, and record the rollback on the volumes.
+1. Lock the volumes, stop their pods and snapshot the present data. If the leader dies, the next one starts again.
+2. Commit: pin the locks, and record the rollback on the volumes and the revision in the operation.
 3. Roll the volumes back, set the template, and stop the workload's pods that have other images.
-4. Unlock the volumes.
+4. Unlock the volumes and record the success.
 
 No pod can use the data between steps 2 and 4, so the new image never reaches the old data, even over the network.
-Step 3 is idempotent, so running the command again finishes an interrupted rollback.
+Step 3 is idempotent. If it fails, the volumes get the data that matches the template which the workload has by then.
 """
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
+import datetime as dt
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
+import msgspec
 import trio
 
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.operation import ROLLBACK, OperationSpec, RollbackParameters
 from orchestr8.api.patch import JSON_PATCH, STRATEGIC_MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.workloads.revision_list import rollback_patch
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.replication import read_replication
+from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume
+from orchestr8.api.workloads.revision_list import Revision, rollback_patch
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.errors import Conflict, Orchestr8Error, Unavailable
-from orchestr8.master.access.identity import Identity
-from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.errors import Conflict, NotFound, Unavailable
+from orchestr8.master.access.operation_requests import unfinished_requests
+from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
+from orchestr8.master.operations.objects import predates_restore
+from orchestr8.master.operations.requested import OperationRun
+from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.writes import propose_steps
+from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.locks import VolumeLocks
+from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.rollback import notes, steps
 from orchestr8.master.storage.rollback.claims import call_nodes, create_snapshots, describe_failures, record_event
 from orchestr8.master.storage.rollback.notes import Workload
-from orchestr8.master.storage.rollback.plan import RollbackPlan
-from orchestr8.master.volume_rules.data_rollback import RollbackRecord
+from orchestr8.master.storage.rollback.plan import RollbackPlan, plan_rollback
+from orchestr8.master.volume_rules.data_rollback import RollbackRecord, unfinished_rollback
+from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.rpc.methods.volumes import SNAPSHOT_ROLL_BACK, SnapshotReference
 from orchestr8.store.plan import PlannedEvent
+from orchestr8.store.view import View
 
 _NODE_SECONDS = 120.0
 _STOP_MARGIN_SECONDS = 120.0
 _POLL_SECONDS = 0.2
+# A master of an earlier release runs a rollback within its request, and may still be at work.
+_ADOPT_AFTER = dt.timedelta(seconds=150)
 _REVISION_LABEL = "controller-revision-hash"
+_UNCHANGED = "Its data and template are unchanged"
 
 
-class DataRollback:
-    """One attempt to execute a plan. ``report`` is called with a description of each step."""
+class _Committed(msgspec.Struct, frozen=True):
+    record: RollbackRecord
+    revision: Revision
 
-    def __init__(self, deps: ApiDeps, plan: RollbackPlan, identity: Identity, report: Callable[[str], None]) -> None:
-        self._deps = deps
-        self._plan = plan
-        self._report = report
-        self._name = notes.name_of(plan.workload)
-        self._namespace = plan.workload.metadata.namespace
-        self._locks = VolumeLocks(deps.store, deps.clock, deps.names)
-        self._mark = f"rollback-of-{self._name}-{deps.names.suffix()}"
-        # An automatic snapshot would pair the restored data with the outgoing images, and an undo would then choose it.
-        self._client = ObjectClient.acting_as(dataclasses.replace(deps, before_update=None), identity)
 
-    async def run(self) -> RollbackRecord:
-        """Roll back, and return the record. Each error says whether anything has changed."""
-        plan = self._plan
-        await self._set_template(dry_run=True)
-        if (unfinished := plan.unfinished) is not None:
-            await self._locks.propose(lambda view: steps.take_over_step(view, plan.volumes, self._mark, unfinished))
-            record = unfinished
+def rollback_permissions(namespace: str, plural: str, name: str) -> tuple[Attributes, ...]:
+    return (
+        Attributes("patch", "apps", plural, namespace=namespace, name=name),
+        Attributes("delete", "", "persistentvolumeclaims", namespace=namespace),
+    )
+
+
+def check_token(plan: RollbackPlan, token: str) -> None:
+    if plan.token != token:
+        raise Conflict("the revisions or snapshots have changed, so nothing was rolled back: run the command again")
+
+
+async def perform_rollback(run: OperationRun) -> None:
+    if not run.is_committed:
+        await _begin(run)
+    state, rollback = run.state(_Committed), _locked_rollback(run)
+    record = state.record
+    await rollback.announce("Normal", "DataRollbackStarted", f"Rolling back to revision {record.revision} with data")
+    try:
+        await rollback.roll_volumes_to(record.snapshot)
+        workload = _find_workload(run.deps.store.view(), run.operation.namespace, record.workload)
+        if workload is None or notes.fingerprint(workload, state.revision) != record.fingerprint:
+            raise Conflict(f"{record.workload} was deleted")
+        await _set_template(run, workload, state.revision, dry_run=False)
+    except (Conflict, RequestRejected) as error:
+        raise Conflict(f"the rollback of {record.workload} failed: {error.message}") from error
+    await rollback.stop_outdated_pods()
+    await _succeed(run, rollback)
+
+
+async def undo_rollback(run: OperationRun) -> str:
+    if not lock_steps.locked_by(run.deps.store.view(), run.operation):
+        return "Its locks were removed, so the volumes stay as they are"
+    rollback = _locked_rollback(run)
+    if await rollback.settle():
+        await _succeed(run, rollback)
+    else:
+        await rollback.announce("Warning", "DataRollbackFailed", f"The rollback was undone. {_UNCHANGED}")
+    return _UNCHANGED
+
+
+async def _begin(run: OperationRun) -> None:
+    deps, namespace, name = run.deps, run.operation.namespace, run.operation.spec.target
+    parameters, (kind, _, short_name) = run.parameters(RollbackParameters), name.partition("/")
+    for permission in rollback_permissions(namespace, f"{kind}s", short_name):
+        authorization.check(run.requester, permission, deps.store.view())
+    workload = _find_workload(deps.store.view(), namespace, name)
+    if workload is None:
+        raise NotFound(f'{name} not found in namespace "{namespace}": name a workload such as deployment/app')
+    plan = await plan_rollback(deps, workload, parameters.revision)
+    # A later attempt must not choose again, because this one adds a snapshot.
+    check_token(plan, parameters.token or run.operation.status.state or plan.token)
+    await run.write(state=plan.token)
+    await _set_template(run, workload, plan.revision, dry_run=True)
+    action, locks = f"rollback-of-{name}", VolumeLocks(deps.store, deps.clock, deps.names)
+    if (unfinished := plan.unfinished) is not None:
+        mark = lock_steps.mark_of(action, run.operation)
+        take_over = partial(steps.take_over_step, volumes=plan.volumes, mark=mark, record=unfinished)
+        await run.commit(_Committed(unfinished, plan.revision), take_over)
+        return
+
+    async def commit(mark: str) -> None:
+        run.progress.step("stopping the pods that use the volumes")
+        await locks.stop_pods(plan.volumes, mark)
+        run.progress.step("taking a snapshot of the present data")
+        record = await _snapshot_present_data(deps, plan)
+        pin = partial(lock_steps.pin_step, volumes=plan.volumes, mark=mark, record=record)
+        await run.commit(_Committed(record, plan.revision), pin)
+
+    await locks.held(plan.volumes, action, commit, run.operation)
+
+
+async def _snapshot_present_data(deps: FeatureDeps, plan: RollbackPlan) -> RollbackRecord:
+    view, name = deps.store.view(), notes.name_of(plan.workload)
+    workload = _find_workload(view, plan.workload.metadata.namespace, name)
+    if workload is None or notes.fingerprint(workload) != notes.fingerprint(plan.workload):
+        raise Conflict(f"the image of {name} has just changed, so nothing was rolled back: try again")
+    note = notes.build_note(view, workload, deps.clock.now()) | {"restores": plan.snapshot.id}
+    undo_snapshot, failures = await create_snapshots(deps, plan.claims, note, _NODE_SECONDS)
+    if failures:  # not retried, because each attempt stops the pods and may push out an older snapshot
+        raise Conflict(f"cannot snapshot the present data, so nothing was rolled back: {describe_failures(failures)}")
+    return RollbackRecord(
+        workload=name,
+        revision=plan.revision.number,
+        fingerprint=notes.fingerprint(workload, plan.revision),
+        snapshot=plan.snapshot.id,
+        undo_revision=notes.current_revision(view, workload),
+        undo_snapshot=undo_snapshot,
+        started_at=deps.clock.now(),
+    )
+
+
+async def _set_template(run: OperationRun, workload: Workload, revision: Revision, *, dry_run: bool) -> None:
+    """Patch the workload as the requester, so that admission, the audit log and the history apply as usual."""
+    # An automatic snapshot would pair the restored data with the outgoing images, and an undo would then choose it.
+    client = ObjectClient.acting_as(dataclasses.replace(run.deps, before_update=None), run.requester)
+    patch_type, patch = rollback_patch(codec.to_builtins(workload), revision)
+    target = client.target(workload.api_version, workload.kind, workload.metadata.namespace, workload.metadata.name)
+    content_type = JSON_PATCH if patch_type == "json" else STRATEGIC_MERGE_PATCH
+    await client.request("PATCH", target, patch, content_type, dryRun="All" if dry_run else "")
+
+
+async def _succeed(run: OperationRun, rollback: _LockedRollback) -> None:
+    record = rollback.record
+    await run.succeed({"revision": record.revision, "undoRevision": record.undo_revision}, rollback.unlock_step)
+    await rollback.announce_success()
+
+
+def _locked_rollback(run: OperationRun) -> _LockedRollback:
+    operation, record = run.operation, run.state(_Committed).record
+    volumes = lock_steps.locked_by(run.deps.store.view(), operation)
+    if not volumes:
+        raise Conflict(f"the rollback of {record.workload} was abandoned")
+    mark = lock_steps.holder_of(volumes[0])
+    return _LockedRollback(run.deps, operation.namespace, volumes, mark, record, run.progress.step)
+
+
+def _find_workload(view: View, namespace: str, name: str) -> Workload | None:
+    kind, _, short_name = name.partition("/")
+    cls = notes.WORKLOAD_TYPES.get(f"{kind}s")
+    return view.get(cls, namespace, short_name) if cls is not None else None
+
+
+def orphaned_lock_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
+    """Yield jobs for the pinned locks that belong to no operation: it was deleted, or an earlier release set them."""
+    view = deps.store.view()
+    pinned = list(filter(lock_steps.is_pinned, view.list(PersistentVolume)))
+    owners = {each.id for each in unfinished_requests(view)} if pinned else set()
+    rollbacks: dict[tuple[str, RollbackRecord], list[PersistentVolume]] = {}
+    for volume in (each for each in pinned if lock_steps.owner_id(each) not in owners):
+        record, claim, mark = unfinished_rollback(volume), volume.spec.claim_ref, lock_steps.holder_of(volume)
+        if record is None or claim is None:
+            release = partial(lock_steps.release_step, volumes=(volume,), mark=mark)
+            yield LeaderJob((volume.metadata.uid, mark), partial(_release, deps, release))
         else:
-            record = await self._locks.held(plan.volumes, "rollback", self._begin)
-        # A client that disconnects must not leave the volumes locked. Every wait in this block has a timeout.
-        with trio.CancelScope(shield=True):
-            command = record.command(self._namespace)
-            started = f"Rolling back to revision {record.revision} with data. If this does not finish, run: {command}"
-            await self._record_event("Normal", "DataRollbackStarted", started)
-            try:
-                failure = await self._restore(record)
-                await self._locks.propose(lambda view: steps.unlock_step(view, plan.volumes, self._mark))
-            except Orchestr8Error as error:
-                failure = (
-                    f"the rollback of {self._name} is unfinished, and its volumes stay locked: {error.message}. "
-                    f"To finish it, run `{command}`"
-                )
-            if failure:
-                await self._record_event("Warning", "DataRollbackFailed", failure)
-                raise Conflict(failure)
-            done = f"Rolled back to revision {record.revision} and snapshot {record.snapshot}"
-            await self._record_event("Normal", "DataRolledBack", done)
-        return record
+            rollbacks.setdefault((claim.namespace or "", record), []).append(volume)
+    for (namespace, record), volumes in rollbacks.items():
+        is_due = deps.clock.now() - record.started_at >= _ADOPT_AFTER
+        if is_due and not any(_may_be_from_a_backup(view, each) for each in volumes):
+            shown_as = OperationSpec(ROLLBACK, record.workload)
+            perform = partial(_adopt, deps, namespace, volumes, record)
+            yield LeaderJob((namespace, record), perform, namespace, shown_as=shown_as)
 
-    async def _begin(self, held_by: str) -> RollbackRecord:
-        deps, plan = self._deps, self._plan
-        self._report("stopping the pods that use the volumes")
-        await self._locks.stop_pods(plan.volumes, held_by)
-        self._report("taking a snapshot of the present data")
-        view, workload = deps.store.view(), self._current_workload()
-        if notes.fingerprint(workload) != notes.fingerprint(plan.workload):
-            raise Conflict(f"the image of {self._name} has just changed, so nothing was rolled back: try again")
-        note = notes.build_note(view, workload, deps.clock.now()) | {"restores": plan.snapshot.id}
-        undo_snapshot, failures = await create_snapshots(deps, plan.claims, note, _NODE_SECONDS)
-        if failures:
-            raise Unavailable(
-                f"cannot snapshot the present data, so nothing was rolled back: {describe_failures(failures)}"
-            )
-        record = RollbackRecord(
-            workload=self._name,
-            revision=plan.revision.number,
-            fingerprint=notes.fingerprint(workload, plan.revision),
-            snapshot=plan.snapshot.id,
-            undo_revision=notes.current_revision(view, workload),
-            undo_snapshot=undo_snapshot,
-            started_at=deps.clock.now(),
-        )
-        await self._locks.propose(lambda view: steps.begin_step(view, plan.volumes, held_by, self._mark, record))
-        return record
 
-    async def _restore(self, record: RollbackRecord) -> str:
-        """Restore the data and the template, and return "". If that fails, restore the present data and return why.
+def _may_be_from_a_backup(view: View, volume: PersistentVolume) -> bool:
+    """Return whether a restore of the cluster's state may have brought the lock back, although the data is newer."""
+    record = read_replication(volume)
+    return (
+        predates_restore(view, int(volume.metadata.resource_version or 0))
+        or RESTORE_PENDING in volume.metadata.annotations
+        or (record is not None and not record.is_verified(view.revision))
+    )
 
-        Raises an error if neither state was reached.
-        """
-        self._report("rolling back the volumes")
-        failure = await self._roll_volumes_to(record.snapshot)
-        if not failure:
-            try:
-                await self._set_template(dry_run=False)
-            except RequestRejected as error:
-                if error.status >= 500:  # the write may still take effect
-                    raise
-                failure = error.message
-        await self._deps.store.read_barrier()
-        if not failure:
-            self._report(f"stopping the pods of {self._name}")
-            await self._stop_outdated_pods(record)
-            return ""
-        has_old_template = notes.fingerprint(self._current_workload()) == record.fingerprint
-        if has_old_template or await self._roll_volumes_to(record.undo_snapshot):
-            raise Unavailable(failure)
-        return f"the rollback of {self._name} failed, and its data and template are unchanged: {failure}"
 
-    async def _roll_volumes_to(self, snapshot: str) -> str:
-        """Roll every volume to a snapshot, and return a description of the failures."""
-        await self._deps.store.read_barrier()
-        lock_steps.check_held(self._deps.store.view(), self._plan.volumes, self._mark)
+async def _release(deps: FeatureDeps, step: Callable[[View], TransactionStep | None], run: JobRun) -> None:
+    await propose_steps(deps, step)
+
+
+async def _adopt(
+    deps: FeatureDeps, namespace: str, volumes: Sequence[PersistentVolume], record: RollbackRecord, run: JobRun
+) -> None:
+    """Settle a rollback whose requester is unknown, so the template cannot be changed in anyone's name."""
+    mark = f"rollback-of-{record.workload}-{deps.names.suffix()}"
+    await propose_steps(deps, partial(steps.take_over_step, volumes=volumes, mark=mark, record=record))
+    rollback = _LockedRollback(deps, namespace, volumes, mark, record, run.progress.step)
+    is_finished = await rollback.settle()
+    run.must_finish = True
+    await propose_steps(deps, rollback.unlock_step)
+    if not is_finished:
+        message = f"An interrupted rollback was undone. {_UNCHANGED}. To repeat it, run: {record.command(namespace)}"
+        await rollback.announce("Warning", "DataRollbackFailed", message)
+        raise Conflict(message)
+    await rollback.announce_success()
+
+
+@dataclasses.dataclass(frozen=True)
+class _LockedRollback:
+    """The steps of a rollback whose volumes have pinned locks. ``report`` receives a description of each step."""
+
+    deps: FeatureDeps
+    namespace: str
+    volumes: Sequence[PersistentVolume]
+    mark: str
+    record: RollbackRecord
+    report: Callable[[str], None]
+
+    async def settle(self) -> bool:
+        """Give the volumes the data that matches the workload's images, and return whether that is the old data."""
+        await self.deps.store.read_barrier()
+        workload = _find_workload(self.deps.store.view(), self.namespace, self.record.workload)
+        if workload is None or notes.fingerprint(workload) != self.record.fingerprint:
+            await self.roll_volumes_to(self.record.undo_snapshot)
+            return False
+        await self.roll_volumes_to(self.record.snapshot)
+        await self.stop_outdated_pods()
+        return True
+
+    async def roll_volumes_to(self, snapshot: str) -> None:
+        """Roll every volume to a snapshot, even if its claim is gone. Raises Conflict with the failures."""
+        self.report("rolling back the volumes")
+        await self.deps.store.read_barrier()
+        view, claims = self.deps.store.view(), []
+        for volume in self._held_volumes(view):
+            name = volume.spec.claim_ref.name or "" if volume.spec.claim_ref is not None else ""
+            if (node := node_holding(volume, view.list(Node))) is not None:  # a removed node has taken the data along
+                claims.append(BoundClaim(PersistentVolumeClaim(metadata=ObjectMeta(name=name)), volume, node))
         _, failures = await call_nodes(
-            self._deps,
-            self._plan.claims,
+            self.deps,
+            claims,
             SNAPSHOT_ROLL_BACK,
-            lambda volume: SnapshotReference(volume=volume, id=snapshot),
+            lambda name: SnapshotReference(volume=name, id=snapshot),
             _NODE_SECONDS,
         )
-        return describe_failures(failures)
+        if failures:
+            raise Conflict(describe_failures(failures))
 
-    async def _set_template(self, *, dry_run: bool) -> None:
-        """Patch the workload as the caller, so that admission, the audit log and the history apply as usual."""
-        workload = self._current_workload()
-        patch_type, patch = rollback_patch(codec.to_builtins(workload), self._plan.revision)
-        target = self._client.target(workload.api_version, workload.kind, self._namespace, workload.metadata.name)
-        content_type = JSON_PATCH if patch_type == "json" else STRATEGIC_MERGE_PATCH
-        await self._client.request("PATCH", target, patch, content_type, dryRun="All" if dry_run else "")
+    def unlock_step(self, view: View) -> TransactionStep:
+        return lock_steps.put_step([lock_steps.without_lock(each) for each in self._held_volumes(view)])
 
-    async def _stop_outdated_pods(self, record: RollbackRecord) -> None:
+    def _held_volumes(self, view: View) -> list[PersistentVolume]:
+        current = [each for volume in self.volumes if (each := view.get(PersistentVolume, "", volume.metadata.name))]
+        if any(lock_steps.holder_of(each) != self.mark for each in current):
+            raise Conflict("the lock on a volume was lost")
+        return current
+
+    async def announce_success(self) -> None:
+        message = f"Rolled back to revision {self.record.revision} and snapshot {self.record.snapshot}"
+        await self.announce("Normal", "DataRolledBack", message)
+
+    async def announce(self, event_type: str, reason: str, message: str) -> None:
+        if (workload := _find_workload(self.deps.store.view(), self.namespace, self.record.workload)) is not None:
+            await record_event(self.deps, PlannedEvent(workload, event_type, reason, message))
+
+    async def stop_outdated_pods(self) -> None:
         """Wait until the workload has no pod with other images, and its controllers will not create one."""
-        store, clock = self._deps.store, self._deps.clock
-        pods = steps.pods_of(store.view(), self._current_workload())
+        self.report(f"stopping the pods of {self.record.workload}")
+        store, clock = self.deps.store, self.deps.clock
+        await store.read_barrier()
+        pods = steps.pods_of(store.view(), self._restored_workload())
         seconds = max(map(lock_steps.grace_seconds, pods), default=0) + _STOP_MARGIN_SECONDS
         with trio.move_on_after(seconds):
-            while not await self._retire_old_templates(record):  # noqa: ASYNC110 (each poll may also write)
+            while not await self._retire_old_templates():  # noqa: ASYNC110 (each poll may also write)
                 await trio.sleep(_POLL_SECONDS)
-            earlier = {pod.metadata.uid for pod in steps.pods_of(store.view(), self._current_workload())}
-            while outdated := self._outdated_pods(record, earlier):
+            earlier = {pod.metadata.uid for pod in steps.pods_of(store.view(), self._restored_workload())}
+            while outdated := self._outdated_pods(earlier):
                 for pod in outdated:
-                    await self._locks.propose(partial(steps.delete_pod_step, pod=pod, now=clock.now()))
+                    await propose_steps(self.deps, partial(steps.delete_pod_step, pod=pod, now=clock.now()))
                 await trio.sleep(_POLL_SECONDS)
             return
-        raise Unavailable(f"the pods of {self._name} did not stop within {seconds:.0f} s")
+        raise Unavailable(f"the pods of {self.record.workload} did not stop within {seconds:.0f} s")
 
-    async def _retire_old_templates(self, record: RollbackRecord) -> bool:
+    async def _retire_old_templates(self) -> bool:
         """Return whether the controllers create pods only from the restored template, and take a step towards that."""
-        workload = self._restored_workload(record)
+        workload = self._restored_workload()
         if (workload.status.observed_generation or 0) < (workload.metadata.generation or 0):
             return False
-        await self._locks.propose(lambda view: steps.scale_down_step(view, workload))
+        await propose_steps(self.deps, lambda view: steps.scale_down_step(view, workload))
         return all(
             not each.spec.replicas and (each.status.observed_generation or 0) >= (each.metadata.generation or 0)
-            for each in steps.outdated_replica_sets(self._deps.store.view(), workload)
+            for each in steps.outdated_replica_sets(self.deps.store.view(), workload)
         )
 
-    def _outdated_pods(self, record: RollbackRecord, earlier: set[str]) -> list[Pod]:
+    def _outdated_pods(self, earlier: set[str]) -> list[Pod]:
         """Return the pods to stop. A later pod is current even if a webhook has changed its images."""
-        workload = self._restored_workload(record)
+        workload = self._restored_workload()
         images = notes.images_of(workload.spec.template.spec)
 
         def is_earlier(pod: Pod) -> bool:
@@ -193,21 +340,11 @@ class DataRollback:
                 return pod.metadata.labels.get(_REVISION_LABEL) != workload.status.update_revision
             return pod.metadata.uid in earlier
 
-        pods = steps.pods_of(self._deps.store.view(), workload)
+        pods = steps.pods_of(self.deps.store.view(), workload)
         return [pod for pod in pods if is_earlier(pod) and notes.images_of(pod.spec) != images]
 
-    def _restored_workload(self, record: RollbackRecord) -> Workload:
-        workload = self._current_workload()
-        if notes.fingerprint(workload) != record.fingerprint:
-            raise Conflict(f"another client, such as a Git source, changed the image of {self._name} again")
+    def _restored_workload(self) -> Workload:
+        workload = _find_workload(self.deps.store.view(), self.namespace, self.record.workload)
+        if workload is None or notes.fingerprint(workload) != self.record.fingerprint:
+            raise Conflict(f"another client, such as a Git source, changed or deleted {self.record.workload} again")
         return workload
-
-    def _current_workload(self) -> Workload:
-        planned = self._plan.workload
-        workload = self._deps.store.view().get(type(planned), self._namespace, planned.metadata.name)
-        if workload is None or workload.metadata.uid != planned.metadata.uid:
-            raise Conflict(f"{self._name} was deleted")
-        return workload
-
-    async def _record_event(self, event_type: str, reason: str, message: str) -> None:
-        await record_event(self._deps, PlannedEvent(self._plan.workload, event_type, reason, message))

@@ -10,23 +10,15 @@ import msgspec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions, with_metadata
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.storage.volume import BUSY, PersistentVolume
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.errors import Conflict
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
-from orchestr8.master.storage.access.lock_steps import check_held, current_volume, put_step
+from orchestr8.master.storage.access.lock_steps import current_volume, pinned, put_step
 from orchestr8.master.storage.rollback.notes import Workload, images_of
-from orchestr8.master.volume_rules.data_rollback import NEVER_EXPIRES, ROLLBACK, RollbackRecord, unfinished_rollback
+from orchestr8.master.volume_rules.data_rollback import RollbackRecord, unfinished_rollback
 from orchestr8.store.command import Delete
 from orchestr8.store.view import View
-
-
-def begin_step(
-    view: View, volumes: Sequence[PersistentVolume], held_by: str, mark: str, record: RollbackRecord
-) -> TransactionStep:
-    """Return the step that replaces the expiring locks of ``held_by`` with locks that do not expire."""
-    check_held(view, volumes, held_by)
-    return _lock([current_volume(view, each) for each in volumes], mark, record)
 
 
 def take_over_step(
@@ -36,17 +28,7 @@ def take_over_step(
     current = [current_volume(view, each) for each in volumes]
     if any(unfinished_rollback(each) != record for each in current):
         raise Conflict(f"another command has finished the rollback of {record.workload}")
-    return _lock(current, mark, record)
-
-
-def unlock_step(view: View, volumes: Sequence[PersistentVolume], mark: str) -> TransactionStep:
-    check_held(view, volumes, mark)
-    unlocked = []
-    for volume in volumes:
-        current = current_volume(view, volume)
-        annotations = {key: value for key, value in current.metadata.annotations.items() if key not in (BUSY, ROLLBACK)}
-        unlocked.append(with_metadata(current, annotations=annotations))
-    return put_step(unlocked)
+    return put_step([pinned(each, mark, record) for each in current])
 
 
 def pods_of(view: View, workload: Workload) -> list[Pod]:
@@ -80,8 +62,3 @@ def delete_pod_step(view: View, pod: Pod, now: dt.datetime) -> TransactionStep |
 
 def _replica_sets(view: View, workload: Workload) -> list[ReplicaSet]:
     return [each for each in view.owned_by(workload.metadata.uid) if isinstance(each, ReplicaSet)]
-
-
-def _lock(volumes: Sequence[PersistentVolume], mark: str, record: RollbackRecord) -> TransactionStep:
-    added = {BUSY: f"{NEVER_EXPIRES} {mark}", ROLLBACK: msgspec.json.encode(record).decode()}
-    return put_step([with_metadata(each, annotations={**each.metadata.annotations, **added}) for each in volumes])

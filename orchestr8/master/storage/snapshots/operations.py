@@ -34,7 +34,7 @@ from orchestr8.store.view import View
 _SIZE_NOTE = "restoreSize"  # kept on the node, so that a retained snapshot still has a size when it is imported again
 
 
-class Operation(msgspec.Struct, Generic[Params], frozen=True):
+class NodeRequest(msgspec.Struct, Generic[Params], frozen=True):
     """A request to a node on behalf of a PersistentVolume or a VolumeSnapshotContent."""
 
     subject: Key
@@ -43,14 +43,14 @@ class Operation(msgspec.Struct, Generic[Params], frozen=True):
     request: Params
 
 
-def pending_operations(view: View) -> Iterator[Operation[Any]]:
+def pending_operations(view: View) -> Iterator[NodeRequest[Any]]:
     for kind in ("PersistentVolume", objects.CONTENT_KIND):
         for stored in view.stored_list(kind):
             if (operation := operation_for(view, stored.key)) is not None:
                 yield operation
 
 
-def operation_for(view: View, subject: Key) -> Operation[Any] | None:
+def operation_for(view: View, subject: Key) -> NodeRequest[Any] | None:
     stored = view.stored(*subject)
     match stored.obj if stored is not None else None:
         case PersistentVolume() as volume:
@@ -60,7 +60,7 @@ def operation_for(view: View, subject: Key) -> Operation[Any] | None:
     return None
 
 
-def _volume_operation(view: View, volume: PersistentVolume) -> Operation[Any] | None:
+def _volume_operation(view: View, volume: PersistentVolume) -> NodeRequest[Any] | None:
     meta = volume.metadata
     if meta.deletion_timestamp is not None or not meta.annotations.keys() & {CLONE_FROM, rules.GROW_TO}:
         return None
@@ -69,35 +69,35 @@ def _volume_operation(view: View, volume: PersistentVolume) -> Operation[Any] | 
     if CLONE_FROM in meta.annotations:
         source, _, snapshot = meta.annotations[CLONE_FROM].partition("/")
         clone = volume_rpc.CloneRequest(name=meta.name, layout=layout_of(volume), source=source, snapshot=snapshot)
-        return Operation(key_of(volume), node_name, volume_rpc.VOLUME_CLONE, clone)
+        return NodeRequest(key_of(volume), node_name, volume_rpc.VOLUME_CLONE, clone)
     if not is_settled(volume) or not layout_of(volume).fs_type:
         return None
     growth = volume_rpc.GrowRequest(name=meta.name, layout=rules.target_layout(volume))
-    return Operation(key_of(volume), node_name, volume_rpc.VOLUME_GROW, growth)
+    return NodeRequest(key_of(volume), node_name, volume_rpc.VOLUME_GROW, growth)
 
 
-def _content_operation(view: View, content: CustomObject) -> Operation[Any] | None:
+def _content_operation(view: View, content: CustomObject) -> NodeRequest[Any] | None:
     handle, subject = objects.handle_of(content), key_of(content)
     if handle is None:
         return None
     if (copy := relocation.copy_to_search(view, content)) is not None:
-        return Operation(subject, copy.node, volume_rpc.SNAPSHOT_LIST, volume_rpc.SnapshotQuery(volume=handle.volume))
+        return NodeRequest(subject, copy.node, volume_rpc.SNAPSHOT_LIST, volume_rpc.SnapshotQuery(volume=handle.volume))
     if content.metadata.deletion_timestamp is not None and binding.is_due_for_deletion(view, content):
         reference = volume_rpc.SnapshotReference(volume=handle.volume, id=handle.id)
-        return Operation(subject, handle.node, volume_rpc.SNAPSHOT_DELETE, reference)
+        return NodeRequest(subject, handle.node, volume_rpc.SNAPSHOT_DELETE, reference)
     if objects.is_ready(content):
         return None
     if objects.text(content, "spec.source.snapshotHandle"):
-        return Operation(subject, handle.node, volume_rpc.SNAPSHOT_LIST, volume_rpc.SnapshotQuery())
+        return NodeRequest(subject, handle.node, volume_rpc.SNAPSHOT_LIST, volume_rpc.SnapshotQuery())
     volume = view.get(PersistentVolume, "", handle.volume)
     if volume is None or not is_settled(volume) or not binding.is_on_node(view, volume, handle.node):
         return None
     note = {_SIZE_NOTE: str(rules.capacity_bytes(volume))}
     request = volume_rpc.SnapshotRequest(volume=handle.volume, id=handle.id, note=note)
-    return Operation(subject, handle.node, volume_rpc.SNAPSHOT_CREATE, request)
+    return NodeRequest(subject, handle.node, volume_rpc.SNAPSHOT_CREATE, request)
 
 
-def plan_success(view: View, operation: Operation[Any], response: object) -> Plan:
+def plan_success(view: View, operation: NodeRequest[Any], response: object) -> Plan:
     """Record the result of an operation that is still pending in ``view``. Raises NotFound for an unknown snapshot."""
     if (volume := _volume_of(view, operation)) is not None:
         annotations = dict(volume.metadata.annotations)
@@ -136,7 +136,7 @@ def plan_success(view: View, operation: Operation[Any], response: object) -> Pla
     return Plan((UpdateStatus(with_content(content, status=status)),))
 
 
-def plan_failure(view: View, operation: Operation[Any], reason: str, now: datetime) -> Plan:
+def plan_failure(view: View, operation: NodeRequest[Any], reason: str, now: datetime) -> Plan:
     """Report a failed attempt. The operation stays pending."""
     if (volume := _volume_of(view, operation)) is not None:
         is_clone = operation.method is volume_rpc.VOLUME_CLONE
@@ -153,7 +153,7 @@ def plan_failure(view: View, operation: Operation[Any], reason: str, now: dateti
     return Plan((UpdateStatus(with_content(content, status=status)),), events)
 
 
-def _volume_of(view: View, operation: Operation[Any]) -> PersistentVolume | None:
+def _volume_of(view: View, operation: NodeRequest[Any]) -> PersistentVolume | None:
     subject = operation.subject
     return view.get(PersistentVolume, "", subject.name) if subject.kind == "PersistentVolume" else None
 

@@ -3,49 +3,83 @@
 This module does the I/O, and placement.py makes the decisions. The new data is first copied next to the old, with the
 volume locked. Only then are the pods stopped and the data switched, and a single transaction assigns the volume to its
 new node and releases the lock. If anything fails earlier, the volume is unchanged.
+
+A stored operation commits just before the switch, and records its success in that last transaction.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from http import HTTPStatus
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.file_notes import ArchiveNotes, FileNotes
-from orchestr8.api.storage.layout import layout_of
+from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.api.storage.trash_entry import REPLACED, origin_of
-from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.api.storage.trash_messages import TrashListRequest
+from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.messages import BACKUP_RESTORE, BackupRecord, Repository, RestoreConsent, RestoreRequest
-from orchestr8.errors import Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiStore
+from orchestr8.master.operations.progress import Progress
+from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.locks import VolumeLocks
 from orchestr8.master.storage.access.serving_nodes import NO_NFS_NODE, known_exports
 from orchestr8.master.storage.access.streams import call_node, read_usage, receive_after_progress, receive_response
 from orchestr8.master.storage.listing import BoundClaim
-from orchestr8.master.storage.progress import Progress
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.placement import Destination
 from orchestr8.master.storage.transfer.sizing import sized_for_move
+from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.rpc.methods import StreamOpener
 from orchestr8.rpc.methods import volumes as volume_rpc
 from orchestr8.rpc.methods.volumes import ReadRequest, ReplaceRequest, UndeleteRequest, UploadEnd, WriteResult
+from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 
 T = TypeVar("T")
 ReadChunk = Callable[[], Awaitable[bytes | None]]
-FreeVolume = Callable[[], Awaitable[None]]
+
+
+class _FreeVolume(Protocol):
+    async def __call__(self, *, to_switch: bool = True) -> None: ...
+
 
 _USAGE_SECONDS = 10.0
 _CLEANUP_SECONDS = 10.0
+
+
+class ReplacementState(msgspec.Struct, frozen=True, rename="camel"):
+    """What a restore or move stores when it commits: its destination, and the ``source`` of its journal."""
+
+    node: str
+    layout: VolumeLayout
+    storage_class: str
+    source: Any
+
+    def destination(self, view: View) -> Destination:
+        node, storage_class = view.get(Node, "", self.node), view.get(StorageClass, "", self.storage_class)
+        if node is None or (self.storage_class and storage_class is None):
+            raise Conflict(f"node {self.node} or the storage class was removed during the operation")
+        return Destination(node, self.layout, storage_class)
+
+
+class ReplacementJournal(NamedTuple):
+    """The stored operation that replaces data. ``result`` converts the node's response to the operation's result."""
+
+    run: OperationRun
+    result: Callable[[Any], object]
+    source: object = None
 
 
 class VolumeDataManager:
@@ -54,7 +88,15 @@ class VolumeDataManager:
     With ``stop_pods``, an operation stops the pods that use the volume. Otherwise it raises Conflict if there are any.
     """
 
-    def __init__(self, store: ApiStore, sessions: StreamOpener, clock: Clock, names: NameGenerator) -> None:
+    def __init__(
+        self,
+        store: ApiStore,
+        sessions: StreamOpener,
+        clock: Clock,
+        names: NameGenerator,
+        journal: ReplacementJournal | None = None,
+    ) -> None:
+        self._journal = journal
         self._store = store
         self._sessions = sessions
         self._clock = clock
@@ -109,18 +151,20 @@ class VolumeDataManager:
         """Replace the data with the archive."""
         progress = Progress()
 
-        async def fill(free_volume: FreeVolume) -> WriteResult:
+        async def fill(free_volume: _FreeVolume) -> WriteResult:
             return await self._write(volume, to, read_chunk, progress, free_volume)
 
         return await self._replace(volume, to, "restore", fill, progress, stop_pods=stop_pods)
 
     async def move(self, bound: BoundClaim, to: Destination, progress: Progress, *, stop_pods: bool) -> WriteResult:
         """Move the data to another node or class."""
-        to = await sized_for_move(self._store.view(), self._sessions, bound, to)
+        if not self._is_committed:
+            to = await sized_for_move(self._store.view(), self._sessions, bound, to)
 
-        async def fill(free_volume: FreeVolume) -> WriteResult:
-            await free_volume()  # before reading, or the copy would miss the last writes
+        async def fill(free_volume: _FreeVolume) -> WriteResult:
+            await free_volume(to_switch=False)  # before reading, or the copy would miss the last writes
             placement.check_has_newest_data(self._store.view(), bound)
+            progress.step("copying the data")
             notes: list[ArchiveNotes] = []
             async with self.read(bound, notes.append) as read_chunk:
                 written = await self._write(bound.volume, to, read_chunk, progress, free_volume)
@@ -146,7 +190,7 @@ class VolumeDataManager:
         fields = msgspec.structs.asdict(_replace_request(volume, to)) | {"data_is_missing": data_is_missing}
         request = RestoreRequest(**fields, repository=repository, backup=backup)
 
-        async def fill(free_volume: FreeVolume) -> FileNotes:
+        async def fill(free_volume: _FreeVolume) -> FileNotes:
             async with BACKUP_RESTORE.open_on(self._sessions, node, request) as stream:
                 await receive_after_progress(stream, node, progress.report)
                 if not data_is_missing:
@@ -163,18 +207,35 @@ class VolumeDataManager:
         """Replace the data with an entry in the trash of the destination node."""
         request = UndeleteRequest(**msgspec.structs.asdict(_replace_request(volume, to)), entry=entry)
 
-        async def fill(free_volume: FreeVolume) -> None:
+        async def fill(free_volume: _FreeVolume) -> None:
+            is_resumed = self._is_committed
             await free_volume()
-            await call_node(self._sessions, to.node.metadata.name, volume_rpc.VOLUME_UNDELETE, request)
+            try:
+                await call_node(self._sessions, to.node.metadata.name, volume_rpc.VOLUME_UNDELETE, request)
+            except BadRequest:
+                if not (is_resumed and await self._has_left_trash(volume, to, entry)):
+                    raise
 
         await self._replace(volume, to, "restore", fill, progress, stop_pods=True)
+
+    async def _has_left_trash(self, volume: PersistentVolume, to: Destination, entry: str) -> bool:
+        """Return whether an earlier attempt has already made the entry the volume's data."""
+        node, export = to.node.metadata.name, to.layout.export
+        survey = await survey_trash(self._store.view(), self._sessions, TrashListRequest(entry=entry))
+        if (export.address if export is not None else node) in survey.problems:
+            raise Unavailable(f"cannot read the trash: {survey.describe_problems()}")
+        return not survey.items and volume.metadata.name in await read_usage(self._sessions, node, export)
+
+    @property
+    def _is_committed(self) -> bool:
+        return self._journal is not None and self._journal.run.is_committed
 
     async def _replace(
         self,
         volume: PersistentVolume,
         to: Destination,
         operation: str,
-        fill: Callable[[FreeVolume], Awaitable[T]],
+        fill: Callable[[_FreeVolume], Awaitable[T]],
         progress: Progress,
         *,
         stop_pods: bool | None,
@@ -185,6 +246,8 @@ class VolumeDataManager:
         ignored.
         """
 
+        journal = self._journal
+
         def check_pods() -> None:
             if stop_pods:
                 lock_steps.check_replaceable(self._store.view(), (volume,))
@@ -192,13 +255,23 @@ class VolumeDataManager:
                 lock_steps.check_unused(self._store.view(), (volume,))
 
         async def work(mark: str) -> T:
-            async def free_volume() -> None:
+            async def free_volume(*, to_switch: bool = True) -> None:
                 check_pods()
                 progress.step("stopping the pods")
                 await self._locks.stop_pods((volume,), mark)
+                if to_switch and journal is not None:
+                    class_name = to.storage_class.metadata.name if to.storage_class is not None else ""
+                    state = ReplacementState(to.node.metadata.name, to.layout, class_name, journal.source)
+                    await journal.run.commit(state, lambda view: lock_steps.pin_step(view, (volume,), mark))
                 progress.step("switching to the new data")
 
             check_pods()  # a pod may have been scheduled before the lock was written
+            if journal is not None:  # its undo discards the copy, which a retry may still need
+                result = await fill(free_volume)
+                await journal.run.succeed(
+                    journal.result(result), lambda view: placement.commit_step(view, volume, mark, to)
+                )
+                return result
             try:
                 result = await fill(free_volume)
                 with trio.move_on_after(_CLEANUP_SECONDS, shield=True) as commit:  # even if the client has left
@@ -208,12 +281,12 @@ class VolumeDataManager:
             except OutcomeUnknown:
                 raise  # the volume may yet be assigned to the new copy, so that copy must stay
             except BaseException:
-                await self._discard_copy(volume, to)
+                await _discard_copy(self._store.view(), self._sessions, volume, to)
                 raise
             return result
 
         check_pods()
-        return await self._locks.held((volume,), operation, work)
+        return await self._locks.held((volume,), operation, work, journal.run.operation if journal else None)
 
     async def _write(
         self,
@@ -221,7 +294,7 @@ class VolumeDataManager:
         to: Destination,
         read_chunk: ReadChunk,
         progress: Progress,
-        free_volume: FreeVolume,
+        free_volume: _FreeVolume,
     ) -> WriteResult:
         node, request = to.node.metadata.name, _replace_request(volume, to)
         async with volume_rpc.VOLUME_WRITE.open_on(self._sessions, node, request) as stream:
@@ -247,22 +320,36 @@ class VolumeDataManager:
             if lock_steps.holder_of(current) == mark or not placement.is_on(self._store.view(), volume, to.node):
                 raise
 
-    async def _discard_copy(self, volume: PersistentVolume, to: Destination) -> None:
-        """Move a failed operation's copy on another node to the trash. An unreachable node keeps it.
 
-        A node with a replicated volume's second copy is left alone: that copy is either intact or will be rebuilt.
-        """
-        if placement.has_copy_on(self._store.view(), volume, to.node):
-            return
-        with trio.move_on_after(_CLEANUP_SECONDS, shield=True):
-            try:
-                await call_node(
-                    self._sessions, to.node.metadata.name, volume_rpc.VOLUME_REMOVE, _replace_request(volume, to)
-                )
-            except Orchestr8Error as error:
-                get_logger().warning(
-                    "cannot discard the copy from a failed move", volume=volume.metadata.name, why=error.message
-                )
+async def undo_replacement(run: OperationRun) -> str:
+    """Undo a restore or move that failed after it had committed."""
+    view, state, error = run.deps.store.view(), run.state(ReplacementState), run.operation.status.error
+    volume, node = next(iter(lock_steps.locked_by(view, run.operation)), None), view.get(Node, "", state.node)
+    if volume is not None and node is not None and not placement.has_copy_on(view, volume, node):
+        await _discard_copy(view, run.deps.sessions, volume, Destination(node, state.layout))
+        return "The volume is unchanged"
+    if volume is not None and error is not None and error.code == HTTPStatus.BAD_REQUEST:  # the node has refused
+        return ""
+    return (
+        f"Node {state.node} may already have switched to the new data, and then has the previous data in its trash: "
+        "see `orchestr8 volume list --deleted`"
+    )
+
+
+async def _discard_copy(view: View, sessions: StreamOpener, volume: PersistentVolume, to: Destination) -> None:
+    """Move a failed operation's copy on another node to the trash. An unreachable node keeps it.
+
+    A node with a replicated volume's second copy is left alone: that copy is either intact or will be rebuilt.
+    """
+    if placement.has_copy_on(view, volume, to.node):
+        return
+    with trio.move_on_after(_CLEANUP_SECONDS, shield=True):
+        try:
+            await call_node(sessions, to.node.metadata.name, volume_rpc.VOLUME_REMOVE, _replace_request(volume, to))
+        except Orchestr8Error as error:
+            get_logger().warning(
+                "cannot discard the copy from a failed move", volume=volume.metadata.name, why=error.message
+            )
 
 
 def _replace_request(volume: PersistentVolume, to: Destination) -> ReplaceRequest:

@@ -1,4 +1,4 @@
-"""The leader's task that restores the volumes which `master init --restore --with-volumes` has marked.
+"""The leader's jobs that restore the volumes which `master init --restore --with-volumes` has marked.
 
 A marked volume keeps its pods waiting. If its node, or the node of its second copy, still has the data, that data is
 newer than any backup and is kept.
@@ -6,74 +6,74 @@ newer than any backup and is kept.
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Iterator
+from functools import partial
 
 import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import with_metadata
+from orchestr8.api.operation import RESTORE, OperationSpec
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.trash_messages import data_uids
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.error_boundary import raising
-from orchestr8.errors import Conflict, Expired, NotFound, Orchestr8Error
+from orchestr8.errors import Conflict, NotFound
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.operations.progress import Progress
+from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.turns import TurnLimit
+from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep
-from orchestr8.master.state.events import record_events
 from orchestr8.master.storage.access import lock_steps
-from orchestr8.master.storage.access.locks import VolumeLocks
 from orchestr8.master.storage.access.streams import has_volume_data
 from orchestr8.master.storage.backups.catalog import read_repository
-from orchestr8.master.storage.progress import Progress
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.sizing import sized_for_backup
 from orchestr8.master.volume_rules.backup_target import target_repository
 from orchestr8.master.volume_rules.space import is_stored_on
-from orchestr8.store.command import Key
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
+from orchestr8.util.retries import Backoff
 
 OWN_NODE_SECONDS = 120.0  # how long a volume waits for its own node once another one is ready
-_POLL_SECONDS, _RETRY_SECONDS = 1.0, 30.0
-_TOPIC = Key("PersistentVolume", "", "")
+_RETRY = Backoff(30, 30)
+_ONE_AT_A_TIME = TurnLimit("pending restores", 1)  # each restore must see the space that the previous one has taken
 
 
-async def run_pending_restores(deps: FeatureDeps) -> None:
-    """Restore marked volumes, one at a time, until cancelled."""
-    retry_at: dict[tuple[str, ...], float] = {}
-    ready_since: float | None = None
-    while True:
-        view = deps.store.view()
-        pending = [each for each in view.list(PersistentVolume) if storage.RESTORE_PENDING in each.metadata.annotations]
-        if not pending:
-            retry_at, ready_since = {}, None
-            with suppress(Expired):
-                async with deps.store.watch(view.revision, _TOPIC) as changes:
-                    await anext(changes)
-            continue
-        if ready_since is None and any(node.is_ready for node in view.list(Node)):
-            ready_since = trio.current_time()
-        has_waited = ready_since is not None and trio.current_time() - ready_since >= OWN_NODE_SECONDS
-        for volume in pending:
-            holders = _holders(deps.store.view(), volume)
-            if ready_since is None or (any(map(_may_return, holders)) and not has_waited):
-                continue
-            ready = _ready_holders(deps.store.view(), volume)
+def pending_restore_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
+    view = deps.store.view()
+    pending = [each for each in view.list(PersistentVolume) if storage.RESTORE_PENDING in each.metadata.annotations]
+    for volume in pending if pending and any(node.is_ready for node in view.list(Node)) else ():
+        ready, waits = _ready_holders(view, volume), any(map(_may_return, _holders(view, volume)))
+        claim = volume.spec.claim_ref
+        yield LeaderJob(
             # A restored state shows a lost node as ready at first, and that failure must not delay the restore.
-            attempt = (volume.metadata.name, *ready)
-            if trio.current_time() < retry_at.get(attempt, 0):
-                continue
-            try:
-                with raising(Orchestr8Error, "a pending restore", volume=volume.metadata.name):
-                    await _record(deps, volume, "Normal", "VolumeRestored", await _restore(deps, volume, ready))
-            except Orchestr8Error as error:
-                retry_at[attempt] = trio.current_time() + _RETRY_SECONDS
-                await _record(deps, volume, "Warning", "VolumeRestoreFailed", error.message)
-        await trio.sleep(_POLL_SECONDS)
+            key=(volume.metadata.uid, waits, *ready),
+            perform=partial(_perform, deps, volume, ready, waits),
+            namespace=claim.namespace or "" if claim is not None else "",
+            backoff=_RETRY,
+            report=partial(_record, deps, volume, "Warning", "VolumeRestoreFailed"),
+            shown_as=OperationSpec(RESTORE, claim.name or "") if claim is not None else None,
+        )
+
+
+async def _perform(deps: FeatureDeps, volume: PersistentVolume, holders: list[str], waits: bool, run: JobRun) -> str:
+    if waits and not run.failures:
+        run.progress.step(f"waiting up to {OWN_NODE_SECONDS:.0f} s for node {storage.node_of(volume)} to return")
+        await trio.sleep(OWN_NODE_SECONDS)
+    async with run.turn(_ONE_AT_A_TIME):
+        current = lock_steps.current_volume(deps.store.view(), volume)
+        if storage.RESTORE_PENDING not in current.metadata.annotations:
+            return "another restore has finished first"
+        run.must_finish = True
+        run.progress.step("looking for the data")
+        outcome = await _restore(deps, current, holders, run.progress)
+    await _record(deps, volume, "Normal", "VolumeRestored", outcome)
+    return outcome
 
 
 def _holders(view: View, volume: PersistentVolume) -> list[Node]:
@@ -89,7 +89,7 @@ def _may_return(node: Node) -> bool:
     return not node.is_ready and all(each.key != OUT_OF_SERVICE_TAINT for each in node.spec.taints)
 
 
-async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[str]) -> str:
+async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[str], progress: Progress) -> str:
     """Restore one volume, or just remove its mark if there is nothing to restore. Return what was done.
 
     ``holders`` names the ready nodes that should have a copy of the volume.
@@ -100,9 +100,9 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
         kept = {key: value for key, value in current.metadata.annotations.items() if key != storage.RESTORE_PENDING}
         return lock_steps.put_step([with_metadata(current, annotations=kept)])
 
-    locks, claim = VolumeLocks(deps.store, deps.clock, deps.names), volume.spec.claim_ref
+    claim = volume.spec.claim_ref
     if claim is None or any([await has_volume_data(deps.sessions, node, volume.metadata.name) for node in holders]):
-        await locks.propose(unmark)
+        await propose_steps(deps, unmark)
         return "nothing was restored, because the node still has the data or the volume has no claim"
     view, namespace, name = deps.store.view(), claim.namespace or "", claim.name or ""
     repository = target_repository(view, volume_repository(namespace, name))
@@ -111,7 +111,7 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
     listed = await read_repository(deps.sessions, to.node.metadata.name, repository)
     backups = [each for each in listed if each.volume_uid in data_uids(volume)]
     if not backups and storage.DIRECTORY_CREATED not in volume.metadata.annotations:
-        await locks.propose(unmark)
+        await propose_steps(deps, unmark)
         return "nothing was restored, because the volume has never held data"
     if not backups:
         raise NotFound(
@@ -128,7 +128,7 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
     ):
         raise Conflict("the volume or its node changed while the restore was being prepared")
     manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
-    left_out = await manager.restore_backup(volume, to, (repository, backup), Progress(), data_is_missing=is_own)
+    left_out = await manager.restore_backup(volume, to, (repository, backup), progress, data_is_missing=is_own)
     lists = {"corrupt": backup.corrupt, "changed during the backup": backup.changed, "left out": left_out}
     notes = "".join(f"; {title}: {files.describe()}" for title, files in lists.items() if files)
     return f"restored backup {backup.id} of {backup.at:%Y-%m-%d %H:%M} UTC on node {to.node.metadata.name}{notes}"
@@ -136,6 +136,4 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
 
 async def _record(deps: FeatureDeps, volume: PersistentVolume, kind: str, reason: str, message: str) -> None:
     get_logger().info("pending restore of a volume", volume=volume.metadata.name, outcome=reason, detail=message)
-    note = ("volume-restore", PlannedEvent(volume, kind, reason, message))
-    with suppress(Orchestr8Error):
-        await deps.store.propose(record_events(deps.store.view(), [note], deps.clock.now(), deps.names))
+    await emit_event(deps, "volume-restore", PlannedEvent(volume, kind, reason, message))

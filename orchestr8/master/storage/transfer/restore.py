@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Sequence
 from contextlib import suppress
 
 import msgspec
 import trio
 
-from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import with_metadata
+from orchestr8.api.operation import RestoreParameters
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
@@ -21,12 +20,17 @@ from orchestr8.api.storage.csi_volume import REPLACED_PREFIX
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.layout import BTRFS, TRASH_FEATURE, layout_of
 from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.api.storage.trash_messages import TrashListRequest, data_uids
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.backup.restic.address import volume_repository
-from orchestr8.backup.restic.messages import BACKUP_REFILL, BackupRecord, RefillRequest, RestoreConsent
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.backup.restic.messages import BACKUP_REFILL, BackupRecord, RefillRequest, Repository, RestoreConsent
+from orchestr8.errors import BadRequest, Forbidden, NotFound, OutcomeUnknown, Unavailable
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.operations.progress import Progress
+from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
@@ -36,28 +40,25 @@ from orchestr8.master.storage.access.streams import receive_after_progress, rece
 from orchestr8.master.storage.backups.catalog import list_backups, read_repository
 from orchestr8.master.storage.backups.runner import doubt_backups
 from orchestr8.master.storage.health.backups import backup_remedy
-from orchestr8.master.storage.progress import Progress
 from orchestr8.master.storage.provisioning.volume_growth import choose_class
-from orchestr8.master.storage.transfer import placement
-from orchestr8.master.storage.transfer.manager import VolumeDataManager
+from orchestr8.master.storage.transfer import placement, sources
+from orchestr8.master.storage.transfer.manager import ReplacementJournal, ReplacementState, VolumeDataManager
 from orchestr8.master.storage.transfer.placement import Destination
 from orchestr8.master.storage.transfer.sizing import sized_for_backup, sized_for_data
+from orchestr8.master.storage.transfer.sources import LATEST
 from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.master.volume_rules import matching as rules
 from orchestr8.master.volume_rules.backup_target import target_repository
 from orchestr8.master.volume_rules.deleted_data import is_in_owning_namespace
 from orchestr8.store.view import View
 
-LATEST = "latest"
 _TRASH_PREFIX = "trash-"
 _BIND_SECONDS, _POLL_SECONDS = 15.0, 0.1
 
 
-class RestoreParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
-    """``source`` is "latest", a backup's ID or a trash entry's ID. A dry run for an archive leaves it empty."""
+class RestoreParams(RestoreParameters, frozen=True):
+    """The body of a request. A dry run for an archive has no ``source``."""
 
-    source: str = ""
-    node: str = ""
     dry_run: bool = False
 
 
@@ -80,79 +81,111 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     remedy: str = ""  # keeps files from changing during later backups
 
 
-def choose_backup(
-    backups: Sequence[BackupRecord], source: str, volume: PersistentVolume, *, has_command: bool = False
-) -> BackupRecord:
-    """Return the named backup. The latest is the volume's own, or else that of an earlier claim of the same name.
+class _Source(msgspec.Struct, frozen=True):
+    """The resolved request. Without a ``backup``, the plan's source is a trash entry."""
 
-    A backup with a corrupt database must be named by its ID, unless the claim's backup command writes a copy.
-    """
-    if source == LATEST:
-        matches = [each for each in backups if each.volume_uid in data_uids(volume)] or backups
-    else:
-        matches = [each for each in backups if each.id == source]
-    if not matches:
-        what = "no backups" if source == LATEST else f'no backup "{source}"'
-        raise NotFound(f"the claim has {what} in the target: see `orchestr8 volume backups`")
-    if source == LATEST and matches[-1].corrupt and not has_command:
-        raise BadRequest(_describe_corrupt_latest(matches))
-    return matches[-1]
+    plan: RestorePlan
+    backup: BackupRecord | None = None
 
 
-def _describe_corrupt_latest(backups: Sequence[BackupRecord]) -> str:
-    latest, others = backups[-1], [each for each in backups if not each.corrupt]
-    other = f", or --from {others[-1].id} for that of {others[-1].at:%Y-%m-%d %H:%M} UTC" if others else ""
-    return (
-        f"the latest backup has a corrupt database: {latest.corrupt.describe()}. Nothing was restored. Use "
-        f"--from {latest.id} to restore it anyway{other}"
-    )
+async def perform_restore(run: OperationRun) -> None:
+    operation = run.operation
+    restore = ClaimRestore(run.deps, operation.namespace, operation.spec.target, run.requester)
+    await restore.perform(run, run.parameters(RestoreParameters))
 
 
 class ClaimRestore:
-    """One restore of one claim."""
+    """One restore of one claim. Its methods raise NotFound, BadRequest, Forbidden or Conflict.
 
-    def __init__(self, deps: FeatureDeps, namespace: str, claim: str) -> None:
+    A requester who is not an administrator gets only data that belongs to the namespace, and cannot choose its node.
+    """
+
+    def __init__(self, deps: FeatureDeps, namespace: str, claim: str, requester: Identity) -> None:
         self._deps = deps
         self._namespace = namespace
         self._claim = claim
-        self._manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
+        self._requester = requester
+        self._is_admin = is_admin(requester, deps.store.view())
 
-    async def run(self, params: RestoreParams, progress: Progress) -> RestorePlan:
-        """Restore from the target or the trash, unless this is a dry run. Raises NotFound, BadRequest or Conflict."""
-        if params.source.startswith(_TRASH_PREFIX):
-            return await self._from_trash(params, progress)
-        if not params.source and not params.dry_run:
-            raise BadRequest(f'source: give "{LATEST}", the ID of a backup, or the ID of a trash entry')
-        if params.source and (claim := self._csi_claim()) is not None:
-            return await self._into_csi_volume(claim, params, progress)
-        view, volume = self._deps.store.view(), self._volume()
+    async def preview(self, params: RestoreParameters, progress: Progress) -> RestorePlan:
+        """Return what the restore would do. Without a source, the data is an archive."""
         if not params.source:
-            return self._plan(volume, placement.destination(view, volume, params.node))
-        repository = target_repository(view, volume_repository(self._namespace, self._claim))
-        to = self._destination(volume, params.node, needs_restic=True)
-        progress.step("reading the list of backups")
-        if params.dry_run:  # the destination receives nothing, so it must not receive the password
-            backups = await list_backups(view, self._deps.sessions, self._namespace, self._claim, volume)
-        else:
-            backups = await read_repository(self._deps.sessions, to.node.metadata.name, repository)
-        backup = await self._choose(backups, params.source, volume)
-        to = sized_for_backup(self._deps.store.view(), volume, to, backup)
-        plan = self._plan(volume, to)
-        if not params.dry_run:
-            source = repository, backup
-            try:
-                left_out = await self._manager.restore_backup(await self.provisioned(to), to, source, progress)
-            except BadRequest:
-                await doubt_backups(self._deps, self._namespace, self._claim)
-                raise
-            plan = msgspec.structs.replace(plan, left_out=left_out)
-        return self._with_backup(plan, backup, volume)
+            self._require_admin("restore a file")
+            volume = self._volume()
+            return self._plan(volume, placement.destination(self._deps.store.view(), volume, params.node))
+        if self._csi_claim(params) is not None:
+            return (await self._resolve_for_csi(params)).plan
+        return (await self._resolve(params, progress, is_preview=True))[0].plan
 
-    async def _choose(self, backups: Sequence[BackupRecord], source: str, volume: PersistentVolume) -> BackupRecord:
-        await doubt_backups(self._deps, self._namespace, self._claim, backups)
-        claim = self._deps.store.view().get(PersistentVolumeClaim, self._namespace, self._claim)
+    async def perform(self, run: OperationRun, params: RestoreParameters) -> None:
+        """Restore from the target or the trash, or resume that."""
+        deps = self._deps
+        if not params.source:
+            raise BadRequest(f'source: give "{LATEST}", the ID of a backup, or the ID of a trash entry')
+        if run.is_committed:
+            state = run.state(ReplacementState)
+            source, to = msgspec.convert(state.source, _Source), state.destination(deps.store.view())
+        elif (claim := self._csi_claim(params)) is not None:
+            await self._into_csi_volume(run, claim, params)
+            return
+        else:
+            source, to = await self._resolve(params, run.progress, is_preview=False)
+
+        def result(left_out: FileNotes | None) -> RestorePlan:
+            return msgspec.structs.replace(source.plan, left_out=left_out or FileNotes())
+
+        journal = ReplacementJournal(run, result, source)
+        manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, journal)
+        volume = await self.provisioned(to)
+        if source.backup is None:
+            await manager.restore_trash(volume, to, source.plan.source, run.progress)
+            return
+        try:
+            await manager.restore_backup(volume, to, (self._repository(params), source.backup), run.progress)
+        except BadRequest:
+            await doubt_backups(deps, *self._origin(params))
+            raise
+
+    async def _resolve(
+        self, params: RestoreParameters, progress: Progress, *, is_preview: bool
+    ) -> tuple[_Source, Destination]:
+        if params.source.startswith(_TRASH_PREFIX):
+            return await self._resolve_trash_entry(params, is_preview=is_preview)
+        volume = self._volume()
+        self._repository(params)  # raises if there is no target, which is the more basic problem
+        to = self._destination(volume, params.node if self._is_admin else "", needs_restic=True)
+        if params.node not in ("", to.node.metadata.name) and to.layout.export is None:
+            self._require_admin("choose the node of a restore")
+        progress.step("reading the list of backups")
+        # The destination of a preview receives nothing, so it must not receive the password.
+        backup = await self._choose(params, None if is_preview else to)
+        to = sized_for_backup(self._deps.store.view(), volume, to, backup)
+        return self._with_backup(self._plan(volume, to), backup, params), to
+
+    async def _choose(self, params: RestoreParameters, reader: Destination | None) -> BackupRecord:
+        deps, view, (namespace, name) = self._deps, self._deps.store.view(), self._origin(params)
+        volume = sources.present_volume(view, namespace, name)
+        if reader is None:
+            backups = await list_backups(view, deps.sessions, namespace, name, volume)
+        else:
+            backups = await read_repository(deps.sessions, reader.node.metadata.name, self._repository(params))
+        await doubt_backups(deps, namespace, name, backups)
+        if not self._is_admin:
+            backups = [each for each in backups if not sources.is_of_earlier_namespace(view, namespace, each, volume)]
+        claim = view.get(PersistentVolumeClaim, namespace, name)
         has_command = claim is not None and COMMAND in claim.metadata.annotations
-        return choose_backup(backups, source, volume, has_command=has_command)
+        return sources.choose_backup(backups, params.source, volume, has_command=has_command)
+
+    def _origin(self, params: RestoreParameters) -> tuple[str, str]:
+        """Return the namespace and name of the claim whose backups are read."""
+        return self._namespace, self._claim
+
+    def _repository(self, params: RestoreParameters) -> Repository:
+        return target_repository(self._deps.store.view(), volume_repository(*self._origin(params)))
+
+    def _require_admin(self, action: str) -> None:
+        if not self._is_admin:
+            raise Forbidden(f'User "{self._requester.user}" may not {action}: only administrators may')
 
     def destination(self, node: str, data_bytes: int = 0) -> Destination:
         volume = self._volume()
@@ -192,8 +225,10 @@ class ClaimRestore:
                     raise
             await trio.sleep(_POLL_SECONDS)
 
-    def _csi_claim(self) -> PersistentVolumeClaim | None:
-        """Return the claim if it has a CSI volume, or is waiting for one."""
+    def _csi_claim(self, params: RestoreParameters) -> PersistentVolumeClaim | None:
+        """Return the claim if a backup is restored to it, and it has a CSI volume or is waiting for one."""
+        if params.source.startswith(_TRASH_PREFIX):
+            return None
         view = self._deps.store.view()
         claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)
         if claim is None or claim.spec.volume_name:
@@ -201,21 +236,34 @@ class ClaimRestore:
         storage_class = view.get(StorageClass, "", storage.class_of(claim) or "")
         return claim if storage_class is not None and view.get(CSIDriver, "", storage_class.provisioner) else None
 
-    async def _into_csi_volume(
-        self, claim: PersistentVolumeClaim, params: RestoreParams, progress: Progress
-    ) -> RestorePlan:
-        """Restore through a mount pod. The volume may allow only one node, so its workload must be stopped."""
-        deps, view = self._deps, self._deps.store.view()
+    async def _resolve_for_csi(self, params: RestoreParameters) -> _Source:
         if params.node:
             raise BadRequest("--to does not apply to a CSI volume, whose driver decides where the data is")
-        present = view.get(PersistentVolume, "", claim.spec.volume_name or "") or PersistentVolume()
-        lock_steps.check_unused(view, (present,))
-        repository = target_repository(view, volume_repository(self._namespace, self._claim))
-        backup = await self._choose(
-            await list_backups(view, deps.sessions, self._namespace, self._claim, present), params.source, present
-        )
+        view = self._deps.store.view()
+        if (present := sources.present_volume(view, self._namespace, self._claim)) is not None:
+            lock_steps.check_unused(view, (present,))
+        kept_in = f"the directory {REPLACED_PREFIX}TIME in the volume"
+        plan = RestorePlan(node="", previous_node="", pods=[], keeps_data=True, keeps_files_in=kept_in)
+        return self._with_backup(plan, await self._choose(params, None), params)
 
-        async def refill(pod: Pod) -> tuple[str, FileNotes]:
+    async def _into_csi_volume(
+        self, run: OperationRun, claim: PersistentVolumeClaim, params: RestoreParameters
+    ) -> None:
+        """Restore through a mount pod. The volume may allow only one node, so its workload must be stopped.
+
+        A pinned lock would also keep out the mount pod of a retry. The node therefore gets only one attempt.
+        """
+        if run.operation.status.state is not None:
+            run.may_retry = False
+            raise OutcomeUnknown(
+                "the restore was interrupted, and is not repeated because pods may have written since. If it had "
+                f"replaced the files, the previous ones are in the volume's directory {REPLACED_PREFIX}TIME"
+            )
+        deps, source = self._deps, await self._resolve_for_csi(params)
+        assert source.backup is not None
+        backup, repository = source.backup, self._repository(params)
+
+        async def refill(pod: Pod) -> RestorePlan:
             node, volume = pod.spec.node_name or "", self._volume()
             request = RefillRequest(
                 repository=repository, backup=backup, name=volume.metadata.name, mounted_by=pod.metadata.uid
@@ -223,49 +271,43 @@ class ClaimRestore:
             async with BACKUP_REFILL.open_on(deps.sessions, node, request) as stream:
                 await receive_response(stream, node)  # the lock comes later, because it would also block the mount pod
 
-                async def write(mark: str) -> tuple[str, FileNotes]:
+                async def write(mark: str) -> RestorePlan:
                     lock_steps.check_unused(deps.store.view(), (volume,))
+                    await run.write(state={"node": node})
                     with suppress(trio.BrokenResourceError):  # the node's response contains the error
                         await stream.send(RestoreConsent(locked=True))
-                    return node, (await receive_after_progress(stream, node, progress.report)).left_out or FileNotes()
+                    left_out = (await receive_after_progress(stream, node, run.progress.report)).left_out
+                    return msgspec.structs.replace(source.plan, node=node, left_out=left_out or FileNotes())
 
-                return await VolumeLocks(deps.store, deps.clock, deps.names).held((volume,), "restore", write)
+                locks = VolumeLocks(deps.store, deps.clock, deps.names)
+                return await locks.held((volume,), "restore", write, run.operation)
 
-        progress.step("mounting the volume")
-        node, left_out = ("", FileNotes()) if params.dry_run else await with_mount_pod(deps, claim, refill)
-        plan = RestorePlan(
-            node=node,
-            left_out=left_out,
-            previous_node="",
-            pods=[],
-            keeps_data=True,
-            keeps_files_in=f"the directory {REPLACED_PREFIX}TIME in the volume",
-        )
-        return self._with_backup(plan, backup, present)
+        run.progress.step("mounting the volume")
+        await run.succeed(await with_mount_pod(deps, claim, refill))
 
-    def _with_backup(self, plan: RestorePlan, backup: BackupRecord, volume: PersistentVolume) -> RestorePlan:
-        namespace = self._deps.store.view().get(Namespace, "", self._namespace)
-        claim = self._deps.store.view().get(PersistentVolumeClaim, self._namespace, self._claim)
-        is_earlier = backup.volume_uid not in data_uids(volume)
-        predates_namespace = namespace is not None and backup.at.timestamp() < namespace.metadata.created_seconds
-        return msgspec.structs.replace(
+    def _with_backup(self, plan: RestorePlan, backup: BackupRecord, params: RestoreParameters) -> _Source:
+        view, (namespace, name) = self._deps.store.view(), self._origin(params)
+        claim, volume = view.get(PersistentVolumeClaim, namespace, name), sources.present_volume(view, namespace, name)
+        plan = msgspec.structs.replace(
             plan,
             source=backup.id,
             at=backup.at,
             changed=backup.changed,
             corrupt=backup.corrupt,
             remedy=backup_remedy(backup, claim, volume),
-            is_of_earlier_volume=is_earlier,
-            is_of_earlier_namespace=is_earlier and predates_namespace,
+            is_of_earlier_volume=volume is None or backup.volume_uid not in data_uids(volume),
+            is_of_earlier_namespace=sources.is_of_earlier_namespace(view, namespace, backup, volume),
         )
+        return _Source(plan, backup)
 
-    async def _from_trash(self, params: RestoreParams, progress: Progress) -> RestorePlan:
+    async def _resolve_trash_entry(self, params: RestoreParameters, *, is_preview: bool) -> tuple[_Source, Destination]:
         view, volume = self._deps.store.view(), self._volume()
         survey = await survey_trash(view, self._deps.sessions, TrashListRequest(entry=params.source))
-        item = next(iter(survey.items), None)
+        item = next((each for each in survey.items if self._is_admin or self._owns(view, each.entry.origin)), None)
         if item is None:
             silent = f" that could be read ({survey.describe_problems()})" if survey.problems else ""
-            raise NotFound(f'"{params.source}" is not in the trash{silent}: see `orchestr8 volume list --deleted`')
+            error = Unavailable if silent and not is_preview else NotFound  # an operation then tries again
+            raise error(f'"{params.source}" is not in the trash{silent}: see `orchestr8 volume list --deleted`')
         export = volume_export(volume)
         if (item.export and item.export.address) != (export and export.address):
             raise BadRequest(
@@ -286,15 +328,18 @@ class ClaimRestore:
         to = placement.destination(view, volume, item.node, class_name)
         if kept.fs_type and kept.size_bytes > to.layout.size_bytes and self._grows(view, class_name):
             to = msgspec.structs.replace(to, layout=kept)
-        plan = self._plan(volume, to)
-        if not params.dry_run:
-            await self._manager.restore_trash(await self.provisioned(to), to, item.entry.id, progress)
         origin = item.entry.origin
         is_known = origin.namespace == self._namespace and bool(origin.namespace_uid)
-        is_earlier = is_known and not is_in_owning_namespace(view, origin)
-        return msgspec.structs.replace(
-            plan, source=item.entry.id, at=item.entry.trashed_at, is_of_earlier_namespace=is_earlier
+        plan = msgspec.structs.replace(
+            self._plan(volume, to),
+            source=item.entry.id,
+            at=item.entry.trashed_at,
+            is_of_earlier_namespace=is_known and not self._owns(view, origin),
         )
+        return _Source(plan), to
+
+    def _owns(self, view: View, origin: TrashOrigin) -> bool:
+        return origin.namespace == self._namespace and is_in_owning_namespace(view, origin)
 
     def _grows(self, view: View, new_class: str) -> bool:
         claim = view.get(PersistentVolumeClaim, self._namespace, self._claim)

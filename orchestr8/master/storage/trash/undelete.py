@@ -1,22 +1,23 @@
-"""The leader's task that gives a reverted claim the data of its deleted volume.
+"""The leader's jobs that give a reverted claim the data of its deleted volume.
 
 ``revert`` creates the claim with the deleted volume's name, so the claim stays Pending and no pod starts. Once the node
-has moved the data to its trash, this task creates the volume again and has the node move the data back. The volume is
+has moved the data to its trash, a job creates the volume again and has the node move the data back. The volume is
 marked as created from the start: if the leader dies between the two steps, the node refuses to create an empty
 directory, and the next leader continues from the volume's annotation.
 """
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Awaitable
+from collections.abc import Iterator
+from functools import partial
 
 import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import quantity
-from orchestr8.api.meta import Object, with_metadata
+from orchestr8.api.meta import Object, ObjectReference, with_metadata
+from orchestr8.api.operation import OperationSpec
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import layout_of
@@ -32,11 +33,12 @@ from orchestr8.api.storage.trash_messages import (
     TrashSurvey,
 )
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
-from orchestr8.error_boundary import raising
-from orchestr8.errors import Conflict, Orchestr8Error
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
-from orchestr8.master.state.events import record_events
+from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.turns import TurnLimit
+from orchestr8.master.operations.writes import emit_event, propose_steps
+from orchestr8.master.state.batches import TransactionStep, put, unchanged
 from orchestr8.master.storage.access.serving_nodes import node_serving
 from orchestr8.master.storage.access.streams import call_node
 from orchestr8.master.storage.provisioning.new_volumes import provision_local_volume, provision_nfs_volume
@@ -46,11 +48,11 @@ from orchestr8.master.volume_rules.deleted_data import may_undelete
 from orchestr8.rpc.methods.volumes import VOLUME_UNDELETE, UndeleteRequest
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
+from orchestr8.util.retries import Backoff
 
-_CHECK_SECONDS = 1.0
-_IDLE_SECONDS = 5.0  # between surveys that found nothing to do
 _UNDELETE_SECONDS = 60.0
-_VOLUMES_PER_SURVEY = 1_000  # keeps the request within one frame
+_RETRY = Backoff(1, 10)
+_IN_CLUSTER = TurnLimit("undeletes", 4)  # each one asks every node
 _COMPONENT = "volume-trash"
 _NOT_APPROVED = (
     "the deleted data is not known to belong to this namespace, and no `orchestr8 revert` has approved the claim: "
@@ -99,108 +101,88 @@ def recreated_volume(view: View, claim: PersistentVolumeClaim, item: TrashItem, 
     return without_replication(volume, node.metadata.name)
 
 
-class Undeleter:
-    def __init__(self, deps: FeatureDeps) -> None:
-        self._deps = deps
-        self._reported: dict[str, str] = {}  # the last warning about each waiting object, by UID
+def undelete_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
+    """Yield one job for each claim. It keeps its key when it creates the volume."""
+    view = deps.store.view()
+    waiting: dict[tuple[str, str, str], Object] = {
+        (each.metadata.namespace, each.metadata.name, each.spec.volume_name or ""): each
+        for each in waiting_claims(view)
+    }
+    for volume in filter(_is_unfilled, view.list(PersistentVolume)):
+        claim = volume.spec.claim_ref or ObjectReference()
+        waiting[claim.namespace or "", claim.name or "", volume.metadata.name] = volume
+    for key, obj in waiting.items():
+        perform, report = partial(_undelete, deps, obj, key[2]), partial(_warn, deps, obj)
+        yield LeaderJob(key, perform, key[0], _RETRY, report, OperationSpec("Undelete", key[1]))
 
-    async def run(self) -> None:
-        while True:
-            is_stalled = await self.reconcile()
-            await trio.sleep(_IDLE_SECONDS if is_stalled else _CHECK_SECONDS)
 
-    async def reconcile(self) -> bool:
-        """Advance every reverted claim, and return whether one of them has to wait."""
-        view = self._deps.store.view()
-        claims, volumes = waiting_claims(view), self._unfinished_volumes()
-        uids = {each.metadata.uid for each in (*claims, *volumes)}
-        self._reported = {uid: message for uid, message in self._reported.items() if uid in uids}
-        names = sorted({each.spec.volume_name or "" for each in claims} | {each.metadata.name for each in volumes})
-        for start in range(0, len(names), _VOLUMES_PER_SURVEY):
-            batch = frozenset(names[start : start + _VOLUMES_PER_SURVEY])
-            survey = await survey_trash(view, self._deps.sessions, TrashListRequest(volumes=batch))
-            for claim in claims:
-                if claim.spec.volume_name in batch:
-                    await self._attempt(claim, self._create_volume(claim, survey))
-            for volume in self._unfinished_volumes():
-                if volume.metadata.name in batch:
-                    await self._attempt(volume, self._fill_volume(volume, survey))
-        return bool(self._reported)
+def _is_unfilled(volume: PersistentVolume) -> bool:
+    return UNDELETE_ENTRY in volume.metadata.annotations and volume.metadata.deletion_timestamp is None
 
-    async def _attempt(self, obj: Object, step: Awaitable[None]) -> None:
-        """Run one object's step, whose failure must not keep the other claims waiting."""
+
+async def _undelete(deps: FeatureDeps, obj: Object, volume_name: str, run: JobRun) -> None:
+    async with run.turn(_IN_CLUSTER):
+        run.must_finish = True
+        run.progress.step("moving the data out of the trash")
+        query = TrashListRequest(volumes=frozenset({volume_name}))
+        survey = await survey_trash(deps.store.view(), deps.sessions, query)
+        if isinstance(obj, PersistentVolumeClaim):
+            await propose_steps(deps, partial(_create_volume_step, deps, obj, survey))
+        volume = deps.store.view().get(PersistentVolume, "", volume_name)
+        if volume is not None and _is_unfilled(volume):
+            await _fill_volume(deps, volume, survey)
+
+
+def _create_volume_step(
+    deps: FeatureDeps, listed: PersistentVolumeClaim, survey: TrashSurvey, view: View
+) -> TransactionStep | None:
+    claim = next((each for each in waiting_claims(view) if each.metadata.uid == listed.metadata.uid), None)
+    if claim is None:
+        return None
+    item = survey.find_deleted(claim.spec.volume_name or "", claim.metadata.namespace, claim.metadata.name)
+    if item is not None and not may_undelete(view, claim, item.entry.origin):
+        raise Forbidden(_NOT_APPROVED)
+    node = view.get(Node, "", item.node) if item is not None else None
+    if item is None or node is None or storage.VOLUMES_PATH not in node.metadata.annotations:
+        why = "the deleted data is not in the trash of any node"
+        if survey.problems:
+            why = f"the deleted data may be in a trash that cannot be read ({', '.join(survey.problems)})"
+        raise NotFound(f"{why}; to start with an empty volume, delete the claim and create it again")
+    now = deps.clock.now()
+    volume = with_metadata(
+        bound_volume(recreated_volume(view, claim, item, node), claim, now),
+        uid=deps.names.uid(),
+        creation_timestamp=now.replace(microsecond=0),
+    )
+    return TransactionStep((unchanged(claim), unchanged(volume)), (put(volume),))
+
+
+async def _fill_volume(deps: FeatureDeps, volume: PersistentVolume, survey: TrashSurvey) -> None:
+    meta, export = volume.metadata, volume_export(volume)
+    node, entry = node_serving(deps.store.view(), volume), meta.annotations[UNDELETE_ENTRY]
+    is_in_trash = any(item.entry.id == entry for item in survey.items)
+    if node is None or (not is_in_trash and (export.address if export else node.metadata.name) in survey.problems):
+        place = export.address if export is not None else f"node {storage.node_of(volume)}"
+        raise Unavailable(f"waiting for {place}, which has the deleted data")
+    if is_in_trash:  # otherwise an earlier attempt has already moved the data
+        origin = origin_of(volume, REPLACED)
+        request = UndeleteRequest(name=meta.name, layout=layout_of(volume), origin=origin, entry=entry)
         try:
-            with raising(Orchestr8Error, "a restore from the trash", name=obj.metadata.name):
-                await step
-        except Conflict:
-            pass  # the object has changed, and the next pass sees its new version
-        except Orchestr8Error as error:
-            await self._warn(obj, f"cannot restore the deleted data: {error.message}")
+            with trio.fail_after(_UNDELETE_SECONDS):
+                await call_node(deps.sessions, node.metadata.name, VOLUME_UNDELETE, request)
+        except (Orchestr8Error, trio.TooSlowError) as error:
+            why = error.message if isinstance(error, Orchestr8Error) else "the request timed out"
+            raise Unavailable(f"node {node.metadata.name} cannot restore the deleted data: {why}") from error
 
-    def _unfinished_volumes(self) -> list[PersistentVolume]:
-        volumes = self._deps.store.view().list(PersistentVolume)
-        return [
-            each
-            for each in volumes
-            if UNDELETE_ENTRY in each.metadata.annotations and each.metadata.deletion_timestamp is None
-        ]
+    def mark_as_filled(view: View) -> TransactionStep | None:
+        current = view.get(PersistentVolume, "", meta.name)
+        if current is None or current.metadata.uid != meta.uid:
+            return None
+        annotations = {key: value for key, value in current.metadata.annotations.items() if key != UNDELETE_ENTRY}
+        return TransactionStep((unchanged(current),), (put(with_metadata(current, annotations=annotations)),))
 
-    async def _create_volume(self, claim: PersistentVolumeClaim, survey: TrashSurvey) -> None:
-        view, meta, now = self._deps.store.view(), claim.metadata, self._deps.clock.now()
-        item = survey.find_deleted(claim.spec.volume_name or "", meta.namespace, meta.name)
-        if item is not None and not may_undelete(view, claim, item.entry.origin):
-            await self._warn(claim, _NOT_APPROVED)
-            return
-        node = view.get(Node, "", item.node) if item is not None else None
-        if item is None or node is None or storage.VOLUMES_PATH not in node.metadata.annotations:
-            why = "the deleted data is not in the trash of any node"
-            if survey.problems:
-                why = f"the deleted data may be in a trash that cannot be read ({', '.join(survey.problems)})"
-            await self._warn(claim, f"{why}; to start with an empty volume, delete the claim and create it again")
-            return
-        volume = with_metadata(
-            bound_volume(recreated_volume(view, claim, item, node), claim, now),
-            uid=self._deps.names.uid(),
-            creation_timestamp=now.replace(microsecond=0),
-        )
-        await self._propose(TransactionStep((unchanged(claim), unchanged(volume)), (put(volume),)))
-        self._reported.pop(meta.uid, None)
+    await propose_steps(deps, mark_as_filled)
 
-    async def _fill_volume(self, volume: PersistentVolume, survey: TrashSurvey) -> None:
-        meta, view = volume.metadata, self._deps.store.view()
-        node, entry = node_serving(view, volume), meta.annotations[UNDELETE_ENTRY]
-        export = volume_export(volume)
-        is_in_trash = any(item.entry.id == entry for item in survey.items)
-        if node is None or (not is_in_trash and (export.address if export else node.metadata.name) in survey.problems):
-            place = export.address if export is not None else f"node {storage.node_of(volume)}"
-            await self._warn(volume, f"waiting for {place}, which has the deleted data")
-            return
-        if is_in_trash:  # otherwise an earlier attempt has already moved the data
-            origin = origin_of(volume, REPLACED)
-            request = UndeleteRequest(name=meta.name, layout=layout_of(volume), origin=origin, entry=entry)
-            try:
-                with trio.fail_after(_UNDELETE_SECONDS):
-                    await call_node(self._deps.sessions, node.metadata.name, VOLUME_UNDELETE, request)
-            except (Orchestr8Error, trio.TooSlowError) as error:
-                why = error.message if isinstance(error, Orchestr8Error) else "the request timed out"
-                await self._warn(volume, f"node {node.metadata.name} cannot restore the deleted data: {why}")
-                return
-        current = self._deps.store.view().get(PersistentVolume, "", meta.name)
-        if current is not None and current.metadata.uid == meta.uid:
-            annotations = {key: value for key, value in current.metadata.annotations.items() if key != UNDELETE_ENTRY}
-            finished = with_metadata(current, annotations=annotations)
-            await self._propose(TransactionStep((unchanged(current),), (put(finished),)))
-        self._reported.pop(meta.uid, None)
 
-    async def _propose(self, step: TransactionStep) -> None:
-        await self._deps.store.propose(transaction(self._deps.names.uid(), [step]))
-
-    async def _warn(self, obj: Object, message: str) -> None:
-        if self._reported.get(obj.metadata.uid) == message:
-            return
-        deps, event = self._deps, PlannedEvent(obj, "Warning", "UndeleteWaiting", message)
-        with contextlib.suppress(Orchestr8Error):  # the next pass reports it again
-            await deps.store.propose(
-                record_events(deps.store.view(), [(_COMPONENT, event)], deps.clock.now(), deps.names)
-            )
-            self._reported[obj.metadata.uid] = message
+async def _warn(deps: FeatureDeps, obj: Object, message: str) -> None:
+    await emit_event(deps, _COMPONENT, PlannedEvent(obj, "Warning", "UndeleteWaiting", message))

@@ -1,4 +1,4 @@
-"""Injects an exception into the leader's loops over volumes. It must be reported on its volume and spare the next."""
+"""Injects an exception into the leader's jobs over volumes. It must be reported on its volume and spare the next."""
 
 from __future__ import annotations
 
@@ -13,12 +13,11 @@ from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectReference, with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.nas import NFS_FEATURE, NFS_PROVISIONER, NfsExport
-from orchestr8.master.storage.provisioning.nas import run_nfs_volumes
-from orchestr8.master.storage.snapshots.leader import run_volume_operations
 from orchestr8.master.storage.snapshots.sources import CLONE_FROM
 from orchestr8.master.storage.trash import undelete
 from tests.support.apiserver.local_api import Api
 from tests.support.errors import Bug
+from tests.support.operations import lead
 from tests.support.volumes import objects
 
 
@@ -31,12 +30,11 @@ class Nodes:
 
 
 @pytest.mark.parametrize(
-    ("annotation", "run", "owner", "function", "task"),
+    ("annotation", "owner", "function", "task"),
     [
-        (CLONE_FROM, lambda deps: run_volume_operations(deps.store, deps), Nodes, "open_stream", "a volume operation"),
+        (CLONE_FROM, Nodes, "open_stream", "a volume operation"),
         (
             undelete.UNDELETE_ENTRY,
-            lambda deps: undelete.Undeleter(deps).run(),
             undelete,
             "node_serving",
             "a restore from the trash",
@@ -44,7 +42,7 @@ class Nodes:
     ],
 )
 async def test_only_one_volume_fails_and_it_is_retried(
-    autojump_clock, monkeypatch, nursery, unexpected_errors, annotation, run, owner, function, task
+    autojump_clock, monkeypatch, nursery, unexpected_errors, annotation, owner, function, task
 ):
     def pending():
         volumes = deps.store.view().list(storage.PersistentVolume)
@@ -58,7 +56,7 @@ async def test_only_one_volume_fails_and_it_is_retried(
         deps.store.put(
             change(volume, spec=change(volume.spec, claim_ref=ObjectReference(namespace="default", name=name)))
         )
-    nursery.start_soon(run, deps)
+    nursery.start_soon(lead, deps, 100)
     await trio.sleep(20)
     assert pending() == ["bad"] and len(bug.times) < 10
     (warning,) = (each for each in deps.store.view().list(Event) if each.type == "Warning")
@@ -80,7 +78,7 @@ async def test_only_one_nfs_volume_lacks_its_directory(autojump_clock, monkeypat
         volume = with_metadata(objects.volume(name), annotations={storage.PROVISIONED_BY: NFS_PROVISIONER})
         source = NfsExport("nas", "/export").source_of(name)
         deps.store.put(change(volume, spec=change(volume.spec, host_path=None, nfs=source)))
-    nursery.start_soon(run_nfs_volumes, deps)
+    nursery.start_soon(lead, deps, 100)
     await trio.sleep(30)
     assert pending() == ["bad"] and len(bug.times) < 10
     (warning,) = (each for each in deps.store.view().list(Event) if each.type == "Warning")

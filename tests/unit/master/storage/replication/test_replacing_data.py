@@ -13,7 +13,7 @@ from orchestr8.api.storage.replication import REPLICATION_FINALIZER, read_replic
 from orchestr8.api.storage.trash_entry import DELETED, MOVED, TrashEntry, origin_of
 from orchestr8.api.storage.trash_messages import TrashItem, TrashSurvey
 from orchestr8.errors import BadRequest, Unavailable
-from orchestr8.master.storage.progress import Progress
+from orchestr8.master.operations.progress import Progress
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.trash.undelete import recreated_volume

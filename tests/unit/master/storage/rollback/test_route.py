@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import math
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
@@ -13,12 +14,16 @@ import trio
 from orchestr8.api.core.events import Event
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectReference, with_metadata
+from orchestr8.api.operation import STORED_KIND
 from orchestr8.api.storage.volume import BUSY, DISK_PROVISIONER, PROVISIONED_BY, LocalVolumeSource, PersistentVolume
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.storage.rollback import runner
 from orchestr8.master.storage.rollback.automatic import snapshot_before_update
+from orchestr8.store.command import Delete, Txn
 from tests.support.apiserver.read_access import ANN, RBAC
 from tests.support.history.cluster import MERGE, deployment
+from tests.support.operations import lead
 from tests.support.problems.advice import fixes
 from tests.support.problems.operator import Operator
 from tests.support.volumes import objects
@@ -64,11 +69,12 @@ class FakeNode:
 
 
 @pytest.fixture
-async def node(live):
+async def node(live, nursery):
     """Run the Deployment db on the disk claims a and b. The claim plain has no snapshots."""
     fake = FakeNode()
     live.deps = dataclasses.replace(live.deps, sessions=fake, before_update=snapshot_before_update)
     live.handler = ApiHandler(live.deps)
+    nursery.start_soon(lead, live.deps, math.inf)
     live.add_nodes("n1")
     for name in ("a", "b", "plain"):
         volume = objects.volume(name, on="n1")
@@ -177,32 +183,23 @@ async def test_failure_on_one_volume_changes_nothing(live, node, autojump_clock,
     assert (images(live), node.data, locked(live)) == ({"app:2", "db:1"}, {"a": "migrated", "b": "migrated"}, [])
 
 
-@pytest.mark.parametrize("step", ["volumes", "template", "unlock"])
-async def test_interrupted_rollback_stays_locked_until_the_command_runs_again(live, node, autojump_clock, step):
+async def start_stuck_rollback(live, node, workload):
+    """Start a rollback that can neither finish nor undo itself, and disconnect."""
+    node.faults["snapshot.roll_back", "b"] = None
+    with trio.move_on_after(300):
+        await roll_back(live, workload)
+
+
+async def test_rollback_stays_locked_until_it_can_undo_itself(live, node, autojump_clock):
     workload = await migrate(live, node)
-
-    def refuse(txn):
-        kinds = {each.key.kind for each in txn.writes}
-        blocked = "Deployment" if step == "template" else "PersistentVolume"
-        return Unavailable("no leader") if node.data["a"] == "old" and blocked in kinds else None
-
-    if step == "volumes":
-        node.faults["snapshot.roll_back", "b"] = None
-    else:
-        live.store.refuse = refuse
-    assert "is unfinished" in (await roll_back(live, workload))["error"]["message"]
-    node.faults.clear()
-    live.store.refuse = lambda txn: None
-    await live.rest(300)
+    await start_stuck_rollback(live, node, workload)
     assert locked(live) == ["a", "b"]
     assert "db:1" not in images(live)
     assert (await live.call("GET", f"{ROLLBACK}/deployments/db")).status == 409
-
-    assert await roll_back(live, workload) == {"result": {"revision": 1, "undoRevision": 2}}
+    node.faults.clear()
+    assert "data and template are unchanged" in (await roll_back(live, workload))["error"]["message"]  # it attaches
     await live.rest(30)
-    assert (images(live), node.data, locked(live)) == ({"app:1", "db:1"}, {"a": "old", "b": "old"}, [])
-    await roll_back(live, workload, 2)
-    assert node.data == {"a": "migrated", "b": "migrated"}
+    assert (images(live), node.data, locked(live)) == ({"app:2", "db:1"}, {"a": "migrated", "b": "migrated"}, [])
 
 
 async def test_rollback_needs_both_permissions_and_the_confirmed_plan(live, node, autojump_clock):
@@ -225,8 +222,12 @@ async def test_rollback_needs_both_permissions_and_the_confirmed_plan(live, node
 @fixes("VolumeRollbackUnfinished")
 async def test_advice_finishes_an_interrupted_rollback(live, node, autojump_clock, tmp_path, monkeypatch):
     workload = await migrate(live, node)
-    node.faults["snapshot.roll_back", "b"] = None
-    await roll_back(live, workload)
+    await start_stuck_rollback(live, node, workload)
+    # Without its operation, the lock of a volume that may come from a backup is left to the administrator.
+    monkeypatch.setattr(runner, "_may_be_from_a_backup", lambda view, volume: True)
+    (operation,) = live.store.view().stored_list(STORED_KIND)
+    live.store.commit(Txn("", (), (Delete(operation.key),)))
+    await live.rest(130)
     node.faults.clear()
     operator = Operator.of_api(live.deps, tmp_path, monkeypatch)
     problem = await operator.problem("VolumeRollbackUnfinished")

@@ -21,9 +21,9 @@ from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.layout import BTRFS, VolumeLayout
 from orchestr8.errors import BadRequest, Conflict, Orchestr8Error, OutcomeUnknown, Unavailable
+from orchestr8.master.operations.progress import Progress
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
-from orchestr8.master.storage.progress import Progress
 from orchestr8.master.storage.provisioning import volume_binding
 from orchestr8.master.storage.transfer import placement
 from orchestr8.master.storage.transfer.manager import VolumeDataManager

@@ -14,10 +14,12 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
 from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
+from orchestr8.master.leader_tasks import JOB_SOURCES
 from orchestr8.master.storage.transfer import pending_restores
-from orchestr8.master.storage.transfer.pending_restores import OWN_NODE_SECONDS, run_pending_restores
+from orchestr8.master.storage.transfer.pending_restores import OWN_NODE_SECONDS
 from tests.support.apiserver.local_api import Api
 from tests.support.errors import Bug
+from tests.support.operations import lead
 from tests.support.problems.volumes import TARGET, claimed, node
 from tests.support.volumes.replicated_states import in_state
 
@@ -55,8 +57,7 @@ class World:
         return storage.RESTORE_PENDING in self.volume.metadata.annotations
 
     async def lead(self, seconds: float) -> None:
-        with trio.move_on_after(seconds):
-            await run_pending_restores(self.deps)
+        await lead(self.deps, seconds, [each for each in JOB_SOURCES if each.task == "a pending restore"])
 
     @asynccontextmanager
     async def open_stream(self, name, method, params):

@@ -12,9 +12,9 @@ from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.storage.transfer.restore import choose_backup
-from orchestr8.master.storage.trash.undelete import Undeleter
+from orchestr8.master.storage.transfer.sources import choose_backup
 from tests.support.history.cluster import ANN, BOB
+from tests.support.operations import lead
 from tests.support.volumes.trash import TrashApi
 
 SHOP = "/api/v1/namespaces/shop"
@@ -63,12 +63,12 @@ async def shop_with_trashed_data(api, records_uid=True):
 
 
 async def restored(api):
-    await Undeleter(api.deps).reconcile()
+    await lead(api.deps, 0.5)
     return api.restored
 
 
 @with_and_without_uid
-async def test_editor_reverts_a_claim_of_the_same_namespace(api, records_uid):
+async def test_editor_reverts_a_claim_of_the_same_namespace(api, autojump_clock, records_uid):
     await shop_with_trashed_data(api, records_uid)
     await delete_claim(api)
     await api.revert(DATA, who=BOB)
@@ -76,14 +76,14 @@ async def test_editor_reverts_a_claim_of_the_same_namespace(api, records_uid):
 
 
 @with_and_without_uid
-async def test_administrator_reverts_a_namespace_with_its_data(api, records_uid):
+async def test_administrator_reverts_a_namespace_with_its_data(api, autojump_clock, records_uid):
     await shop_with_trashed_data(api, records_uid)
     await delete_shop(api)
     await api.revert("namespaces//shop", who=ANN)
     assert await restored(api) == [b"marker"]
 
 
-async def test_latest_backup_of_a_reverted_volume_is_its_own(api):
+async def test_latest_backup_of_a_reverted_volume_is_its_own(api, autojump_clock):
     owner = {"namespace_uid": await create_shop(api), "claim_uid": await create_claim(api)}
     origin = TrashOrigin(volume="pvc-data", uid="deleted", reason=DELETED, namespace="shop", claim="data", **owner)
     api.trash.add(b"marker", origin)
@@ -96,7 +96,7 @@ async def test_latest_backup_of_a_reverted_volume_is_its_own(api):
 
 
 @with_and_without_uid
-async def test_new_namespace_cannot_take_the_data_by_naming_the_volume(api, records_uid):
+async def test_new_namespace_cannot_take_the_data_by_naming_the_volume(api, autojump_clock, records_uid):
     await shop_with_trashed_data(api, records_uid)
     await delete_shop(api)
     await create_shop(api)
@@ -116,7 +116,7 @@ async def test_new_namespace_cannot_take_the_data_by_naming_the_volume(api, reco
 
 
 @pytest.mark.parametrize(("who", "data"), [(BOB_AS_VIEWER, []), (ANN, [b"marker"])])
-async def test_reading_the_earlier_history_is_not_enough_to_revert_its_data(api, who, data):
+async def test_reading_the_earlier_history_is_not_enough_to_revert_its_data(api, autojump_clock, who, data):
     await shop_with_trashed_data(api)
     await delete_shop(api)
     await create_shop(api)
@@ -125,7 +125,7 @@ async def test_reading_the_earlier_history_is_not_enough_to_revert_its_data(api,
     assert await restored(api) == data
 
 
-async def test_approval_does_not_outlive_its_namespace(api):
+async def test_approval_does_not_outlive_its_namespace(api, autojump_clock):
     await shop_with_trashed_data(api)
     await delete_claim(api)
     await api.revert(DATA, who=BOB)
@@ -136,14 +136,14 @@ async def test_approval_does_not_outlive_its_namespace(api):
     assert await restored(api) == []
 
 
-async def test_owning_namespace_needs_no_approval_which_a_released_master_cannot_give(api):
+async def test_owning_namespace_needs_no_approval_which_a_released_master_cannot_give(api, autojump_clock):
     await shop_with_trashed_data(api)
     await delete_claim(api)
     await create_claim(api, {UNDELETE: "pvc-data"})
     assert await restored(api) == [b"marker"]
 
 
-async def test_one_failing_claim_does_not_keep_the_next_waiting(api):
+async def test_one_failing_claim_does_not_keep_the_next_waiting(api, autojump_clock):
     await shop_with_trashed_data(api)
     await delete_claim(api)
     await api.revert(DATA, who=BOB)
@@ -155,7 +155,7 @@ async def test_one_failing_claim_does_not_keep_the_next_waiting(api):
     assert await restored(api) == [b"marker"]
 
 
-async def test_entries_of_a_neighbour_hide_nothing(api):
+async def test_entries_of_a_neighbour_hide_nothing(api, autojump_clock):
     await shop_with_trashed_data(api)
     await delete_claim(api)
     api.add_entries(2_000)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import datetime as dt
 import json
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
@@ -28,26 +29,27 @@ from orchestr8.api.storage.nas import NFS_FEATURE, NFS_PROVISIONER, NfsExport
 from orchestr8.api.storage.trash_entry import origin_of
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
-from orchestr8.errors import BadRequest, NotFound, Unavailable
+from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.master.apiserver.audit import AuditEntry
-from orchestr8.master.storage.backups import leader
-from orchestr8.master.storage.backups.route import answer_backups
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.leader_tasks import JOB_SOURCES
+from orchestr8.master.operations import runner
 from orchestr8.master.storage.health.backups import describe_backup
-from orchestr8.master.storage.progress import Progress
-from orchestr8.master.storage.transfer.restore import ClaimRestore, RestoreParams
 from orchestr8.master.volume_rules.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
 from orchestr8.master.volume_rules.volume_backups import BackupHealth, backup_health
 from tests.support.apiserver.local_api import Api
+from tests.support.operations import lead, running_requests
 from tests.support.problems.advice import fixes
 from tests.support.problems.operator import Operator
 from tests.support.volumes import objects
 
 MINUTE, HOUR, DAY = 60, 3_600, 86_400
+SCHEDULED = [each for each in JOB_SOURCES if each.task == "a volume backup"]
 
 
 @pytest.fixture(autouse=True)
 def _poll_rarely(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(leader, "_POLL_SECONDS", 60.0)
+    monkeypatch.setattr(runner, "_POLL_SECONDS", 60.0)
 
 
 class World:
@@ -58,6 +60,7 @@ class World:
         self.store = api.store
         self.audited: list[AuditEntry] = []
         self.deps = dataclasses.replace(api.deps, sessions=self, audit=SimpleNamespace(record=self.audited.append))
+        self.api, api.handler = api, ApiHandler(self.deps)
         self.calls: list[tuple[str, str, dict[str, Any]]] = []
         self.backups: list[dict[str, Any]] = []
         self.failing: set[str] = set()
@@ -112,18 +115,16 @@ class World:
     async def lead(self, seconds: float) -> list[str]:
         """Run a new leader for a while, and return the methods that it called, except for listings."""
         self.calls.clear()
-        with trio.move_on_after(seconds):
-            await leader.run_volume_backups(self.store, self.deps)
+        await lead(self.deps, seconds, SCHEDULED)
         return [method.partition(".")[2] for _, method, _ in self.calls if method != "backup.list"]
 
-    async def ask(self, method: str, claim: str) -> Any:
-        lines: list[bytes] = []
+    async def ask(self, method: str, claim: str, verb: str = "backups", **body: Any) -> Any:
+        async with running_requests(self.deps):
+            answer = await self.api.call(method, f"/orchestr8/v1/volumes/default/{claim}/{verb}", body)
+        return json.loads(answer.body.splitlines()[-1])
 
-        async def send(line: bytes) -> None:
-            lines.append(line)
-
-        await answer_backups(self.deps, method, "default", claim, "backups").run(send)
-        return json.loads(lines[-1])
+    async def restore(self, source: str, **body: Any) -> Any:
+        return await self.ask("POST", "data", "restore", source=source, **body)
 
     def health(self, name: str = "data") -> BackupHealth:
         view = self.store.view()
@@ -265,8 +266,7 @@ async def test_failed_restore_leads_to_a_trial(world: World, autojump_clock: Moc
     world.add("data", {SCHEDULE: "@every 720h"})
     await world.lead(3 * MINUTE)
     world.failing = {"backup.restore", "backup.verify"}
-    with pytest.raises(BadRequest, match="the target is down"):
-        await ClaimRestore(world.deps, "default", "data").run(RestoreParams(source="latest"), Progress())
+    assert (await world.restore("latest"))["error"]["message"] == "the target is down"
     assert await world.lead(3 * MINUTE) == ["verify"]
     assert world.health().state == "VerificationFailed"
 
@@ -283,8 +283,7 @@ async def test_last_backup_that_is_gone_from_the_target_stops_counting(world, au
     if noticed_by == "listing":
         await world.ask("GET", "data")
     else:
-        with pytest.raises(NotFound):
-            await ClaimRestore(world.deps, "default", "data").run(RestoreParams(source="b1"), Progress())
+        assert (await world.restore("b1"))["error"]["reason"] == "NotFound"
     await world.lead(3 * MINUTE)
     assert world.health().state == "VerificationFailed" and "no longer has" in world.health().error
     await world.ask("POST", "data")
@@ -294,19 +293,14 @@ async def test_last_backup_that_is_gone_from_the_target_stops_counting(world, au
 
 @pytest.mark.parametrize(("policy", "source"), [({}, "b1"), ({COMMAND: "dump"}, "latest")])
 async def test_corrupt_backup_is_restored_only_by_id_or_with_a_dump(world, autojump_clock, policy, source):
-    async def plan(claim, source):
-        return await ClaimRestore(world.deps, "default", claim).run(
-            RestoreParams(source=source, dry_run=True), Progress()
-        )
-
     world.add("data")
     await world.ask("POST", "data")
     world.findings = {"corrupt": {"count": 1, "examples": [{"path": "app.db", "reason": "malformed"}]}}
     await world.ask("POST", "data")
-    with pytest.raises(BadRequest, match=r"app\.db \(malformed\).* --from b1 to restore it anyway, or --from b0 "):
-        await plan("data", "latest")
+    refusal = (await world.restore("latest", dryRun=True))["error"]["message"]
+    assert re.search(r"app\.db \(malformed\).* --from b1 to restore it anyway, or --from b0 ", refusal)
     world.add("data", policy)
-    assert (await plan("data", source)).source == "b1"
+    assert (await world.restore(source, dryRun=True))["result"]["source"] == "b1"
 
 
 async def test_trash_entry_repeats_the_doubt_about_its_backup(world, autojump_clock):
@@ -374,7 +368,8 @@ async def test_command_is_audited_without_its_text(world: World, autojump_clock:
     world.add_running_pod("data")
     await world.lead(3 * MINUTE)
     await world.ask("POST", "data")
-    logged = [(each.user, each.resource, each.namespace, each.name, each.path) for each in world.audited]
+    commands = [each for each in world.audited if each.resource != "volumes"]
+    logged = [(each.user, each.resource, each.namespace, each.name, each.path) for each in commands]
     path = "/orchestr8/v1/volumes/default/data/backups"
     assert logged == [("system:volume-backup", "pods/exec", "default", "data-0", path)] * 2
     assert "secret" not in repr(world.audited)
@@ -388,7 +383,7 @@ async def test_waiting_commands_hold_no_turn(world: World, autojump_clock: MockC
             world.add_running_pod(name, on=f"w{number}")
     world.add("neighbour", {SCHEDULE: "@every 5m"}, namespace="other")
     world.command_seconds = DAY
-    await world.lead(30 * MINUTE)
+    await world.lead(25 * MINUTE)
     assert [each["name"] for each in world.params("backup.create")] == ["neighbour"] * 6
     assert sorted(node for node, method, _ in world.calls if method == "pod.exec") == ["w1", "w2", "w3", "w4", "w5"]
 
@@ -424,7 +419,9 @@ async def test_password_of_a_shared_volume_goes_only_to_the_node_that_uses_it(
     volume = world.store.view().get(PersistentVolume, "", "data")
     world.store.put(change(volume, spec=change(volume.spec, host_path=None, **{source: sources[source]})))
     world.add_running_pod("data", on="w2")
-    assert await world.lead(90) == ["create", "prune"]
+    world.failing, world.error = {"backup.verify"}, Unavailable("the trial stays due")
+    assert await world.lead(30) == ["create", "prune", "verify"]
+    world.failing = set()
     assert {node for node, _, _ in world.calls} == {"w2"}
 
     world.store.put(objects.pod("data-0", "data", on="w2", phase="Succeeded"))
@@ -450,8 +447,7 @@ async def test_listing_marks_earlier_volumes(world: World, autojump_clock: MockC
     world.backups.append({"id": "old", "at": "2020-01-01T00:00:00Z", "volumeUid": "earlier"})
     await world.ask("POST", "data")
     assert [each["isEarlierVolume"] for each in (await world.ask("GET", "data"))["result"]] == [True, False]
-    with pytest.raises(BadRequest, match="name of the claim is not valid"):
-        await world.ask("GET", "..")
+    assert "name of the claim is not valid" in (await world.ask("GET", ".."))["message"]
 
 
 async def test_node_without_restic_is_reported(world: World, autojump_clock: MockClock) -> None:
@@ -467,16 +463,19 @@ async def test_advice_fixes_each_backup_problem(world, autojump_clock, tmp_path,
     world.add("data")
     for reason in ("VolumeBackupMissing", "VolumeBackupOld"):
         await trio.sleep(2 * DAY)
-        await operator.fix(reason)
+        async with running_requests(world.deps):
+            await operator.fix(reason)
 
     world.failing = {"backup.create"}
     await world.ask("POST", "data")
     world.failing = {"backup.verify"}
-    await operator.fix("VolumeBackupFailed")
+    async with running_requests(world.deps):
+        await operator.fix("VolumeBackupFailed")
 
     await world.lead(3 * MINUTE)
     world.failing = set()
-    await operator.follow(await operator.problem("VolumeVerificationFailed"))
+    async with running_requests(world.deps):
+        await operator.follow(await operator.problem("VolumeVerificationFailed"))
     await world.lead(3 * MINUTE)
     assert await operator.problems() == []
 

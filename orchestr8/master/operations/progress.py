@@ -1,4 +1,4 @@
-"""HTTP responses for long operations on volumes.
+"""The progress of long work, and the HTTP responses that report it.
 
 Each line is a JSON object: any number of ``{"bytes", "total"}`` and ``{"step"}``, then ``{"result"}`` or ``{"error"}``.
 """
@@ -23,6 +23,7 @@ class Progress:
 
     def __init__(self) -> None:
         self.line: dict[str, Any] = {"bytes": 0, "total": 0}
+        self.has_begun = False
 
     async def report(self, done_bytes: int, total_bytes: int) -> None:
         self.line = {"bytes": done_bytes, "total": total_bytes}
@@ -30,10 +31,11 @@ class Progress:
 
     def step(self, text: str) -> None:
         self.line = {"bytes": self.line["bytes"], "step": text}
+        self.has_begun = True
 
 
 def progress_response(operation: Callable[[Progress], Awaitable[Any]]) -> StreamResponse:
-    """Run the operation and send its progress every second. The operation is cancelled if the client disconnects."""
+    """Run work within the request, and send its progress every second. It is cancelled if the client disconnects."""
 
     async def run(send: Send) -> None:
         progress, last_lines = Progress(), list[Any]()

@@ -1,0 +1,66 @@
+"""Record who requested an operation, in a way that the leader can trust. Pure.
+
+The leader has every permission, so it acts only on what the requester may do. Masters of earlier releases serve the
+kind without our admission, and would store any requester. The seal is therefore a MAC under the recovery key.
+"""
+
+from __future__ import annotations
+
+import hmac
+
+import msgspec
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.meta import with_metadata
+from orchestr8.api.operation import GROUP, PENDING, PLURAL, REQUESTED_BY, STORED_KIND, Operation, OperationRequester
+from orchestr8.backup.recovery_keys import shared_key
+from orchestr8.errors import TooManyRequests
+from orchestr8.master.access.identity import Identity
+from orchestr8.store.view import View
+
+UNFINISHED_MAX = 20  # in each namespace
+_WAITING = "waiting for the leader; one of an earlier release does not run operations"
+
+
+def operations_in(view: View, namespace: str | None = None) -> list[Operation]:
+    stored = view.stored_list(STORED_KIND, namespace)
+    return [Operation.of(each.obj) for each in stored if isinstance(each.obj, CustomObject)]
+
+
+def unfinished_requests(view: View, namespace: str | None = None) -> list[Operation]:
+    return [each for each in operations_in(view, namespace) if not each.is_finished and not each.is_automatic]
+
+
+def operation_permission(verb: str, namespace: str, name: str = "") -> Attributes:
+    return Attributes(verb, GROUP, PLURAL, namespace=namespace, name=name)
+
+
+def requested_by(view: View, operation: Operation, identity: Identity) -> Operation:
+    """Return a new operation with its requester and first status. Raises TooManyRequests."""
+    if len(unfinished_requests(view, operation.namespace)) >= UNFINISHED_MAX:
+        raise TooManyRequests(
+            f"namespace {operation.namespace} already has {UNFINISHED_MAX} unfinished operations: wait for one, or "
+            "cancel it with `orchestr8 volume cancel`",
+            retry_after_seconds=None,
+        )
+    annotations = {**operation.obj.metadata.annotations, REQUESTED_BY: identity.user}
+    annotated = Operation.of(with_metadata(operation.obj, annotations=annotations))
+    requester = OperationRequester(identity.user, identity.groups, identity.uid)
+    first = annotated.with_status(phase=PENDING, message=_WAITING, requester=requester, revision=view.revision)
+    return sealed(view, first)
+
+
+def sealed(view: View, operation: Operation) -> Operation:
+    return operation.with_status(seal=_seal(view, operation))
+
+
+def is_sealed(view: View, operation: Operation) -> bool:
+    return hmac.compare_digest(operation.status.seal.encode(), _seal(view, operation).encode())
+
+
+def _seal(view: View, operation: Operation) -> str:
+    key, spec, status = shared_key(view), operation.spec, operation.status
+    request = operation.obj.metadata.uid, spec.type, spec.target, spec.parameters, status.requester
+    message = msgspec.json.encode(("operation", *request, status.committed, status.state), order="sorted")
+    return hmac.new(key.secret if key is not None else b"", message, "sha256").hexdigest()

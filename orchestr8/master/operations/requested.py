@@ -1,0 +1,314 @@
+"""Drive each Operation that a user has requested to a final phase.
+
+    Pending -> Running -> Succeeded
+                  `-> Undoing -> Failed or Cancelled
+
+An operation changes no data until it *commits*, so before that it is simply started again or dropped. From then on it
+resumes from its stored state. It records its success in the transaction that makes the new data usable, and therefore
+never runs again over data that pods have written since.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import nullcontext, suppress
+from functools import partial
+from typing import Any, NamedTuple, NoReturn, TypeVar
+
+import msgspec
+import trio
+
+from orchestr8.api.operation import (
+    CANCELLED,
+    FAILED,
+    PENDING,
+    RUNNING,
+    STORED_KIND,
+    SUCCEEDED,
+    UNDOING,
+    Operation,
+    OperationFailure,
+)
+from orchestr8.error_boundary import raising
+from orchestr8.errors import (
+    Conflict,
+    Forbidden,
+    OlderWorker,
+    Orchestr8Error,
+    OutcomeUnknown,
+    Unavailable,
+)
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.operation_requests import is_sealed, unfinished_requests
+from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.statuses import status_of
+from orchestr8.master.operations.objects import find_operation, predates_restore, progress_fields, status_step
+from orchestr8.master.operations.runner import JobRun, JobSource, LeaderJob
+from orchestr8.master.operations.turns import TurnLimit
+from orchestr8.master.operations.writes import emit_event, propose_steps
+from orchestr8.master.state.batches import TransactionStep
+from orchestr8.store.plan import PlannedEvent
+from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
+
+T = TypeVar("T")
+Step = Callable[[View], TransactionStep | None]
+
+HEARTBEAT_SECONDS = 30.0  # the longest time between two writes, by which followers know that the leader is at work
+_STEP_SECONDS, _BYTES_SECONDS = 1.0, 3.0
+_RETRIES, _RETRIES_ONCE_COMMITTED = 5, 9  # about half a minute, and two and a half minutes
+_START_WITHIN = dt.timedelta(hours=1)
+_IN_CLUSTER, _IN_NAMESPACE = TurnLimit("operations", 64), 4
+_TASK = "an operation"
+
+
+class OperationType(NamedTuple):
+    """The implementation of one value of ``spec.type``.
+
+    ``perform`` checks the requester's permissions, does or resumes the work, and calls ``succeed``. After a failure,
+    ``undo`` runs if the operation has committed, and returns a sentence about the state that it leaves. It may call
+    ``succeed`` instead. ``release`` returns the step that frees whatever the operation still holds, without touching
+    data. Only one operation of a namespace can be unfinished for each ``subject``.
+    """
+
+    perform: Callable[[OperationRun], Awaitable[None]]
+    subject: Callable[[Operation], str]
+    undo: Callable[[OperationRun], Awaitable[str]] | None = None
+    release: Callable[[View, Operation], TransactionStep | None] = lambda view, operation: None
+
+
+def requested_operations(types: Mapping[str, OperationType]) -> JobSource:
+    """Return the source whose jobs are the unfinished Operations of users."""
+
+    def jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
+        view = deps.store.view()
+        for each in unfinished_requests(view):
+            # A new key interrupts the present attempt, unless that has committed.
+            key = each.obj.metadata.uid, each.spec.cancel, predates_restore(view, each.status.revision)
+            yield LeaderJob(key, partial(_advance, deps, types, each), each.namespace)
+
+    return JobSource(_TASK, jobs, (STORED_KIND,))
+
+
+class OperationRun:
+    """One attempt at an operation. Clear ``may_retry`` during work that must not be repeated after a failure."""
+
+    def __init__(self, deps: ApiDeps, operation: Operation, job: JobRun) -> None:
+        self.deps = deps
+        self.operation = operation
+        self.progress = job.progress
+        self.may_retry = True
+        self._job = job
+        self._writing = trio.Lock()
+
+    @property
+    def requester(self) -> Identity:
+        return Identity(*msgspec.structs.astuple(self.operation.status.requester))
+
+    @property
+    def is_committed(self) -> bool:
+        return self.operation.status.committed
+
+    def parameters(self, cls: type[T]) -> T:
+        return msgspec.convert(self.operation.spec.parameters, cls)
+
+    def state(self, cls: type[T]) -> T:
+        return msgspec.convert(self.operation.status.state, cls)
+
+    async def commit(self, state: object, step: Step) -> None:
+        """Store what is needed to resume, together with ``step``. Call this before any data changes."""
+
+        def unless_cancelled(view: View) -> TransactionStep | None:
+            current = self._current(view)
+            if current.spec.cancel and not current.status.committed:
+                raise _cancellation(current)
+            return step(view)
+
+        self._job.must_finish = True
+        await self.write(unless_cancelled, committed=True, state=state)
+
+    async def succeed(self, result: object, step: Step = lambda view: None) -> None:
+        """Finish the operation, together with ``step``."""
+        await self.finish(step, phase=SUCCEEDED, result=result, error=None, message="")
+
+    async def finish(self, effect: Step, /, **fields: Any) -> None:
+        self._job.must_finish = True
+        await self.write(effect, **fields, state=None, step="", progress="")
+        spec, status = self.operation.spec, self.operation.status
+        message = f"{spec.type} of {spec.target}: {status.message or status.phase.lower()}"
+        kind = "Warning" if status.phase == FAILED else "Normal"
+        await emit_event(self.deps, "operations", PlannedEvent(self.operation.obj, kind, status.phase, message))
+
+    async def write(self, effect: Step = lambda view: None, /, **fields: Any) -> None:
+        """Change the status, in one transaction with ``effect``. Raises Conflict if the operation has ended."""
+
+        def change_status(view: View) -> TransactionStep:
+            return status_step(view, self._current(view), self.deps.clock.now(), **fields)
+
+        async with self._writing:
+            await propose_steps(self.deps, change_status, effect)
+            self.operation = self.operation.with_status(**fields)
+
+    async def write_progress(self) -> NoReturn:
+        written, written_at = progress_fields(self.progress.line), trio.current_time()
+        while True:
+            await trio.sleep(_STEP_SECONDS)
+            fields = progress_fields(self.progress.line)
+            seconds = HEARTBEAT_SECONDS if fields == written else 0 if fields["step"] else _BYTES_SECONDS
+            if trio.current_time() >= written_at + seconds:
+                with suppress(Orchestr8Error):
+                    await self.write(**fields)
+                written, written_at = fields, trio.current_time()
+
+    def _current(self, view: View) -> Operation:
+        current = _unfinished(view, self.operation)
+        if current is None or _untrusted(view, current):
+            raise Conflict(f"operation {self.operation.name} has ended, or was deleted or replaced")
+        return current
+
+
+def _unfinished(view: View, operation: Operation) -> Operation | None:
+    current = find_operation(view, operation.namespace, operation.name)
+    is_same = current is not None and current.obj.metadata.uid == operation.obj.metadata.uid
+    return current if current is not None and is_same and not current.is_finished else None
+
+
+async def _advance(deps: ApiDeps, types: Mapping[str, OperationType], listed: Operation, job: JobRun) -> None:
+    """Make one attempt. Raises an error if another one is needed."""
+    async with job.turn(TurnLimit(listed.obj.metadata.uid, 1)):  # an interrupted attempt may still be cleaning up
+        await deps.store.read_barrier()  # an earlier write may have had an unknown outcome
+        operation = _unfinished(deps.store.view(), listed)
+        if operation is None:
+            return
+        if error := _untrusted(deps.store.view(), operation) or _refusal(deps, types, operation):
+            await _reject(deps, types, operation, error)
+            return
+        run, kind = OperationRun(deps, operation, job), types[operation.spec.type]
+        job.must_finish = run.is_committed
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run.write_progress)
+            if operation.status.phase != UNDOING:
+                await _perform(run, kind, job)
+            if run.operation.status.phase == UNDOING:
+                await _undo(run, kind)
+            nursery.cancel_scope.cancel()
+
+
+async def _perform(run: OperationRun, kind: OperationType, job: JobRun) -> None:
+    operation = run.operation
+    started_at = operation.status.started_at or to_seconds(run.deps.clock.now())
+    await run.write(phase=RUNNING, started_at=started_at, message="")
+    try:
+        if operation.spec.cancel and not run.is_committed:
+            raise _cancellation(operation)
+        run.progress.step("waiting for other operations")
+        limits = _IN_CLUSTER, TurnLimit(("operations", operation.namespace), _IN_NAMESPACE)
+        async with nullcontext() if run.is_committed else job.turn(*limits):  # its pods are waiting
+            run.progress.step("starting")
+            with raising(Orchestr8Error, _TASK, operation=operation.name):
+                await kind.perform(run)
+    except Orchestr8Error as error:
+        await run.deps.store.read_barrier()
+        current = _unfinished(run.deps.store.view(), operation)
+        if current is None:
+            return
+        run.operation = current
+        is_transient = isinstance(error, Unavailable | OutcomeUnknown) and not isinstance(error, OlderWorker)
+        retries = _RETRIES_ONCE_COMMITTED if run.is_committed else _RETRIES
+        if is_transient and run.may_retry and not current.spec.cancel and job.failures < retries:
+            await _note_retry(run, error)
+            raise
+        # This write fails on a deposed leader, which must not undo what its successor is finishing.
+        await run.write(phase=UNDOING, error=_failure(error), message=error.message)
+
+
+async def _undo(run: OperationRun, kind: OperationType) -> None:
+    """Undo the operation. Unlike its work, this is retried without a limit, because data may be half replaced."""
+    failure, outcome = run.operation.status.error or _failure(_cancellation(run.operation)), ""
+    if run.is_committed and kind.undo is not None:
+        try:
+            with raising(Orchestr8Error, _TASK, operation=run.operation.name):
+                outcome = await kind.undo(run)
+        except Orchestr8Error as error:
+            await _note_retry(run, error)
+            raise
+    if not run.operation.is_finished:
+        message = f"{failure.message}. {outcome}" if outcome else failure.message
+        await run.finish(
+            lambda view: kind.release(view, run.operation),
+            phase=CANCELLED if run.operation.spec.cancel else FAILED,
+            error=msgspec.structs.replace(failure, message=message),
+            message=message,
+        )
+
+
+async def _note_retry(run: OperationRun, error: Orchestr8Error) -> None:
+    run.progress.step(f"will try again: {error.message}")
+    await run.write(**progress_fields(run.progress.line))
+
+
+def _untrusted(view: View, operation: Operation) -> Orchestr8Error | None:
+    if not is_sealed(view, operation):
+        return Forbidden(
+            "the operation was written through a master of an earlier release, which does not record its requester: "
+            "finish the upgrade, and create the operation again"
+        )
+    if predates_restore(view, operation.status.revision):
+        return Conflict(
+            "the cluster's state was restored from a backup that was made during this operation. It was not resumed, "
+            "because the data may be newer: check the data, and repeat the operation if it is still needed"
+        )
+    return None
+
+
+def _refusal(deps: ApiDeps, types: Mapping[str, OperationType], operation: Operation) -> Orchestr8Error | None:
+    """Return why the operation must not start."""
+
+    def rank(each: Operation) -> tuple[bool, float, str]:
+        return each.status.phase == PENDING, each.obj.metadata.created_seconds, each.name
+
+    if operation.spec.type not in types:
+        return Conflict(f"the leader is too old for operations of type {operation.spec.type}: upgrade it")
+    if operation.status.phase != PENDING:
+        return None
+    if deps.clock.now().timestamp() - operation.obj.metadata.created_seconds > _START_WITHIN.total_seconds():
+        return Conflict("no leader started the operation within an hour: create it again if it is still needed")
+    subject = types[operation.spec.type].subject(operation)
+    for other in unfinished_requests(deps.store.view(), operation.namespace):
+        if (
+            other.spec.type in types
+            and types[other.spec.type].subject(other) == subject
+            and rank(other) < rank(operation)
+        ):
+            return Conflict(
+                f"{subject} is busy: operation {other.name} has not finished. Wait for it with "
+                f"`orchestr8 volume follow {other.name} -n {other.namespace}`, and try again"
+            )
+    return None
+
+
+async def _reject(
+    deps: ApiDeps, types: Mapping[str, OperationType], operation: Operation, error: Orchestr8Error
+) -> None:
+    """End an operation without running or undoing it."""
+
+    def fail(view: View) -> TransactionStep:
+        fields = {"phase": FAILED, "error": _failure(error), "message": error.message, "state": None}
+        return status_step(view, operation, deps.clock.now(), **fields)
+
+    def release(view: View) -> TransactionStep | None:
+        kind = types.get(operation.spec.type)
+        return kind.release(view, operation) if kind is not None and is_sealed(view, operation) else None
+
+    await propose_steps(deps, fail, release)
+    await emit_event(deps, "operations", PlannedEvent(operation.obj, "Warning", FAILED, error.message))
+
+
+def _cancellation(operation: Operation) -> Conflict:
+    return Conflict(f"operation {operation.name} was cancelled")
+
+
+def _failure(error: Orchestr8Error) -> OperationFailure:
+    status = status_of(error)
+    return OperationFailure(status.code or 500, status.reason or "", error.message)

@@ -1,0 +1,198 @@
+"""Start operations for the routes of features, and serve /orchestr8/v1/operations.
+
+    GET  operations/NS/NAME          follow an operation to its end
+    POST operations/NS/NAME/cancel   cancel it, and follow it
+
+The responses have the lines of progress.py. Each line of progress also has ``operation`` and ``namespace``, so that the
+client can follow through another master. Requesters may follow and cancel their own operations without further rights.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import msgspec
+import trio
+
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.custom.object import with_content
+from orchestr8.api.meta import ObjectMeta, Status
+from orchestr8.api.operation import PENDING, STORED_KIND, SUCCEEDED, Operation, OperationFailure, OperationSpec
+from orchestr8.errors import (
+    BadRequest,
+    Conflict,
+    Expired,
+    NotFound,
+    OlderMasters,
+    Orchestr8Error,
+    OutcomeUnknown,
+)
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.operation_requests import operation_permission, requested_by, unfinished_requests
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, Send, StreamResponse
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.apiserver.statuses import status_of
+from orchestr8.master.operations.objects import find_operation
+from orchestr8.master.operations.requested import HEARTBEAT_SECONDS
+from orchestr8.master.operations.writes import propose_steps
+from orchestr8.master.state.batches import TransactionStep, key_of, put, transaction, unchanged
+from orchestr8.store.command import Delete, Key
+from orchestr8.store.view import View
+from orchestr8.util.clock import to_seconds
+
+_LINE_SECONDS, _START_SECONDS, _STALL_SECONDS = 1.0, 20.0, 4 * HEARTBEAT_SECONDS
+_TARGET_CHARS = 40
+
+
+def operation_spec(type_: str, target: str, parameters: msgspec.Struct | None = None) -> OperationSpec:
+    return OperationSpec(type_, target, msgspec.to_builtins(parameters) if parameters is not None else {})
+
+
+def start_operation(
+    deps: FeatureDeps,
+    call: Call,
+    namespace: str,
+    spec: OperationSpec,
+    *,
+    check: Callable[[], object] = lambda: None,
+    is_same: Callable[[OperationSpec], bool] | None = None,
+) -> AnyResponse:
+    """Create an operation for an authorized caller, unless the same one is unfinished, and follow it.
+
+    ``check`` can reject a new operation before anything is stored.
+    """
+
+    async def start() -> tuple[Operation, bool]:
+        view = deps.store.view()
+        for each in unfinished_requests(view, namespace):
+            if is_same(each.spec) if is_same is not None else each.spec == spec:
+                return each, False
+        check()
+        return await _create(deps, call.identity, namespace, spec), True
+
+    return call.stream(StreamResponse(partial(_respond, deps, start)), None)
+
+
+async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
+    match call.request.method, call.rest:
+        case "GET", [namespace, name]:
+            verb = "get"
+        case "POST", [namespace, name, "cancel"]:
+            verb = "patch"
+        case _:
+            raise NotFound(NO_SUCH_RESOURCE)
+    await deps.store.read_barrier()
+    operation = find_operation(deps.store.view(), namespace, name)
+    if operation is None or operation.status.requester.user != call.identity.user:
+        call.require(operation_permission(verb, namespace, name))
+    if operation is None:
+        raise NotFound(f'operations "{name}" not found in namespace "{namespace}"')
+
+    async def prepare() -> tuple[Operation, bool]:
+        if verb == "patch":
+            await propose_steps(deps, partial(_cancel_step, operation))
+        return operation, False
+
+    return call.stream(StreamResponse(partial(_respond, deps, prepare)), None)
+
+
+async def _create(deps: FeatureDeps, identity: Identity, namespace: str, spec: OperationSpec) -> Operation:
+    view = deps.store.view()
+    stored = view.get(Namespace, "", namespace)
+    if stored is None:
+        raise NotFound(f'namespaces "{namespace}" not found')
+    if stored.metadata.deletion_timestamp is not None:
+        raise Conflict(f"namespace {namespace} is being deleted, so no operation can start in it")
+    target = spec.target.rpartition("/")[2][:_TARGET_CHARS].rstrip(".")
+    metadata = ObjectMeta(
+        name=f"{spec.type.lower()}-{target}-{deps.names.suffix()}",
+        namespace=namespace,
+        uid=deps.names.uid(),
+        creation_timestamp=to_seconds(deps.clock.now()),
+    )
+    operation = requested_by(view, Operation.new(metadata, spec), identity)
+    step = TransactionStep((unchanged(operation.obj),), (put(operation.obj),))
+    await deps.store.propose(transaction(deps.names.uid(), [step]))
+    return operation
+
+
+def _cancel_step(operation: Operation, view: View) -> TransactionStep | None:
+    current = _current(view, operation)
+    if current.is_automatic:
+        raise BadRequest(f"the leader started operation {current.name}, and ends it once it is no longer needed")
+    if current.is_finished or current.spec.cancel:
+        return None
+    spec = msgspec.to_builtins(msgspec.structs.replace(current.spec, cancel=True))
+    return TransactionStep((unchanged(current.obj),), (put(with_content(current.obj, spec=spec)),))
+
+
+async def _respond(deps: FeatureDeps, prepare: Callable[[], Awaitable[tuple[Operation, bool]]], send: Send) -> None:
+    """``prepare`` returns the operation, and whether this request has created it."""
+    try:
+        last = await _follow(deps, *await prepare(), send)
+    except ClientGone:
+        return
+    except Orchestr8Error as error:
+        last = {"error": status_of(error)}
+    await send(msgspec.json.encode(last) + b"\n")
+
+
+async def _follow(deps: FeatureDeps, operation: Operation, is_new: bool, send: Send) -> dict[str, Any]:
+    """Send the progress, and return the last line."""
+    changed_at, sent_at = trio.current_time(), None
+    while True:
+        view, now = deps.store.view(), trio.current_time()
+        previous, operation = operation, _current(view, operation)
+        status = operation.status
+        if status.phase == SUCCEEDED:
+            return {"result": status.result}
+        if operation.is_finished:
+            error = status.error or OperationFailure(409, "Conflict", status.message)
+            return {"error": Status(status="Failure", code=error.code, reason=error.reason, message=error.message)}
+        changed_at = changed_at if status == previous.status else now
+        if is_new and status.phase == PENDING and now - changed_at >= _START_SECONDS:
+            await _withdraw(deps, operation)
+        elif not operation.is_automatic and now - changed_at >= _STALL_SECONDS:
+            raise OutcomeUnknown(
+                f"no leader has worked on operation {operation.name} for {_STALL_SECONDS:.0f} s. It continues once a "
+                "master of this release leads: see `orchestr8 status`"
+            )
+        if sent_at is None or now - sent_at >= _LINE_SECONDS:
+            await send(msgspec.json.encode(_progress_line(operation) | {"isNew": is_new}) + b"\n")
+            sent_at = now
+        with trio.move_on_after(_LINE_SECONDS), suppress(Expired):
+            async with deps.store.watch(view.revision, Key(STORED_KIND, "", "")) as changes:
+                await anext(changes)
+
+
+def _progress_line(operation: Operation) -> dict[str, Any]:
+    status = operation.status
+    line = {"operation": operation.name, "namespace": operation.namespace, "bytes": status.bytes}
+    return line | ({"step": status.step} if status.step else {"total": status.total_bytes})
+
+
+async def _withdraw(deps: FeatureDeps, operation: Operation) -> None:
+    """Delete an operation that no leader has started, and raise OlderMasters. Return if it starts at this moment."""
+    step = TransactionStep((unchanged(operation.obj),), (Delete(key_of(operation.obj)),))
+    try:
+        await deps.store.propose(transaction(deps.names.uid(), [step]))
+    except Conflict:
+        return
+    except Orchestr8Error as error:
+        raise OutcomeUnknown(f"operation {operation.name} has not started yet, but still may: {error}") from error
+    raise OlderMasters(
+        f"the leader did not start the operation within {_START_SECONDS:.0f} s, so nothing was changed. A leader of an "
+        "earlier release does not run operations: finish the upgrade with `orchestr8 upgrade`, and try again"
+    )
+
+
+def _current(view: View, operation: Operation) -> Operation:
+    current = find_operation(view, operation.namespace, operation.name)
+    if current is None or current.obj.metadata.uid != operation.obj.metadata.uid:
+        raise Conflict(f"operation {operation.name} was deleted, which cancels an unfinished operation")
+    return current

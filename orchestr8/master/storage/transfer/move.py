@@ -1,0 +1,36 @@
+"""The operation that moves a claim's data to another node or class."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from orchestr8.api.operation import MoveParameters
+from orchestr8.errors import Forbidden
+from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.operations.requested import OperationRun
+from orchestr8.master.storage import listing
+from orchestr8.master.storage.transfer import placement
+from orchestr8.master.storage.transfer.manager import ReplacementJournal, ReplacementState, VolumeDataManager
+from orchestr8.rpc.methods.volumes import WriteResult
+
+
+async def perform_move(run: OperationRun) -> None:
+    deps, view, parameters = run.deps, run.deps.store.view(), run.parameters(MoveParameters)
+    if not run.is_committed and not is_admin(run.requester, view):
+        raise Forbidden(
+            f'User "{run.requester.user}" may not choose the node or class of data: only administrators may'
+        )
+    bound = listing.find(view, run.operation.namespace, run.operation.spec.target)
+    if run.is_committed:
+        to = run.state(ReplacementState).destination(view)
+    else:
+        to = placement.move_destination(view, bound, parameters.node, parameters.storage_class)
+
+    def result(written: WriteResult) -> dict[str, Any]:
+        is_replicated = placement.will_be_replicated(bound.volume, to.storage_class)
+        return {**msgspec.to_builtins(written), "node": to.node.metadata.name, "isReplicated": is_replicated}
+
+    manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names, ReplacementJournal(run, result))
+    await manager.move(bound, to, run.progress, stop_pods=parameters.stop_pods)

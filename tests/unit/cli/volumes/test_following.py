@@ -1,0 +1,61 @@
+"""Tests of following an operation after Ctrl-C and after the loss of a master."""
+
+from __future__ import annotations
+
+import json
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.volumes.common import run_with_progress
+from orchestr8.errors import NotFound, Unavailable
+
+LINE = {"operation": "restore-data-x", "namespace": "shop", "bytes": 0, "total": 0, "isNew": True}
+LOST = Unavailable("the connection was lost")
+
+
+@pytest.fixture
+def restore(monkeypatch):
+    """Return a function that runs a restore. Each argument lists the lines and errors of one response."""
+    monkeypatch.setattr(time, "sleep", lambda seconds: None)
+
+    def run(*responses):
+        def stream(path, *, method, **_):
+            run.requests.append((method, path))
+            for each in responses[min(len(run.requests), len(responses)) - 1]:
+                if isinstance(each, BaseException):
+                    raise each
+                yield json.dumps(each).encode() + b"\n"
+
+        api = SimpleNamespace(stream=stream, next_server=lambda: None, server="m1")
+        return run_with_progress(SimpleNamespace(api=api), "/restore", {}, "restored")
+
+    run.requests = []
+    return run
+
+
+def test_operation_is_followed_through_other_masters_and_never_started_again(restore):
+    released = NotFound("the server could not find the requested resource")
+    assert restore([LINE, LOST], [released], [LINE], [{"result": 7}]) == 7
+    assert restore.requests == [("POST", "/restore"), *[("GET", "/orchestr8/v1/operations/shop/restore-data-x")] * 3]
+
+
+def test_work_within_a_request_is_not_followed(restore):
+    with pytest.raises(Unavailable):
+        restore([{"bytes": 1}, LOST])
+    assert len(restore.requests) == 1
+
+
+def test_client_that_gives_up_says_how_to_follow(restore):
+    with pytest.raises(Failure, match="continues in the cluster") as raised:
+        restore([LINE, LOST], [LOST])
+    assert raised.value.exit_code == 8 and "orchestr8 volume follow restore-data-x -n shop" in raised.value.hint
+
+
+def test_interrupt_says_how_to_follow_and_cancel(restore, capsys):
+    with pytest.raises(KeyboardInterrupt):
+        restore([LINE, KeyboardInterrupt()])
+    printed = capsys.readouterr().err
+    assert all(f"orchestr8 volume {verb} restore-data-x -n shop" in printed for verb in ("follow", "cancel"))
