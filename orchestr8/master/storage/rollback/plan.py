@@ -58,8 +58,13 @@ class RollbackPlan:
         return " ".join([str(self.revision.number), self.snapshot.id, *sorted(v.metadata.uid for v in self.volumes)])
 
 
-async def plan_rollback(deps: FeatureDeps, workload: Workload, number: int, point_id: str = "") -> RollbackPlan:
-    """Plan the rollback to a restore point, to a revision, or else to the default point. Changes nothing."""
+async def plan_rollback(
+    deps: FeatureDeps, workload: Workload, number: int, point_id: str = "", *, resumes: str = ""
+) -> RollbackPlan:
+    """Plan the rollback to a restore point, to a revision, or else to the default point. Changes nothing.
+
+    ``resumes`` is the token of an interrupted attempt, whose choice is kept.
+    """
     view, namespace = deps.store.view(), workload.metadata.namespace
     if number and point_id:
         raise BadRequest("specify either a revision or a restore point, not both")
@@ -77,6 +82,9 @@ async def plan_rollback(deps: FeatureDeps, workload: Workload, number: int, poin
     points = restore_points(view, workload, snapshots)
     if unfinished is not None:
         point_id, number = unfinished.snapshot, unfinished.revision
+    elif resumes:
+        revision_text, point_id, *_ = resumes.split()
+        number = int(revision_text)
     point = points.by_id(point_id) if point_id else points.of_revision(number) if number else points.default()
     snapshot, revision = point.snapshot, notes.revisions_of(view, workload).get(number) or _revision_of(workload, point)
     included = []
