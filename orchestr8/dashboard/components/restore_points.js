@@ -61,7 +61,8 @@ export class DataChoice {
   async rollBack() {
     if (!this.plan) throw new Error("Wait until the restore point has been checked, or choose another one.");
     const body = { revision: 0, point: this.point, token: this.plan.token };
-    const report = (text) => fill(this.progress, notice("busy", `Rolling back: ${text}. It continues if you close this.`));
+    const report = (text) =>
+      fill(this.progress, notice("busy", `Rolling back: ${text}. It continues if you close this.`));
     this.select.disabled = true;
     report("starting");
     try {
