@@ -28,8 +28,10 @@ PARTS = [part.replace("\n", " ").strip() for line in QUOTED + IN_BLOCKS for part
 COMMANDS = sorted({part for part in PARTS if part.startswith("orchestr8 ")})
 ROW = re.compile(r"^\| `(\w+\.\w+)` \| ?(.*?) ?\|", flags=re.MULTILINE)
 _BLOCKS = re.findall(r"^```yaml\n(.*?)^```$", MANUAL, flags=re.MULTILINE | re.DOTALL)
-# Custom kinds need their definitions, so gateway/test_installation.py and data/test_snapshots.py check them.
-_CUSTOM_KINDS = ("apiVersion: gateway.networking.k8s.io/", "apiVersion: snapshot.storage.k8s.io/")
+# Custom kinds need their definitions, so the tests of those definitions check them.
+_CUSTOM_KINDS = tuple(
+    f"apiVersion: {group}/" for group in ("gateway.networking.k8s.io", "ops.orchestr8.io", "snapshot.storage.k8s.io")
+)
 YAML = [text for text in _BLOCKS if not text.startswith(_CUSTOM_KINDS)]
 CLUSTER_SETTINGS = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -14,7 +13,6 @@ import click
 from orchestr8.cli.cluster import Cluster, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
-from orchestr8.cli.failures import Failure
 from orchestr8.cli.volumes.backups import note_left_out, warn_of_damage
 from orchestr8.cli.volumes.common import (
     CLAIM_ARGUMENT,
@@ -27,7 +25,6 @@ from orchestr8.client.failures import from_status
 from orchestr8.errors import NotFound, Unavailable
 from orchestr8.util.sizes import format_size
 
-_CHUNK_BYTES = 256 * 1024
 _DATA_IS_LOST = "The current data will be lost."
 _REBUILD_NOTE = "note: the volume is not protected until its second copy is rebuilt: see `orchestr8 volume list`"
 
@@ -37,17 +34,20 @@ _REBUILD_NOTE = "note: the volume is not protected until its second copy is rebu
 Examples:
   orchestr8 volume restore data-db-0 --from latest          # From the newest backup in the target
   orchestr8 volume restore data-db-0 --from latest --to w2  # On another node, even if its own is gone
-  orchestr8 volume restore data-db-0 db.tar                 # From a file written by `volume backup -o`
+  orchestr8 volume restore data-db-0 --from shop/data-db-0  # From the newest backup of another claim
+  orchestr8 volume restore data-db-0 db.tar                 # From a tar file, such as that of `volume backup -o`
 """
 )
 @CLAIM_ARGUMENT
 @click.argument("file", metavar="[FILE]", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False))
-@click.option("--from", "source", metavar="ID", help="`latest`, or the ID of a backup or of a trash entry.")
+@click.option(
+    "--from", "source", metavar="SOURCE", help="`latest`, the ID of a backup or trash entry, or NAMESPACE/CLAIM[:ID]."
+)
 @click.option("--to", "node", default="", metavar="NODE", help="Node to restore on; default: its own, if it is ready.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @with_cluster
 def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None, node: str, yes: bool) -> None:
-    """Replace a claim's data with a backup, a trash entry or a file.
+    """Replace a claim's data with a backup, a trash entry or a tar file.
 
     The claim's pods keep running until all data has arrived, and are then restarted. If anything fails before that,
     nothing changes. The replaced data stays in the trash: see `orchestr8 volume list --deleted`.
@@ -60,17 +60,27 @@ def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None,
         _restore_file(cluster, claim, file, node, yes)
         return
     path = claim_path(cluster, claim, "restore")
-    plan = run_with_progress(cluster, path, {"source": source, "node": node, "dryRun": True}, "restored")
+    origin = {}  # a released master rejects the field
+    if source and "/" in source:
+        origin["sourceClaim"], _, source = source.partition(":")
+    body = {"source": source or "latest", "node": node, **origin}
+    plan = run_with_progress(cluster, path, {**body, "dryRun": True}, "restored")
     kind = "trash entry" if plan["source"].startswith("trash-") else "backup"
     described = f"{kind} {plan['source']} of {dt.datetime.fromisoformat(plan['at']).astimezone(dt.UTC):%F %R} UTC"
+    if plan.get("sizeBytes") is not None:
+        described += f", {format_size(plan['sizeBytes'])}"
+    if origin:
+        described += f", of claim {origin['sourceClaim']}"
     if plan.get("isOfEarlierNamespace"):
         described += " (from an earlier namespace of this name, which may have had other users)"
-    elif plan["isOfEarlierVolume"]:
+    elif plan["isOfEarlierVolume"] and not origin:
         described += " (from an earlier claim of this name)"
     warn_of_damage(plan, plan["source"])
+    if plan.get("note"):
+        echo(f"note: {plan['note']}", err=True)
     if not yes:
         confirm(f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?")
-    done = run_with_progress(cluster, path, {"source": plan["source"], "node": plan["node"]}, "restored")
+    done = run_with_progress(cluster, path, {**body, "source": plan["source"], "node": plan["node"]}, "restored")
     echo(f"restored {claim} on {done['node']} from {described}")
     note_left_out(done)
     _announce_rebuild(done)
@@ -91,13 +101,9 @@ def _consequences(plan: dict[str, Any]) -> str:
 
 def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool) -> None:
     from orchestr8.cli.transport.websocket import STATUS, STDIN, Channels
-    from orchestr8.worker.agent.host.volumes.archive import ArchiveCheck
+    from orchestr8.cli.volumes.tar_files import LocalArchive
 
-    check = ArchiveCheck()
-    for chunk in _read_chunks(file):
-        check.feed(chunk)
-    if problem := check.problem():
-        raise Failure(f"{file}: {problem}", "use a file that was written by `orchestr8 volume backup`", 4)
+    archive = LocalArchive(file)
     path, consequences, plan = claim_path(cluster, claim, "restore"), _DATA_IS_LOST, {}
     try:
         plan = run_with_progress(cluster, path, {"node": node, "dryRun": True}, "restored")
@@ -107,10 +113,10 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
             raise
     if not yes:
         confirm(f"This replaces the data of {claim} with the contents of {file}. {consequences} Continue?")
-    path += f"?{urlencode({'node': node, 'stopPods': 'true', 'size': file.stat().st_size})}"
+    path += f"?{urlencode({'node': node, 'stopPods': 'true', 'size': archive.size_bytes})}"
     statuses: list[bytes] = []
     results: list[bytes] = []  # a released master sends none
-    size, sent = file.stat().st_size, 0
+    size, sent = archive.size_bytes, 0
 
     with Channels(cluster.api, path) as channels, output.ProgressLine() as progress:
 
@@ -118,7 +124,7 @@ def _restore_file(cluster: Cluster, claim: str, file: Path, node: str, yes: bool
             for channel, data in channels.received():
                 (statuses if channel == STATUS else results).append(data)
 
-        for chunk in _read_chunks(file):
+        for chunk in archive.chunks():
             if statuses:
                 break
             channels.send(STDIN, chunk, receive)
@@ -184,9 +190,3 @@ def move(
 def _announce_rebuild(result: dict[str, Any]) -> None:
     if result.get("isReplicated"):  # a released master does not send the field
         echo(_REBUILD_NOTE, err=True)
-
-
-def _read_chunks(file: Path) -> Iterator[bytes]:
-    with file.open("rb") as source:
-        while chunk := source.read(_CHUNK_BYTES):
-            yield chunk

@@ -57,7 +57,7 @@ Step = Callable[[View], TransactionStep | None]
 
 HEARTBEAT_SECONDS = 30.0  # the longest time between two writes, by which followers know that the leader is at work
 _STEP_SECONDS, _BYTES_SECONDS = 1.0, 3.0
-_RETRIES, _RETRIES_ONCE_COMMITTED = 5, 9  # about half a minute, and two and a half minutes
+_RETRIES, _RETRIES_ONCE_COMMITTED = 6, 9  # about a minute, and two and a half minutes
 _START_WITHIN = dt.timedelta(hours=1)
 _IN_CLUSTER, _IN_NAMESPACE = TurnLimit("operations", 64), 4
 _TASK = "an operation"
@@ -99,6 +99,7 @@ class OperationRun:
         self.operation = operation
         self.progress = job.progress
         self.may_retry = True
+        self.is_resumed = operation.status.phase != PENDING
         self._job = job
         self._writing = trio.Lock()
 

@@ -12,8 +12,10 @@ import pytest
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.data import postgres
+from tests.cluster.lab import CommandFailed, LabFailed
 from tests.cluster.space import Space
-from tests.cluster.volumes.objects import claim, host, node_of, volume_of
+from tests.cluster.space import space as new_space
+from tests.cluster.volumes.objects import claim, ended, host, node_of, output, user, volume_of
 
 
 @contextmanager
@@ -117,3 +119,30 @@ def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Sp
     assert "in class local" in volume("move", "data", "--class", "local", "--stop-pods")
     assert space.get("PersistentVolumeClaim", "data")["spec"]["storageClassName"] == "local"
     assert rows() >= before_backup
+
+
+@pytest.mark.usefixtures("s3")
+def test_namespace_restores_its_own_claims_but_not_from_another_namespace(cluster: Cluster, space: Space) -> None:
+    def run(here: Space, script: str) -> list[str]:
+        here.create(user("once", "orders", script, restartPolicy="Never"))
+        lines = output(cluster, here, "once")
+        ended(here, "once")
+        return lines
+
+    space.create(claim("orders"))
+    run(space, "echo production >/data/f")
+    cluster.cli("volume", "backup", "orders", "-n", space.name)
+    with new_space(cluster.api, "staging") as staging:
+        staging.create(claim("orders"))
+        resource = "--resource=operations.ops.orchestr8.io"
+        cluster.cli("create", "role", "restorer", "-n", staging.name, "--verb=create", resource)
+        cluster.cli("create", "rolebinding", "restorer", "-n", staging.name, "--role=restorer", "--user=jo")
+        restore = ["volume", "restore", "orders", "-n", staging.name, "--yes", "--from"]
+        with pytest.raises((LabFailed, CommandFailed), match="cannot create"):
+            cluster.cli(*restore, f"{space.name}/orders", "--as=jo")
+        cluster.cli(*restore, f"{space.name}/orders")
+        cluster.cli("volume", "backup", "orders", "-n", staging.name, "--as=jo")
+        assert run(staging, "cat /data/f; rm /data/f") == ["production"]
+        cluster.cli(*restore, "latest", "--as=jo")
+        assert run(staging, "cat /data/f") == ["production"]
+        assert "Succeeded" in cluster.kubectl("get", "operations", "-n", staging.name)

@@ -69,6 +69,12 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
         volume(cluster, here, "restore", "data", str(broken), "--yes")
 
     ended(here, "sees")
+    (unpacked := cluster.lab.directory / "unpacked").mkdir()
+    subprocess.run(["tar", "-C", unpacked, "-xf", file], check=True)
+    (unpacked / "f").write_text("three\n")
+    subprocess.run(["tar", "-C", unpacked, "-czf", ordinary := f"{unpacked}.tar.gz", "."], check=True)
+    assert "restored data" in volume(cluster, here, "restore", "data", ordinary, "--yes")
+
     before = volume_of(here, "data")
     source, target = node_of(before), other_than(cluster, node_of(before))
     assert f"moved data to {target}" in volume(cluster, here, "move", "data", "--to", target)
@@ -80,7 +86,7 @@ def test_data_are_listed_backed_up_restored_and_moved(cluster: Cluster, here: Sp
         holds=lambda state: not state[0] and "orchestr8.io/stale-on" not in state[1],
     )
     here.create(user("moved", "data", "cat /data/f; stat -c '%u %g %a' /data/d", restartPolicy="Never"))
-    assert output(cluster, here, "moved") == ["one", "7 8 2750"]
+    assert output(cluster, here, "moved") == ["three", "7 8 2750"]
     assert here.get("Pod", "moved")["spec"]["nodeName"] == target
     ended(here, "moved")
     here.delete("PersistentVolumeClaim", "data")
@@ -131,7 +137,7 @@ def test_node_failure_during_a_move_leaves_the_volume_unchanged(dies: str, clust
     finally:
         if host(cluster, source).is_on:
             host(cluster, source).run(["tc", "qdisc", "delete", "dev", "eth0", "root"])
-    printed, _ = moving.communicate(timeout=60)
+    printed, _ = moving.communicate(timeout=120)
     assert moving.returncode != 0, printed
     cluster.repair()
     after = volume_of(here, name)

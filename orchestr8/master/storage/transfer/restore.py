@@ -8,6 +8,8 @@ from contextlib import suppress
 import msgspec
 import trio
 
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.operation import RestoreParameters
 from orchestr8.api.pods.pod import Pod
@@ -27,7 +29,8 @@ from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BACKUP_REFILL, BackupRecord, RefillRequest, Repository, RestoreConsent
 from orchestr8.errors import BadRequest, Forbidden, NotFound, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.apiserver.authorization import is_admin
+from orchestr8.master.access.operation_requests import operation_permission
+from orchestr8.master.apiserver.authorization import check, is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.operations.progress import Progress
 from orchestr8.master.operations.requested import OperationRun
@@ -71,6 +74,8 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     keeps_data: bool
     source: str = ""
     at: dt.datetime | None = None
+    size_bytes: int | None = None
+    note: str = ""  # names the backups that `latest` has passed over
     is_of_earlier_volume: bool = False
     is_of_earlier_namespace: bool = False  # lets the client warn; of a backup, only its time can tell
     keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
@@ -113,6 +118,7 @@ class ClaimRestore:
             self._require_admin("restore a file")
             volume = self._volume()
             return self._plan(volume, placement.destination(self._deps.store.view(), volume, params.node))
+        self._check_origin(params)
         if self._csi_claim(params) is not None:
             return (await self._resolve_for_csi(params)).plan
         return (await self._resolve(params, progress, is_preview=True))[0].plan
@@ -122,6 +128,7 @@ class ClaimRestore:
         deps = self._deps
         if not params.source:
             raise BadRequest(f'source: give "{LATEST}", the ID of a backup, or the ID of a trash entry')
+        self._check_origin(params)
         if run.is_committed:
             state = run.state(ReplacementState)
             source, to = msgspec.convert(state.source, _Source), state.destination(deps.store.view())
@@ -129,6 +136,9 @@ class ClaimRestore:
             await self._into_csi_volume(run, claim, params)
             return
         else:
+            named = deps.store.view().get(Node, "", params.node)
+            if run.is_resumed and named is not None and not named.is_ready:  # its worker may be restarting
+                raise Unavailable(f"node {params.node} is not ready")
             source, to = await self._resolve(params, run.progress, is_preview=False)
 
         def result(left_out: FileNotes | None) -> RestorePlan:
@@ -158,11 +168,11 @@ class ClaimRestore:
             self._require_admin("choose the node of a restore")
         progress.step("reading the list of backups")
         # The destination of a preview receives nothing, so it must not receive the password.
-        backup = await self._choose(params, None if is_preview else to)
+        backup, note = await self._choose(params, None if is_preview else to)
         to = sized_for_backup(self._deps.store.view(), volume, to, backup)
-        return self._with_backup(self._plan(volume, to), backup, params), to
+        return self._with_backup(self._plan(volume, to), backup, note, params), to
 
-    async def _choose(self, params: RestoreParameters, reader: Destination | None) -> BackupRecord:
+    async def _choose(self, params: RestoreParameters, reader: Destination | None) -> tuple[BackupRecord, str]:
         deps, view, (namespace, name) = self._deps, self._deps.store.view(), self._origin(params)
         volume = sources.present_volume(view, namespace, name)
         if reader is None:
@@ -174,11 +184,27 @@ class ClaimRestore:
             backups = [each for each in backups if not sources.is_of_earlier_namespace(view, namespace, each, volume)]
         claim = view.get(PersistentVolumeClaim, namespace, name)
         has_command = claim is not None and COMMAND in claim.metadata.annotations
-        return sources.choose_backup(backups, params.source, volume, has_command=has_command)
+        backup = sources.choose_backup(backups, params.source, volume, has_command=has_command)
+        option = f"--from {params.source_claim}:" if params.source_claim else "--from "
+        return backup, sources.check_earlier_volume(backups, backup, option) if params.source == LATEST else ""
 
     def _origin(self, params: RestoreParameters) -> tuple[str, str]:
         """Return the namespace and name of the claim whose backups are read."""
-        return self._namespace, self._claim
+        if not params.source_claim:
+            return self._namespace, self._claim
+        namespace, _, claim = params.source_claim.partition("/")
+        sources.check_claim_name(namespace, claim)
+        return namespace, claim
+
+    def _check_origin(self, params: RestoreParameters) -> None:
+        """Data may leave a namespace only for someone who could restore it there and read it in a pod."""
+        namespace, _ = self._origin(params)
+        if params.source_claim and params.source.startswith(_TRASH_PREFIX):
+            raise BadRequest("the ID of a trash entry is enough: omit the claim from --from")
+        if namespace != self._namespace:
+            may_mount = Attributes("create", "", "pods", namespace=namespace)
+            for permission in (operation_permission("create", namespace), may_mount):
+                check(self._requester, permission, self._deps.store.view())
 
     def _repository(self, params: RestoreParameters) -> Repository:
         return target_repository(self._deps.store.view(), volume_repository(*self._origin(params)))
@@ -244,7 +270,7 @@ class ClaimRestore:
             lock_steps.check_unused(view, (present,))
         kept_in = f"the directory {REPLACED_PREFIX}TIME in the volume"
         plan = RestorePlan(node="", previous_node="", pods=[], keeps_data=True, keeps_files_in=kept_in)
-        return self._with_backup(plan, await self._choose(params, None), params)
+        return self._with_backup(plan, *await self._choose(params, None), params)
 
     async def _into_csi_volume(
         self, run: OperationRun, claim: PersistentVolumeClaim, params: RestoreParameters
@@ -285,13 +311,15 @@ class ClaimRestore:
         run.progress.step("mounting the volume")
         await run.succeed(await with_mount_pod(deps, claim, refill))
 
-    def _with_backup(self, plan: RestorePlan, backup: BackupRecord, params: RestoreParameters) -> _Source:
+    def _with_backup(self, plan: RestorePlan, backup: BackupRecord, note: str, params: RestoreParameters) -> _Source:
         view, (namespace, name) = self._deps.store.view(), self._origin(params)
         claim, volume = view.get(PersistentVolumeClaim, namespace, name), sources.present_volume(view, namespace, name)
         plan = msgspec.structs.replace(
             plan,
             source=backup.id,
             at=backup.at,
+            size_bytes=backup.size_bytes,
+            note=note,
             changed=backup.changed,
             corrupt=backup.corrupt,
             remedy=backup_remedy(backup, claim, volume),

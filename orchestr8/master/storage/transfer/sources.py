@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from collections.abc import Sequence
 
 from orchestr8.api.core.namespace import Namespace
@@ -10,10 +11,12 @@ from orchestr8.api.storage.trash_messages import data_uids
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.validation import syntax
 from orchestr8.backup.restic.messages import BackupRecord
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.errors import BadRequest, Conflict, NotFound
 from orchestr8.store.view import View
+from orchestr8.util.sizes import format_size
 
 LATEST = "latest"
+_LOSS_NOTICED_WITHIN = dt.timedelta(days=30)
 
 
 def check_claim_name(namespace: str, claim: str) -> None:
@@ -53,6 +56,35 @@ def choose_backup(
     if source == LATEST and matches[-1].corrupt and not has_command:
         raise BadRequest(_describe_corrupt_latest(matches))
     return matches[-1]
+
+
+def check_earlier_volume(backups: Sequence[BackupRecord], latest: BackupRecord, option: str) -> str:
+    """Return a note on the newest backup of the claim's earlier volumes, or "". ``option`` precedes an ID.
+
+    Raises Conflict if the claim seems to have been re-created without its data: ``latest`` is empty, or no backup of
+    its volume has reached the size of a recent backup of an earlier one. A new database is small, but not empty.
+    """
+    newest = {each.volume_uid: each for each in backups if each.volume_uid != latest.volume_uid}
+    largest = max(each.size_bytes for each in backups if each.volume_uid == latest.volume_uid)
+    candidates = sorted((each for each in newest.values() if each.size_bytes), key=lambda each: each.at, reverse=True)
+    for earlier in candidates:
+        is_recent = latest.at - earlier.at < _LOSS_NOTICED_WITHIN
+        if not latest.size_bytes or (is_recent and largest < earlier.size_bytes):
+            raise Conflict(
+                "the claim was re-created, and its latest backup is smaller than that of its earlier volume, so "
+                f"nothing was restored. Use {option}{earlier.id} for the earlier volume ({_describe(earlier)}), or "
+                f"{option}{latest.id} for the newer one ({_describe(latest)})"
+            )
+    if not candidates:
+        return ""
+    earlier = candidates[0]
+    return (
+        f"an earlier volume of the claim also has backups. For its newest ({_describe(earlier)}): {option}{earlier.id}"
+    )
+
+
+def _describe(backup: BackupRecord) -> str:
+    return f"{format_size(backup.size_bytes)}, {backup.at.astimezone(dt.UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def _describe_corrupt_latest(backups: Sequence[BackupRecord]) -> str:

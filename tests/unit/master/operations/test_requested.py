@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import json
 import math
+import re
+from pathlib import Path
 
 import pytest
 import trio
+import yaml
 
 from orchestr8 import limits
 from orchestr8.api.core.namespace import Namespace
@@ -79,6 +82,12 @@ async def test_operation_is_created_and_listed_through_the_api(world, autojump_c
     assert is_created_by_cluster(stored), "an import of an export would run it again"
     copy = manifest(**LATEST) | {"metadata": {"name": "copy", "annotations": stored["metadata"]["annotations"]}}
     assert b"copy of an earlier operation" in (await world.call("POST", OPERATIONS, copy)).body
+
+
+async def test_example_of_the_guide_is_valid(world, autojump_clock):
+    guide = (Path(__file__).parents[4] / "docs/guide/volumes.md").read_text()
+    (example,) = re.findall(r"```yaml\n(apiVersion: ops\..*?)```", guide, flags=re.DOTALL)
+    await world.request("POST", f"{OPERATIONS}?fieldValidation=Strict", yaml.safe_load(example))
 
 
 @pytest.mark.parametrize(

@@ -62,9 +62,13 @@ class ArchiveCheck:
         self._length_bytes += len(data)
         return data
 
+    @property
+    def has_trailer(self) -> bool:
+        return self._held.startswith(_MARK)
+
     def problem(self) -> str:
         """Return why the fully received archive is invalid, or "" if it is valid."""
-        if not self._held.startswith(_MARK):
+        if not self.has_trailer:
             return "it is not a complete volume backup: the trailer is missing"
         if self._held != archive_end(self._digest.hexdigest(), self._length_bytes):
             return "it is corrupt: the checksum does not match"
