@@ -44,7 +44,7 @@ from orchestr8.master.access.operation_requests import is_sealed, unfinished_req
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.operations.objects import find_operation, predates_restore, progress_fields, status_step
-from orchestr8.master.operations.runner import JobRun, JobSource, LeaderJob
+from orchestr8.master.operations.runner import JobSource, LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep
@@ -94,7 +94,7 @@ def requested_operations(types: Mapping[str, OperationType]) -> JobSource:
 class OperationRun:
     """One attempt at an operation. Clear ``may_retry`` during work that must not be repeated after a failure."""
 
-    def __init__(self, deps: ApiDeps, operation: Operation, job: JobRun) -> None:
+    def __init__(self, deps: ApiDeps, operation: Operation, job: StartedJob) -> None:
         self.deps = deps
         self.operation = operation
         self.progress = job.progress
@@ -175,7 +175,7 @@ def _unfinished(view: View, operation: Operation) -> Operation | None:
     return current if current is not None and is_same and not current.is_finished else None
 
 
-async def _advance(deps: ApiDeps, types: Mapping[str, OperationType], listed: Operation, job: JobRun) -> None:
+async def _advance(deps: ApiDeps, types: Mapping[str, OperationType], listed: Operation, job: StartedJob) -> None:
     """Make one attempt. Raises an error if another one is needed."""
     async with job.turn(TurnLimit(listed.obj.metadata.uid, 1)):  # an interrupted attempt may still be cleaning up
         await deps.store.read_barrier()  # an earlier write may have had an unknown outcome
@@ -196,7 +196,7 @@ async def _advance(deps: ApiDeps, types: Mapping[str, OperationType], listed: Op
             nursery.cancel_scope.cancel()
 
 
-async def _perform(run: OperationRun, kind: OperationType, job: JobRun) -> None:
+async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> None:
     operation = run.operation
     started_at = operation.status.started_at or to_seconds(run.deps.clock.now())
     await run.write(phase=RUNNING, started_at=started_at, message="")

@@ -21,7 +21,7 @@ from orchestr8.master.apiserver.fairness.executor import run_fairly
 from orchestr8.master.operations.automatic import AutomaticRecord, remove_interrupted_records
 from orchestr8.master.operations.progress import Progress
 from orchestr8.master.operations.turns import TurnLimit, Turns
-from orchestr8.master.operations.writes import LeaderStore
+from orchestr8.master.operations.writes import FencedStore
 from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.store.command import Key
 from orchestr8.util.retries import Backoff
@@ -39,7 +39,7 @@ class LeaderJob(NamedTuple):
     """
 
     key: Hashable
-    perform: Callable[[JobRun], Awaitable[object]]
+    perform: Callable[[StartedJob], Awaitable[object]]
     namespace: str = ""
     backoff: Backoff = Backoff(1.0, 30.0)
     report: Callable[[str], Awaitable[None]] | None = None
@@ -54,7 +54,7 @@ class JobSource(NamedTuple):
     kinds: tuple[str, ...] = ()
 
 
-class JobRun:
+class StartedJob:
     """The state of a started job. An attempt that has set ``must_finish`` continues if the job is no longer listed."""
 
     def __init__(self, job: LeaderJob, turns: Turns) -> None:
@@ -71,7 +71,7 @@ class JobRun:
 
 async def run_operations(leadership: TransactionProposer, deps: ApiDeps, sources: Sequence[JobSource]) -> None:
     """Run for one leadership term, until cancelled. Cancellation closes the streams, which stops the nodes' work."""
-    deps, turns = dataclasses.replace(deps, store=LeaderStore(deps.store, leadership)), Turns()
+    deps, turns = dataclasses.replace(deps, store=FencedStore(deps.store, leadership)), Turns()
     await remove_interrupted_records(deps)
 
     async def follow(source: JobSource) -> None:
@@ -88,7 +88,7 @@ class _SourceRunner:
         self._source = source
         self._turns = turns
         self._changed = Wakeup()
-        self._runs: dict[Hashable, JobRun] = {}
+        self._runs: dict[Hashable, StartedJob] = {}
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -101,7 +101,7 @@ class _SourceRunner:
                         run.scope.cancel()
                 for key, job in jobs.items():
                     if key not in self._runs:
-                        self._runs[key] = JobRun(job, self._turns)
+                        self._runs[key] = StartedJob(job, self._turns)
                         nursery.start_soon(self._repeat, self._runs[key])
                     self._runs[key].job = job
                 with trio.move_on_at(next_tick(_POLL_SECONDS)):
@@ -117,7 +117,7 @@ class _SourceRunner:
                         self._changed.set()
             await trio.lowlevel.checkpoint()
 
-    async def _repeat(self, run: JobRun) -> None:
+    async def _repeat(self, run: StartedJob) -> None:
         job, last_failure = run.job, ""
         record = AutomaticRecord(self._deps, job.namespace, job.shown_as, run.progress) if job.shown_as else None
         with run.scope:
@@ -136,7 +136,7 @@ class _SourceRunner:
         del self._runs[job.key]
         self._changed.set()
 
-    async def _attempt(self, run: JobRun, record: AutomaticRecord | None) -> str:
+    async def _attempt(self, run: StartedJob, record: AutomaticRecord | None) -> str:
         """Return the message of the attempt's failure, or ""."""
         try:
             with raising(Orchestr8Error, self._source.task, job=str(run.job.key)):
@@ -151,7 +151,7 @@ class _SourceRunner:
             return error.message
         return ""
 
-    async def _report(self, run: JobRun, record: AutomaticRecord | None, failure: str) -> None:
+    async def _report(self, run: StartedJob, record: AutomaticRecord | None, failure: str) -> None:
         get_logger().warning("a job has failed", task=self._source.task, job=str(run.job.key), why=failure)
         with suppress(Orchestr8Error), raising(Orchestr8Error, self._source.task, job=str(run.job.key)):
             if record is not None:

@@ -18,7 +18,7 @@ from orchestr8.util.retries import OUTDATED_VIEW, Attempts
 _ATTEMPTS = 10
 
 
-class LeaderStore:
+class FencedStore:
     """A store whose writes carry the leadership claim, so that no job can write after its master was deposed."""
 
     def __init__(self, store: ApiStore, leadership: TransactionProposer) -> None:

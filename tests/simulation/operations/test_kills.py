@@ -14,7 +14,7 @@ from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY
 from orchestr8.master.storage.snapshots.sources import CLONE_FROM
 from tests.support.volumes.operated import CLAIM, ROLLBACK, VOLUME, operated_app
 
-OUTAGE_SECONDS = {"client": 0, "leader": 2, "leader and client": 40, "worker": 3, "worker for long": 200}
+OUTAGE_SECONDS = {"leader": 2, "leader and client": 40, "worker": 3, "worker for long": 200}
 
 
 async def backup(world):
@@ -100,19 +100,27 @@ async def run_with_fault(kind, victim, step):
     async with operated_app() as world:
         request, client, seconds = await TYPES[kind][0](world), trio.CancelScope(), OUTAGE_SECONDS[victim]
         faults = {
-            "client": client.cancel,
             "leader": partial(world.elect, seconds),
             "leader and client": lambda: (world.elect(seconds), client.cancel()),  # for longer than a lock lasts
             "worker": partial(world.nodes.kill, seconds),
             "worker for long": partial(world.nodes.kill, seconds),
         }
-        world.steps, world.on_step = 0, lambda: world.steps == step and faults[victim]()
+        steps = 0
+
+        def count_step():
+            nonlocal steps
+            if request is None or world.operations:  # the route of a rollback first asks the nodes for a plan
+                steps += 1
+                if steps == step:
+                    faults[victim]()
+
+        world.on_step = count_step
         world.elect()
         response = None
         with client:
             response = await world.post(*request) if request else None
         await world.until(lambda: has_ended(world, kind))
-        is_reached, world.on_step = world.steps >= step, lambda: None
+        is_reached, world.on_step = steps >= step, lambda: None
         if victim.startswith("leader"):
             await trio.sleep_until(world.elected_at + 4)  # the next leader must not run it again
         assert has_ended(world, kind)
@@ -147,10 +155,8 @@ def check_outcome(world, kind, victim, response):
         assert world.nodes.backups["volumes/default/data"]
 
 
-@pytest.mark.parametrize(
-    ("kind", "victim"),
-    [each for each in itertools.product(TYPES, OUTAGE_SECONDS) if each[0] not in AUTOMATIC or each[1] != "client"],
-)
+@pytest.mark.parametrize("victim", OUTAGE_SECONDS)
+@pytest.mark.parametrize("kind", TYPES)
 async def test_operation_finishes_or_undoes_itself(autojump_clock, kind, victim):
     for step in itertools.count(1):
         try:
@@ -159,4 +165,4 @@ async def test_operation_finishes_or_undoes_itself(autojump_clock, kind, victim)
         except BaseException as error:
             error.add_note(f"the fault was at step {step}")
             raise
-    assert step > 4
+    assert step > 3

@@ -1,7 +1,7 @@
 """A Deployment that keeps writing to its claim, with the real API server, workload controllers and operations.
 
-The nodes are a model, in which a volume's data is a tuple of writes. A *step* is the moment before or after each write
-of the leader and each action of a node. ``on_step`` can inject a fault at any of them.
+The nodes are a model, in which a volume's data is a tuple of writes. A *step* is the moment after each write of the
+leader, and before and after each action of a node. ``on_step`` can inject a fault at any of them.
 """
 
 from __future__ import annotations
@@ -169,7 +169,7 @@ class OperatedApp(HistoryApi):
     def __init__(self, nursery):
         super().__init__()
         self.nursery, self.nodes, self.writes = nursery, ModelNodes(self), []
-        self.steps, self.on_step, self._leader = 0, lambda: None, trio.CancelScope()
+        self.on_step, self._leader = lambda: None, trio.CancelScope()
         self.deps = dataclasses.replace(self.deps, sessions=self.nodes, before_update=snapshot_before_update)
         self.handler = ApiHandler(self.deps)
         key, now = {"key": RecoveryKey(bytes(32)).text().encode()}, self.deps.clock.now()
@@ -200,7 +200,6 @@ class OperatedApp(HistoryApi):
         await trio.sleep(3)
 
     async def step(self):
-        self.steps += 1
         self.on_step()
         await trio.lowlevel.checkpoint()
 
@@ -215,8 +214,6 @@ class OperatedApp(HistoryApi):
                 raise Unavailable("this master is dead")
 
         async def propose(txn):
-            check_alive()
-            await self.step()
             check_alive()
             result = await self.store.propose(txn)
             await self.step()

@@ -16,7 +16,7 @@ from orchestr8.errors import Conflict
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.operations.requested import OperationRun
-from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.storage import listing
 from orchestr8.master.storage.backups.plan import DueRun, due_runs
@@ -42,7 +42,7 @@ def backup_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
         )
 
 
-async def _back_up(deps: FeatureDeps, due: DueRun, run: JobRun) -> object:
+async def _back_up(deps: FeatureDeps, due: DueRun, run: StartedJob) -> object:
     """A command runs in a user's pod for as long as that user likes, so it does not take the node's turn.
 
     Each namespace prepares one backup at a time on a node, so that its dumps are fresh when they are read.
@@ -65,7 +65,7 @@ async def _back_up(deps: FeatureDeps, due: DueRun, run: JobRun) -> object:
     return backup
 
 
-async def _verify(deps: FeatureDeps, due: DueRun, run: JobRun) -> None:
+async def _verify(deps: FeatureDeps, due: DueRun, run: StartedJob) -> None:
     async with run.turn(*_limits(due)):
         run.must_finish = True
         run.progress.step("reading the newest backup")

@@ -21,7 +21,7 @@ from orchestr8.api.storage.trash_messages import TRASH_CHECK_SECONDS, TrashListR
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume
 from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
@@ -50,7 +50,7 @@ def nfs_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
         yield LeaderJob(export.address, partial(_expire_trash, deps, export), backoff=_RETRY)
 
 
-async def _expire_trash(deps: FeatureDeps, export: NfsExport, run: JobRun) -> None:
+async def _expire_trash(deps: FeatureDeps, export: NfsExport, run: StartedJob) -> None:
     await trio.sleep(0 if run.failures else TRASH_CHECK_SECONDS)
     async with run.turn(TurnLimit(export.address, 1)):
         node = next((node for each, node in known_exports(deps.store.view()) if each.address == export.address), None)
@@ -84,7 +84,7 @@ def _next_call(volume: PersistentVolume) -> RpcStream[volume_rpc.ReplaceRequest,
     return volume_rpc.VOLUME_REMOVE if is_due else None
 
 
-async def _settle(deps: FeatureDeps, volume: PersistentVolume, export: NfsExport, run: JobRun) -> None:
+async def _settle(deps: FeatureDeps, volume: PersistentVolume, export: NfsExport, run: StartedJob) -> None:
     """Create or remove a volume's directory, and record that."""
     meta, method = volume.metadata, _next_call(volume)
 

@@ -38,7 +38,7 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
 from orchestr8.master.operations.objects import predates_restore
 from orchestr8.master.operations.requested import OperationRun
-from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage.access import lock_steps
@@ -222,12 +222,12 @@ def _may_be_from_a_backup(view: View, volume: PersistentVolume) -> bool:
     )
 
 
-async def _release(deps: FeatureDeps, step: Callable[[View], TransactionStep | None], run: JobRun) -> None:
+async def _release(deps: FeatureDeps, step: Callable[[View], TransactionStep | None], run: StartedJob) -> None:
     await propose_steps(deps, step)
 
 
 async def _adopt(
-    deps: FeatureDeps, namespace: str, volumes: Sequence[PersistentVolume], record: RollbackRecord, run: JobRun
+    deps: FeatureDeps, namespace: str, volumes: Sequence[PersistentVolume], record: RollbackRecord, run: StartedJob
 ) -> None:
     """Settle a rollback whose requester is unknown, so the template cannot be changed in anyone's name."""
     mark = f"rollback-of-{record.workload}-{deps.names.suffix()}"

@@ -14,7 +14,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.controllers.transactions import transactions
-from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event
 from orchestr8.master.storage.access.streams import call_node
@@ -41,7 +41,7 @@ def snapshot_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
         yield job
 
 
-async def _send(deps: FeatureDeps, request: NodeRequest[Any], run: JobRun) -> None:
+async def _send(deps: FeatureDeps, request: NodeRequest[Any], run: StartedJob) -> None:
     on_node = TurnLimit((request.node, request.method.name), _REQUESTS_PER_METHOD)
     async with run.turn(on_node, TurnLimit(request.subject, 1)):
         if operations.operation_for(deps.store.view(), request.subject) != request:

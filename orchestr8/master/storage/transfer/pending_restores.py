@@ -23,7 +23,7 @@ from orchestr8.errors import Conflict, NotFound
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.operations.progress import Progress
-from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep
@@ -61,7 +61,9 @@ def pending_restore_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
         )
 
 
-async def _perform(deps: FeatureDeps, volume: PersistentVolume, holders: list[str], waits: bool, run: JobRun) -> str:
+async def _perform(
+    deps: FeatureDeps, volume: PersistentVolume, holders: list[str], waits: bool, run: StartedJob
+) -> str:
     if waits and not run.failures:
         run.progress.step(f"waiting up to {OWN_NODE_SECONDS:.0f} s for node {storage.node_of(volume)} to return")
         await trio.sleep(OWN_NODE_SECONDS)

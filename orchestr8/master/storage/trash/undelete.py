@@ -35,7 +35,7 @@ from orchestr8.api.storage.trash_messages import (
 from orchestr8.api.storage.volume import PersistentVolume, StorageClass
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.operations.runner import JobRun, LeaderJob
+from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
@@ -120,7 +120,7 @@ def _is_unfilled(volume: PersistentVolume) -> bool:
     return UNDELETE_ENTRY in volume.metadata.annotations and volume.metadata.deletion_timestamp is None
 
 
-async def _undelete(deps: FeatureDeps, obj: Object, volume_name: str, run: JobRun) -> None:
+async def _undelete(deps: FeatureDeps, obj: Object, volume_name: str, run: StartedJob) -> None:
     async with run.turn(_IN_CLUSTER):
         run.must_finish = True
         run.progress.step("moving the data out of the trash")
