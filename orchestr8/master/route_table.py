@@ -18,10 +18,13 @@ from orchestr8.master.hosts import control, images, usage_history
 from orchestr8.master.ingress import certificates_route, host_route
 from orchestr8.master.ingress.acme.dns01 import route as dns01_check
 from orchestr8.master.logs.route import LogsRoute
+from orchestr8.master.operations import route as operations
 from orchestr8.master.sources import route as sources
 from orchestr8.master.status import masters_route, problems_route
+from orchestr8.master.storage.rollback import points_route
 from orchestr8.master.storage.rollback import route as rollback
 from orchestr8.master.storage.route import VolumeHandler
+from orchestr8.master.storage.trash import earlier_data
 from orchestr8.master.storage.trash import route as trash
 from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.master.whatif.route import WhatIf
@@ -33,15 +36,18 @@ ROUTES: Mapping[str, OwnRoute] = {
     "nodes": AdminRoute(control.control),
     "status": AdminRoute(problems_route.answer_status),
     "trash": AdminRoute(trash.answer),
-    "volumes": AdminRoute(lambda deps, call: VolumeHandler(deps).answer(call)),
+    "volumes": lambda deps, call: VolumeHandler(deps).answer(call),
+    "operations": operations.answer,
     "usage": usage_history.answer,
     "live": live.answer,
     "edit": edit.answer,
     "deploy-plan": deploy_plan.answer,
+    "earlier-data": earlier_data.answer,
     "join-token": join_token.answer,
     "sources": sources.answer,
     "wake": sources.wake,
     "why": explain.why,
+    "restore-points": points_route.answer,
     "reach": explain.reach,
     "rollback": rollback.answer,
     "ingress-certificates": certificates_route.answer,

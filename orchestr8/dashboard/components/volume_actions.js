@@ -5,17 +5,23 @@ import { muted } from "./object_parts.js";
 
 export const VOLUMES = "/orchestr8/v1/volumes";
 export const ADMINISTRATOR = { verb: "*", group: "*", resource: "*" };
-const INTERRUPTED = "The restore was interrupted. If it had already replaced the data, the old data is in the trash.";
-const TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
+const DETACHED = "The restore continues. Follow or cancel it under Operations on the Storage page.";
+export const TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
 
 /**
- * Runs a long operation on a claim (see master/storage/progress.py), and resolves to its result.
+ * Runs a long operation on a claim (see master/operations/progress.py), and resolves to its result.
  * @param {ApiObject} target
  * @param {string} verb
  * @param {{body?: object, signal?: AbortSignal, report?: (text: string) => unknown}} options
  */
-export async function runOperation({ namespace, claim }, verb, { body, signal, report }) {
-  const address = `${VOLUMES}/${encodeURIComponent(namespace)}/${encodeURIComponent(claim)}/${verb}`;
+export const runOperation = ({ namespace, claim }, verb, options) =>
+  followOperation(`${VOLUMES}/${encodeURIComponent(namespace)}/${encodeURIComponent(claim)}/${verb}`, options);
+
+/**
+ * @param {string} address
+ * @param {{body?: object, signal?: AbortSignal, report?: (text: string) => unknown}} options
+ */
+export async function followOperation(address, { body, signal, report }) {
   const post = body && { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
   for await (const line of api.lines(address, { ...post, signal })) {
     const message = JSON.parse(line);
@@ -23,7 +29,7 @@ export async function runOperation({ namespace, claim }, verb, { body, signal, r
     if ("result" in message) return message.result;
     report?.(message.step ?? `${bytes(message.bytes)}${message.total ? ` of ${bytes(message.total)}` : ""}`);
   }
-  throw new Error("The master closed the connection before it finished. Check the volume before you try again.");
+  throw new Error("The master closed the connection before it finished. See Operations on the Storage page.");
 }
 
 /** Returns the backup buttons for an entry of the volume list. `refresh` is called after a change. */
@@ -90,7 +96,8 @@ async function askAndRestore(target, listSources) {
   async function run() {
     if (!plan) throw new Error("Choose a backup, and wait until it has been checked.");
     if (typed.value.trim() !== claim) throw new Error(`Nothing was changed. Type "${claim}" to confirm.`);
-    const report = (text) => fill(progress, notice("busy", `Restoring: ${text}. Keep this dialog open.`));
+    const report = (text) =>
+      fill(progress, notice("busy", `Restoring: ${text}. It continues if you close this dialog.`));
     choice.disabled = true;
     report("starting");
     try {
@@ -98,7 +105,7 @@ async function askAndRestore(target, listSources) {
     } finally {
       choice.disabled = false;
       fill(progress);
-      if (signal.aborted) announce(INTERRUPTED, "warn");
+      if (signal.aborted) announce(DETACHED, "warn");
     }
   }
 
