@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
+from collections.abc import AsyncIterator, Collection
+from pathlib import Path
 
 import trio
 
 from orchestr8.errors import BadRequest, Conflict, NotFound
+from orchestr8.util.trees import temporary_directory
 from orchestr8.worker.agent.host.blobs import PIECE_BYTES, Blob
 
 
@@ -49,3 +53,10 @@ class FakeBlobs:
         await trio.lowlevel.checkpoint()
         self.parts.pop(digest, None)
         self.wholes.pop(digest, None)
+
+    @contextlib.asynccontextmanager
+    async def staging(self, digests: Collection[str]) -> AsyncIterator[Path]:
+        with temporary_directory() as directory:
+            for digest in digests:
+                await trio.Path(directory, digest.partition(":")[2]).write_bytes(self.wholes[digest])
+            yield directory

@@ -19,6 +19,7 @@ from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.validation.field_errors import FieldErrors
 
 FETCHING, LOADED, FAILED = "Fetching", "Loaded", "Failed"
+BACKUP_FEATURE = "ImageBackups"  # declared by a node that serves the image.backup streams
 
 
 class ImageBlob(ApiStruct, frozen=True, kw_only=True):
@@ -70,6 +71,10 @@ class LoadedImage(Object, frozen=True, kw_only=True):
     status: Annotated[LoadedImageStatus, about("Observed state. Set by the system, not by users.")] = empty(
         LoadedImageStatus
     )
+
+    @property
+    def manifest_digest(self) -> str:
+        return self.spec.blobs[0].digest if self.spec.blobs else ""
 
 
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")

@@ -14,7 +14,7 @@ import os
 import secrets
 import socket
 import stat
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -161,6 +161,14 @@ class Restic:
             await trio.to_thread.run_sync(_set_permissions, directory, int(uid), int(gid), int(mode, 8))
         return left_out + snapshot.files(tags.LEFT_OUT)
 
+    async def restore_files(self, backup_id: str, names: Sequence[str], directory: Path) -> None:
+        """Restore these top-level files, if the backup has them. restic is confined to the directory's parent."""
+        with _os_failures():
+            options = ["--no-lock", "--exclude-xattr", "*", *(f"--include=/{name}" for name in names)]
+            async with open_confined_view(directory.parent, writable=True) as view:
+                target = f"{VIEW_ROOT}/{directory.name}"
+                await self._run(["restore", backup_id, *options, "--target", target], directory=view)
+
     async def dump(self, backup_id: str, name: str, destination: Path) -> None:
         """Write the file ``name`` of a backup to ``destination``, which is incomplete if this fails."""
         snapshot = await self._find(backup_id)
@@ -190,8 +198,14 @@ class Restic:
 
     async def prune(self, volume_uid: str, keep: Retention) -> None:
         """Forget the expired backups of one volume, and free their space and that of interrupted runs."""
-        expired = expired_snapshots(await self._snapshots(must_be_complete=True), volume_uid, keep)[:_FORGET_MAX]
-        arguments = ["forget", "--prune", *(each.id for each in expired)] if expired else ["prune"]
+        await self._forget(expired_snapshots(await self._snapshots(must_be_complete=True), volume_uid, keep))
+
+    async def prune_except(self, volume_uids: Collection[str], cutoff: dt.datetime) -> None:
+        """Forget everything from before ``cutoff``, except the newest backup of each of these volumes."""
+        await self._forget(tags.unlisted_snapshots(await self._snapshots(must_be_complete=True), volume_uids, cutoff))
+
+    async def _forget(self, expired: Sequence[Snapshot]) -> None:
+        arguments = ["forget", "--prune", *(each.id for each in expired[:_FORGET_MAX])] if expired else ["prune"]
         await self._past_stale_locks(functools.partial(self._run, arguments))
 
     async def check(self, *, read_data: bool = False, with_cache: bool = False) -> None:

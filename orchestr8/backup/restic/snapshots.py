@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import base64
 import datetime as dt
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import msgspec
 
@@ -113,6 +113,15 @@ def expired_snapshots(snapshots: Sequence[Snapshot], volume_uid: str, keep: Rete
         kept += [*newest_of_period.values(), newest_first[-1]][: max(getattr(keep, name), 0)]
     runs = {each.tag(RUN) for each in kept}
     return [each for each in own if each.tag(RUN) not in runs and each.time < newest_first[0].time]
+
+
+def unlisted_snapshots(
+    snapshots: Sequence[Snapshot], volume_uids: Collection[str], cutoff: dt.datetime
+) -> list[Snapshot]:
+    """Return the snapshots from before ``cutoff`` that are not part of the newest backup of one of these volumes."""
+    newest = {each.tag(VOLUME): each.tag(RUN) for each in complete_backups(snapshots)}
+    runs = {newest[uid] for uid in volume_uids if uid in newest}
+    return [each for each in snapshots if each.tag(RUN) and each.tag(RUN) not in runs and each.time < cutoff]
 
 
 def _is_doubtful(backup: Snapshot) -> bool:

@@ -79,27 +79,33 @@ def load(cluster: Cluster, file: Path, names: tuple[str, ...], no_wait: bool, ti
 @click.option("-o", "--output", "output_format", type=click.Choice(("json", "yaml")), help="Output format.")
 @with_cluster
 def list_(cluster: Cluster, output_format: str | None) -> None:
-    """List loaded images and how many nodes have them."""
+    """List loaded images with their nodes and backups."""
     response = cluster.api.get(LOADED_IMAGES)
     if output_format:
         output.show_object(response, output_format)
         return
     ready = set(cluster.api.get(f"{IMAGES_PATH}/nodes")["nodes"])
+    states: dict[str, Any] = {}
+    with contextlib.suppress(NotFound):  # an older master
+        states = cluster.api.get(f"{IMAGES_PATH}/states")
     rows = []
     for item in response["items"]:
         nodes = item.get("status", {}).get("nodes", ())
         loaded_on = {node["node"] for node in nodes if node["state"] == "Loaded"}
         size = sum(blob["sizeBytes"] for blob in item["spec"]["blobs"])
-        problems = [f"{node['node']}: {node['message']}" for node in nodes if node.get("message")]
+        state = states.get(item["metadata"]["name"], {})
+        problems = [state["problem"]] if state.get("problem") else []
+        problems += [f"{node['node']}: {node['message']}" for node in nodes if node.get("message")]
         row = [
             item["metadata"]["name"],
-            f"{len(loaded_on)}/{len(ready | loaded_on)}",
+            f"{len(loaded_on & ready)}/{len(ready)}",
             format_size(size),
+            "yes" if state.get("hasBackup") else "no",
             "; ".join(problems),
         ]
         rows += [[name, *row] for name in item["spec"]["names"]]
     if rows:
-        output.TextTable(["Image", "Name", "Nodes", "Size", "Problems"]).show(rows)
+        output.TextTable(["Image", "Name", "Nodes", "Size", "Backup", "Problems"]).show(rows)
     else:
         echo("No loaded images found. Load one with `orchestr8 image load FILE`.", err=True)
 

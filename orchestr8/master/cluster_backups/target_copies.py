@@ -1,8 +1,8 @@
 """Copies the cluster state to the backup target.
 
 A master uploads the state after each of its own backups. The leader also uploads it as soon as the target changes or
-another volume has a backup there, because a volume can be restored only by a state that knows it. These extra archives
-are not kept on the master, where they would displace the daily backups.
+another volume or image has a backup there, because only a state that knows it can restore it. These extra archives are
+not kept on the master, where they would displace the daily backups.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from orchestr8.backup.restic.output import RepositoryLocked
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_repository
+from orchestr8.master.volume_rules.image_backups import read_image_record
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
 from orchestr8.util.retries import Backoff
@@ -34,13 +35,14 @@ _BACKOFF = Backoff(10.0, 1_800.0)
 
 
 def recovery_digest(view: View) -> str:
-    """Return a digest of the facts that a restored state needs to find its volumes, or "" without a target. Pure."""
+    """Return a digest of what a restored state needs to find its volumes and images, or "" without a target. Pure."""
     target = read_target(view)
     if target is None:
         return ""
     secret = view.stored("Secret", TARGET_KEY.namespace, target.secret)
     volumes = view.derived(frozenset({"PersistentVolume"}), _backed_up_volumes)
-    facts = (target.address, target.since.isoformat(), secret and secret.revision, volumes)
+    images = sorted(digest for digest, state in read_image_record(view).images.items() if state.is_backed_up)
+    facts = (target.address, target.since.isoformat(), secret and secret.revision, volumes, images)
     return hashlib.sha256(repr(facts).encode()).hexdigest()[:16]
 
 

@@ -1,6 +1,7 @@
 """Serve /orchestr8/v1/images, through which administrators upload images to a node or build them there.
 
     GET images/nodes                                        {nodes: [name]}           the ready nodes
+    GET images/states                                       {name: state}             backups and problems
     PUT images/blobs/DIGEST?node=N&size=S&offset=O   bytes  {bytes, complete}         the part that starts at O
     POST images/builds?node=N                  BuildParams  lines of BuildEvent       disconnecting cancels the build
 
@@ -18,15 +19,26 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.builds import BuildEvent, BuildParams
+from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, Request, Response, Send, StreamResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.status.problems.loaded_images import image_problem
+from orchestr8.master.volume_rules.image_backups import is_current, read_image_record
 from orchestr8.rpc.methods.workers import IMAGE_BLOB_PUT, IMAGE_BUILD, PutParams
+from orchestr8.store.view import View
 
 _MESSAGE_BYTES = 256 * 1024
+
+
+class _ImageState(msgspec.Struct, frozen=True, rename="camel"):
+    is_current: bool  # a pod or the current template of a workload uses it
+    has_backup: bool
+    reason: str = ""
+    problem: str = ""
 
 
 async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
@@ -36,6 +48,8 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
     match call.request.method, call.rest:
         case "GET", ["nodes"]:
             return json_response({"nodes": _ready_nodes(deps)})
+        case "GET", ["states"]:
+            return json_response(_image_states(deps.store.view()))
         case "PUT", ["blobs", digest]:
             return await _put(deps, call.request, digest)
         case "POST", ["builds"]:
@@ -83,6 +97,16 @@ async def _put(deps: FeatureDeps, request: Request, digest: str) -> Response:
                 f"node {node} did not confirm the part: send an empty part to query how much it has received"
             ) from error
     return json_response(progress)
+
+
+def _image_states(view: View) -> dict[str, _ImageState]:
+    record, states = read_image_record(view), {}
+    for image in view.list(LoadedImage):
+        problem = image_problem(view, image)
+        states[image.metadata.name] = _ImageState(
+            is_current(view, image), record.has_backup(image), *((problem.reason, problem.cause) if problem else ())
+        )
+    return states
 
 
 def _ready_nodes(deps: FeatureDeps) -> list[str]:

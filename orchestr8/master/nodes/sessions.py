@@ -18,6 +18,7 @@ import structlog
 import trio
 
 from orchestr8 import limits
+from orchestr8.backup.restic import image_messages as image_rpc
 from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.doctor.exchange import HOST_CHECK
 from orchestr8.errors import Forbidden, Orchestr8Error, Unavailable
@@ -32,7 +33,7 @@ from orchestr8.util.wakeup import next_tick
 
 _WORKER_STREAMS = {HOST_CHECK.name, UPGRADE_HOST.name} | {
     each.name
-    for module in (workers, volumes, restic_rpc)
+    for module in (workers, volumes, restic_rpc, image_rpc)
     for each in vars(module).values()
     if isinstance(each, RpcStream)
 }

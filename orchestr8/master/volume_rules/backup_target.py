@@ -67,10 +67,11 @@ def target_writes(
     since = before.since if before is not None and before.address == address else now
     target = BackupTarget(address=address, since=since, secret=secret)
     objects.append(ConfigMap(metadata=metadata, data={TARGET_FIELD: msgspec.json.encode(target).decode()}))
-    return tuple(_put(view, each, names, now) for each in objects)
+    return tuple(put_settings(view, each, names, now) for each in objects)
 
 
-def _put(view: View, fresh: Object, names: NameGenerator, now: dt.datetime) -> Put:
+def put_settings(view: View, fresh: Object, names: NameGenerator, now: dt.datetime) -> Put:
+    """Return the write that creates or replaces the object, keeping its UID and creation time."""
     key = Key(fresh.kind, fresh.metadata.namespace, fresh.metadata.name)
     before = view.stored(*key)
     uid = before.obj.metadata.uid if before else names.uid()

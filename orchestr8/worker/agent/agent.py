@@ -45,6 +45,7 @@ from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.eviction.local_storage import LocalStorageEviction
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.linux import open_host
+from orchestr8.worker.agent.images.backups import ImageBackupService
 from orchestr8.worker.agent.images.loaded_blobs import blob_service
 from orchestr8.worker.agent.masters.heartbeat_thread import Heartbeat, HeartbeatThread
 from orchestr8.worker.agent.masters.session import Session
@@ -264,6 +265,8 @@ class _Agent:
         service.include(log_search_service(context, tasks, node.deleted_logs))
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, node.loaded_images.received))
+        restic_directory = Path(host.volumes.root, ".restic", "images")
+        service.include(ImageBackupService(host.blobs, restic_directory, node.loaded_images.changed).service)
         if node.builds is not None:
             service.include(node.builds.service)
         if instruments is not None:

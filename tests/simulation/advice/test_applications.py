@@ -52,6 +52,19 @@ async def test_image_that_must_be_loaded_and_is_later_unused(operating, autojump
         assert "ImageUnused" not in [each["reason"] for each in await operator.problems()]
 
 
+@fixes("ImageMissing")
+async def test_image_that_no_node_has(operating, autojump_clock, tmp_path):
+    (file := tmp_path / "image.tar").write_bytes(archive(IMAGE))
+    spec = {"names": [IMAGE], "blobs": [{"digest": f"sha256:{digit * 64}", "sizeBytes": 1} for digit in "12"]}
+    async with operating() as operator:
+        await operator.apply(
+            {"apiVersion": "orchestr8.io/v1", "kind": "LoadedImage", "metadata": {"name": "lost"}, "spec": spec}
+        )
+        await operator.apply(workload())
+        await operator.fix("ImageMissing", FILE=str(file))
+        await assert_ready(operator)
+
+
 @fixes("ImageNotLoaded")
 async def test_image_that_a_node_failed_to_load(operating, autojump_clock, tmp_path):
     (file := tmp_path / "image.tar").write_bytes(archive(IMAGE))

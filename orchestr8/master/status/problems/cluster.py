@@ -14,6 +14,7 @@ import msgspec
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.master.state.event_summaries import events_about
+from orchestr8.master.status.problems.loaded_images import explain_failed_pull
 from orchestr8.master.status.problems.outages import mark_outages
 from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.status.problems.pods import NODE_NOT_READY, problem_of
@@ -44,7 +45,9 @@ def pod_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
 
 
 def _find_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
-    own = problem_of(pod, events_about(view, pod.metadata.uid), now, top_owner(view, pod))
+    workload = top_owner(view, pod)
+    own = problem_of(pod, events_about(view, pod.metadata.uid), now, workload)
+    own = own and explain_failed_pull(view, pod, workload, own)
     data = pod_data_problem(view, pod, now)
     if data is None:
         return own

@@ -2,27 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
 import datetime as dt
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.images.loaded_image import LoadedImage
-from orchestr8.api.images.names import InvalidImageName, complete
-from orchestr8.api.pods.pod import Pod
-from orchestr8.api.workloads.daemon_set import DaemonSet
-from orchestr8.api.workloads.jobs import CronJob, Job
-from orchestr8.api.workloads.replicas import ReplicaSet
-from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.doctor.pairs import listed
 from orchestr8.master.upgrade import record
+from orchestr8.master.volume_rules.image_backups import is_used
 from orchestr8.problems import CLUSTER, Problem
 from orchestr8.release.manifest import version_order
 from orchestr8.store.view import View
 
 _UNUSED_AFTER = dt.timedelta(days=30)
-_KINDS_WITH_IMAGES = frozenset({"CronJob", "DaemonSet", "Job", "Pod", "ReplicaSet", "StatefulSet"})
 
 
 def version_skew(view: View, master_versions: Mapping[str, str]) -> Iterator[Problem]:
@@ -55,8 +48,7 @@ def unused_images(view: View, now: dt.datetime) -> Iterator[Problem]:
         loaded_at, spec = image.metadata.creation_timestamp, image.spec
         if loaded_at is None or now - loaded_at < _UNUSED_AFTER or not spec.names:
             continue
-        names = (*spec.normalized_names, *(each.digest for each in spec.blobs[:1]))
-        if view.derived(_KINDS_WITH_IMAGES, _referenced_images).isdisjoint(names):
+        if not is_used(view, image):
             size = f"{sum(blob.size_bytes for blob in spec.blobs) / 1e6:.0f} MB"
             yield Problem(
                 reason="ImageUnused",
@@ -65,25 +57,3 @@ def unused_images(view: View, now: dt.datetime) -> Iterator[Problem]:
                 remedy=f"orchestr8 image remove {' '.join(spec.names)}",
                 lasting=True,
             )
-
-
-def _referenced_images(view: View) -> set[str]:
-    """Return the full names and digests of images in use. Old ReplicaSets count, because a rollback needs them."""
-    workloads: list[ReplicaSet | StatefulSet | DaemonSet | Job] = [
-        *view.list(ReplicaSet),
-        *view.list(StatefulSet),
-        *view.list(DaemonSet),
-        *view.list(Job),
-    ]
-    specs = (
-        *(each.spec for each in view.list(Pod)),
-        *(each.spec.template.spec for each in workloads),
-        *(each.spec.job_template.spec.template.spec for each in view.list(CronJob)),
-    )
-    texts = {each.image for spec in specs for each in (*spec.containers, *spec.init_containers)}
-    texts |= {each.image.reference for spec in specs for each in spec.volumes if each.image is not None}
-    named = set()
-    for text in filter(None, texts):
-        with contextlib.suppress(InvalidImageName):
-            named.add(text.partition("@")[2] or complete(text))
-    return named

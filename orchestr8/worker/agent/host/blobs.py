@@ -11,6 +11,8 @@ import hashlib
 import os
 import re
 import time
+from collections.abc import AsyncIterator, Collection
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
 
@@ -18,9 +20,11 @@ import msgspec
 import trio
 
 from orchestr8.errors import BadRequest, Conflict, NotFound, Unavailable
+from orchestr8.util.trees import remove_tree
 
 BLOB_DIRECTORY = "image-blobs"
 PIECE_BYTES = 256 * 1024
+_STAGING_DIRECTORY = "image-staging"
 _HEX = re.compile(r"[0-9a-f]{64}")
 
 
@@ -53,6 +57,13 @@ class BlobStore(Protocol):
     async def list_blobs(self) -> list[Blob]: ...
     async def remove(self, digest: str) -> None: ...
 
+    def staging(self, digests: Collection[str]) -> AbstractAsyncContextManager[Path]:
+        """Provide a private directory with these blobs, each named by the hexadecimal part of its digest.
+
+        Only one such directory may be in use at a time. Raises OSError.
+        """
+        ...
+
 
 class DirectoryBlobStore:
     """A blob store in a directory, which is created on the first write."""
@@ -77,6 +88,23 @@ class DirectoryBlobStore:
 
     async def remove(self, digest: str) -> None:
         await trio.to_thread.run_sync(self._remove, digest)
+
+    @contextlib.asynccontextmanager
+    async def staging(self, digests: Collection[str]) -> AsyncIterator[Path]:
+        directory = self._directory.with_name(_STAGING_DIRECTORY)
+
+        def prepare() -> None:
+            remove_tree(directory, ignore_errors=True)  # left by a worker that was killed
+            directory.mkdir(mode=0o700)
+            for path in map(self.path, digests):
+                (directory / path.name).hardlink_to(path)
+
+        try:
+            await trio.to_thread.run_sync(prepare)
+            yield directory
+        finally:
+            with trio.CancelScope(shield=True):
+                await trio.to_thread.run_sync(lambda: remove_tree(directory, ignore_errors=True))
 
     def path(self, digest: str) -> Path:
         return self._paths(digest)[0]
