@@ -8,9 +8,10 @@ A joining master also sends ``address`` and ``held``, and receives ``ca_key_pem`
 ``recovery_key``. An unknown master is first added as a learner, so that the other masters know its address.
 
 One transaction on the replicated state both consumes a use of the token and checks that no node of that name exists.
-Two masters therefore cannot both accept the last use, and a token cannot be used to take over a node. A master that
-joins before the first quorum uses a token from ``BootstrapTokens``. Callers are not authenticated yet, so their
-attempts are rate-limited (``JoinAttempts``).
+Two masters therefore cannot both accept the last use, and a token cannot be used to take over a node. The exception
+is a token for the name of a node that has not returned since the cluster was restored. A master that joins before the
+first quorum uses a token from ``BootstrapTokens``. Callers are not authenticated yet, so their attempts are
+rate-limited (``JoinAttempts``).
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from typing import Protocol
 
 import trio
 
-from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.node import AWAITS_HOST, Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.encoding import codec
 from orchestr8.errors import (
@@ -197,11 +198,8 @@ class CertificateService:
         )
         while True:
             await self._store.read_barrier()
-            if request.role == "worker" and self._store.view().get(Node, "", request.name) is not None:
-                raise Conflict(
-                    f"node {request.name} already exists: choose another name, or remove the old node first with "
-                    f"`orchestr8 delete node {request.name}`"
-                )
+            if request.role == "worker":
+                self._check_name_is_free(key, request.name)
             transaction = self._spend_transaction(key, request)
             members = self._roster.addresses()
             if request.role == "master":  # admit first, so that a rejection does not use up the token
@@ -210,10 +208,27 @@ class CertificateService:
                 await self._propose(transaction)
                 return members
 
+    def _check_name_is_free(self, token_key: Key, name: str) -> None:
+        """Raise Conflict if a node has this name, unless it awaits its host and the token was created for it."""
+        view = self._store.view()
+        node, token = view.get(Node, "", name), view.get(Secret, token_key.namespace, token_key.name)
+        if node is None:
+            return
+        if AWAITS_HOST not in node.metadata.annotations:
+            raise Conflict(
+                f"node {name} already exists: choose another name, or remove the old node first with "
+                f"`orchestr8 delete node {name}`"
+            )
+        if token is None or token.data.get("name") != name.encode():
+            raise Conflict(
+                f"node {name} was restored from a backup: to join as that node, use the command that "
+                f"`orchestr8 token create --name {name}` prints"
+            )
+
     def _spend_transaction(self, key: Key, request: JoinRequest) -> Txn:
         """Return the transaction that consumes one use of the token.
 
-        For a worker, it also checks that no node has this name.
+        For a worker, it also checks that no node has taken this name meanwhile.
         """
         stored = self._store.view().stored(*key)
         secret = stored.obj if stored is not None and isinstance(stored.obj, Secret) else None
@@ -221,7 +236,8 @@ class CertificateService:
         assert stored is not None
         compares = [Compare(key, stored.revision)]
         if request.role == "worker":
-            compares.append(Compare(Key("Node", "", request.name), ABSENT))
+            node = self._store.view().stored("Node", "", request.name)
+            compares.append(Compare(Key("Node", "", request.name), node.revision if node else ABSENT))
         write = Delete(key) if remaining is None else Put(key, codec.encode(remaining))
         return Txn(f"join-{self._names.uid()}", tuple(compares), (write,))
 

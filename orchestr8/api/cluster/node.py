@@ -19,6 +19,9 @@ from orchestr8.api.validation.field_errors import FieldErrors
 
 KUBELET_PORT = 10250
 
+# Annotation of a Node that has not registered since `master init --restore`. A host that lost its disk may join as it.
+AWAITS_HOST = "orchestr8.io/awaits-host"
+
 
 class Taint(ApiStruct, frozen=True, kw_only=True):
     """A Taint keeps pods that do not tolerate it off a node."""

@@ -28,6 +28,7 @@ _RESPONSE_SECONDS = 15.0
 _PERSISTENT_SECONDS = 30.0  # enough for a proxy to reload, and for a node to update its Service rules
 _PROXY_ERRORS = (502, 503, 504)
 _ADDRESSES_SHOWN = 3
+_PROBE_PATH = "/.well-known/orchestr8-probe"
 _REFUSES = "does not accept HTTPS connections"
 _UNREACHABLE = "is unreachable"
 
@@ -178,7 +179,18 @@ def _some_addresses(report: Document) -> str:
     return " or ".join(report["addresses"][:_ADDRESSES_SHOWN])
 
 
-def _request(address: str, report: Document) -> str:
+def site_problem(report: Document) -> str:
+    """Return why a host name is not served, or "". Only a site with a certificate is requested.
+
+    The request is for a page that does not exist, so that the application does not count it as a visit.
+    """
+    if not report["addresses"]:
+        return "no proxy is ready yet"
+    results = ((each, _request(each, report, _PROBE_PATH)) for each in report["addresses"] if report["issuer"])
+    return next((f"the proxy on {each} {result}" for each, result in results if result not in ("", _UNREACHABLE)), "")
+
+
+def _request(address: str, report: Document, path: str = "/") -> str:
     """Request the site from one proxy, without DNS. Return what is wrong, or "" if the application responded."""
     url = urlsplit(report["url"])
     try:
@@ -198,7 +210,7 @@ def _request(address: str, report: Document) -> str:
             if secure.getpeercert(binary_form=True) != ssl.PEM_cert_to_DER_cert(report["certificate"]):
                 return problem
             problem = "gets no response from the application"
-            connection.request("GET", "/", headers={"User-Agent": "orchestr8"})
+            connection.request("GET", path, headers={"User-Agent": "orchestr8"})
             status = connection.getresponse().status
         except (OSError, http.client.HTTPException) as error:
             return "" if "CERTIFICATE_REQUIRED" in str(error) else problem  # the site demands client certificates

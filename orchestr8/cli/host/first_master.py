@@ -1,10 +1,14 @@
-"""Detection of an earlier `up` or `master init` on this host, and whether `master init` can resume it."""
+"""The options of `master init`, and whether it can resume an earlier `up` or `master init` on this host."""
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
+
+import click
+import trio
 
 from orchestr8 import config
 from orchestr8.cli.failures import Failure
@@ -12,6 +16,25 @@ from orchestr8.cli.host import adoption, setup_marker
 from orchestr8.pki import files
 from orchestr8.raft.membership.founding import IDENTITY
 from orchestr8.util.names import host_name
+from orchestr8.worker.network import host_address
+
+ADDRESS_REQUIRED = "specify --address, the IP address at which other hosts reach this one"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MasterOptions:
+    """The options for both a new and a restored cluster. ``file`` has the settings, and ``directory`` the state."""
+
+    name: str | None
+    address: str | None
+    public_address: str | None
+    also_worker: bool
+    starts: bool
+    with_tokens: bool
+    file: Path
+    directory: Path
+    has_custom_directory: bool
+    kubeconfig: Path
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +95,14 @@ def find_earlier_setup(file: Path, data_dir: Path) -> EarlierSetup:
         uses_default_paths=is_default,
         lacks_worker=is_default and files.load_identity(Path(config.load_worker().worker.data_dir) / "pki") is None,
     )
+
+
+def detect_address(preferred: str) -> str:
+    """Return ``preferred`` if this host has that address, or else the address of its default route."""
+    address = trio.run(host_address.initial_node_ip, preferred, host_address.TEST_NET_IP)
+    if ipaddress.ip_address(address).is_loopback:
+        raise click.UsageError(ADDRESS_REQUIRED)
+    return address
 
 
 def choose_name(earlier: EarlierSetup, name: str | None, other_members: Collection[str]) -> str:

@@ -1,18 +1,22 @@
-"""The source of `master init --restore`: a backup file or a backup target."""
+"""The source of `--restore`: a backup file or a backup target."""
 
 from __future__ import annotations
 
 import datetime as dt
+import io
 import os
 import random
+import tarfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+import click
 import trio
 
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
+from orchestr8.backup import recovery_keys
 from orchestr8.backup.cluster_repository import cluster_repository, require_credentials
 from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic import address as addresses
@@ -33,10 +37,11 @@ _FILES = (*_VARIABLES, addresses.CA_CERTIFICATE, addresses.SSH_KEY, addresses.KN
 class RestoreSource:
     """Provides the archive and adjusts its state. The constructor raises BadRequest if the arguments are unusable."""
 
-    def __init__(self, source: str, keys_path: Path | None, *, with_volumes: bool) -> None:
+    def __init__(self, source: str, keys_path: Path | None, key_text: str | None) -> None:
         self._source = source
         self._is_target = addresses.is_address(source)
-        self._with_volumes = with_volumes
+        self._key_text = key_text
+        self._with_volumes = False
         self._credentials: dict[str, str] = {}
         self._volumes: list[PersistentVolume] = []
         if not self._is_target:
@@ -51,6 +56,30 @@ class RestoreSource:
         fix = "pass --target-keys" + (", or set them in the environment" if source.startswith("s3:") else "")
         require_credentials(self._source, self._credentials, fix)
 
+    @property
+    def label(self) -> str:
+        """Return the target's address or the file's name, which stay the same when the backup is sent to a host."""
+        return self._source if self._is_target else Path(self._source).name
+
+    def recovery_keys(self, local_keys: tuple[RecoveryKey, ...] = ()) -> tuple[RecoveryKey, ...]:
+        """Return the given key and those of this host. Prompt for a key if there is none."""
+        if self._key_text is None and not local_keys:
+            self._key_text = click.prompt("Recovery key", hide_input=True, err=True)
+        return ((recovery_keys.parse(self._key_text),) if self._key_text is not None else ()) + local_keys
+
+    def bundle(self) -> tuple[str, bytes]:
+        """Return the value of --restore for another host, and a tar archive of `key`, `keys/` and any backup file."""
+        contents = {"key": self.recovery_keys()[0].text(), **{f"keys/{k}": v for k, v in self._credentials.items()}}
+        buffer, source = io.BytesIO(), self._source if self._is_target else f"backup/{self.label}"
+        with tarfile.open(fileobj=buffer, mode="w", dereference=True) as bundle:
+            for name, text in contents.items():
+                entry = tarfile.TarInfo(name)
+                entry.size, entry.mode = len(text.encode()), 0o600
+                bundle.addfile(entry, io.BytesIO(text.encode()))
+            if not self._is_target:
+                bundle.add(self._source, source)
+        return source, buffer.getvalue()
+
     @contextmanager
     def archive(self, keys: Sequence[RecoveryKey]) -> Iterator[Path]:
         if not self._is_target:
@@ -62,15 +91,23 @@ class RestoreSource:
             echo("fetched the cluster state from the target")
             yield file
 
-    def adjust(self, state: State) -> None:
+    def adjust(self, state: State, now: dt.datetime, *, with_volumes: bool, starts: bool) -> None:
+        """Prepare the state for lost hosts. A cluster that ``starts`` at once restores its volumes if it can."""
         if self._is_target:
-            names = NameGenerator(random.SystemRandom())
-            recovery.adopt_target(state, self._source, self._credentials, names, dt.datetime.now(dt.UTC))
+            recovery.adopt_target(state, self._source, self._credentials, NameGenerator(random.SystemRandom()), now)
         self._volumes = list(filter(is_locally_provisioned, state.view().list(PersistentVolume)))
+        has_target = read_target(state.view()) is not None
+        if with_volumes and not has_target:
+            raise BadRequest("--with-volumes needs a backup target, but this backup has none: use --restore URL")
+        self._with_volumes = with_volumes or (starts and has_target)
         if self._with_volumes:
-            if read_target(state.view()) is None:
-                raise BadRequest("--with-volumes needs a backup target, but this backup has none: use --restore URL")
             recovery.request_volume_restores(state)
+            for volume in self._volumes:
+                if (claim := volume.spec.claim_ref) and read_backup_status(volume).last is None:
+                    _warn(f"this state records no backup of the claim {claim.namespace}/{claim.name}")
+        elif starts and self._volumes:
+            _warn("this backup has no backup target, so the data of volumes returns only with their nodes")
+        recovery.await_hosts(state, now, assume_down=with_volumes or starts)
 
     def print_volume_advice(self) -> None:
         if not self._volumes:
@@ -84,11 +121,8 @@ class RestoreSource:
             return
         echo(
             "\nAs soon as a node is ready, each volume is restored from the target, unless its node still has the "
-            "data.\nAdd a node:  orchestr8 token create    Watch:  orchestr8 volume list -A; orchestr8 status"
+            "data.\nWatch:  orchestr8 volume list; orchestr8 status"
         )
-        for volume in self._volumes:
-            if (claim := volume.spec.claim_ref) and read_backup_status(volume).last is None:
-                _warn(f"this state records no backup of the claim {claim.namespace}/{claim.name}")
 
 
 def _warn(message: str) -> None:

@@ -7,8 +7,10 @@ import json
 import re
 from dataclasses import dataclass, field
 
+from orchestr8.api.cluster.node import AWAITS_HOST
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.cli.remote.cluster_file import WantedHost
+from orchestr8.raft.membership.members import INVITED
 
 # This script works without orchestr8 on the host, and with every released version.
 HOST_SCRIPT = r"""set +e
@@ -25,6 +27,7 @@ echo "addresses=$(hostname -I 2>/dev/null || ip -o address | awk -F '[ /]+' '{ p
 test -d /run/systemd/system && echo systemd=yes
 test -e /etc/systemd/system/orchestr8-master.service && echo units=yes
 state=/var/lib/orchestr8
+echo "restored_from=$(cat $state/master/restored-from 2>/dev/null)"
 if ! test -e /etc/orchestr8/master.d/10-join.toml; then
   test -e $state/master/up.toml && echo up=yes
   # The first release's `up` left no record, and no settings.
@@ -85,6 +88,7 @@ class ObservedHost:
     has_units: bool = False
     has_run_up: bool = False
     file_version: str = ""
+    restored_from: str = ""  # the backup that its master was restored from
     roles: dict[str, JoinedRole] = field(default_factory=dict)
 
     def __str__(self) -> str:
@@ -99,11 +103,15 @@ class ObservedHost:
 
 @dataclass(frozen=True, slots=True)
 class ObservedMember:
-    """A master or node. ``address`` has no port, and ``is_up`` means connected or Ready."""
+    """A master or node. ``address`` has no port, and ``is_up`` means connected or Ready.
+
+    A member that ``is_awaited`` has not joined yet, or has not returned since the cluster was restored.
+    """
 
     address: str
     version: str
     is_up: bool = True
+    is_awaited: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +154,7 @@ def parse_host(wanted: WantedHost, printed: str) -> ObservedHost:
         has_units="units" in facts,
         has_run_up="up" in facts,
         file_version=facts.get("file_version", ""),
+        restored_from=facts.get("restored_from", ""),
         roles=roles,
     )
 
@@ -157,7 +166,10 @@ def parse_cluster(master_list: str, node_list: str) -> ClusterState:
     versions[response["answeredBy"]] = response["version"]
     masters = {
         each["name"]: ObservedMember(
-            each["address"].rpartition(":")[0].strip("[]"), versions[each["name"]], each["connected"]
+            each["address"].rpartition(":")[0].strip("[]"),
+            versions[each["name"]],
+            each["connected"],
+            each.get("id") == INVITED,
         )
         for each in response["masters"]
     }
@@ -166,7 +178,9 @@ def parse_cluster(master_list: str, node_list: str) -> ClusterState:
         status = node.get("status") or {}
         addresses = (each["address"] for each in status.get("addresses") or () if each["type"] == "InternalIP")
         version = (status.get("nodeInfo") or {}).get("kubeletVersion", "").removeprefix("v")
-        nodes[node["metadata"]["name"]] = ObservedMember(next(addresses, ""), version, document_is_ready(node))
+        is_ready = document_is_ready(node)
+        is_awaited = not is_ready and AWAITS_HOST in (node["metadata"].get("annotations") or {})
+        nodes[node["metadata"]["name"]] = ObservedMember(next(addresses, ""), version, is_ready, is_awaited)
     join_master = response["leader"] or response["answeredBy"]
     join_address = next((each["address"] for each in response["masters"] if each["name"] == join_master), "")
     return ClusterState(response["leader"] or "", join_address, masters, nodes)

@@ -24,6 +24,9 @@ Action = Literal[
     "init",
     "adopt",
     "resume init",
+    "restore",
+    "reconnect",
+    "drop",
     "delete node",
     "join",
     "back up",
@@ -38,6 +41,9 @@ _DESCRIPTIONS: dict[Action, str] = {
     "init": "create the cluster, as master {name}",
     "adopt": "adopt the cluster from `orchestr8 up` with its pods and volumes, as master {name}",
     "resume init": "resume creating the cluster, as master {name}",
+    "restore": "restore the cluster, as master {name}",
+    "reconnect": "connect its worker to the restored cluster",
+    "drop": "remove {role} {name} of the backup, which is not among the hosts",
     "delete node": "delete node {name}, whose disk was lost",
     "join": "join as {role} {name}",
     "back up": "create a backup",
@@ -49,15 +55,20 @@ _DESCRIPTIONS: dict[Action, str] = {
 
 @dataclass(frozen=True, slots=True)
 class SshStep:
-    """One step on one host. ``address`` is where other hosts reach it, or "" to let the host choose."""
+    """One step on one host. ``address`` is where other hosts reach it, or "" to let the host choose.
+
+    ``member`` is the master or node of a restored cluster that the step removes, or that the host joins as.
+    """
 
     action: Action
     host: ObservedHost
     role: str = ""
     address: str = ""
+    member: str = ""
 
     def __str__(self) -> str:
-        return f"{self.host}: " + _DESCRIPTIONS[self.action].format(role=self.role, name=self.host.name_as(self.role))
+        name = self.member or self.host.name_as(self.role)
+        return f"{self.host}: " + _DESCRIPTIONS[self.action].format(role=self.role, name=name)
 
 
 def without_duplicates(hosts: Sequence[ObservedHost]) -> list[ObservedHost]:
@@ -113,7 +124,7 @@ def plan_growth(
     elif not masters:
         raise Conflict(
             f"{next(host for host in hosts if host.roles)} belongs to a cluster, but none of these hosts is one of "
-            "its masters: add one, or restore the cluster with `orchestr8 master init --restore`"
+            "its masters: add one, or restore the cluster with `orchestr8 cluster create --restore`"
         )
     elif first_master_steps := _resume_first_master(masters, hosts):
         steps = first_master_steps
@@ -123,11 +134,73 @@ def plan_growth(
             raise Conflict(f"the cluster of {masters[0]} has no quorum: run `orchestr8 status` on that host")
     else:
         _raise_conflicts([*_removed_master_problems(masters, cluster), *_name_conflicts(missing, cluster)])
-        lost = [host for host, role in missing if role == "worker" and host.name_as(role) in cluster.nodes]
+        known = [(host, cluster.nodes.get(host.name_as(role))) for host, role in missing if role == "worker"]
+        lost = [host for host, node in known if node is not None and not node.is_awaited]
         stopped = [step for step in stopped if (step.host, step.role) not in interrupted]
         resumed = [SshStep("join", host, role) for host, role in interrupted]
-        steps = [*stopped, *resumed, *(SshStep("delete node", host, "worker") for host in lost), *_join_steps(missing)]
-    need_binary = [host for host in hosts if any(step.host is host for step in steps) and _needs_binary(host, program)]
+        steps = [*stopped, *resumed, *(SshStep("delete node", host, "worker") for host in lost)]
+        steps += _join_steps(missing, cluster)
+    return _with_installations(steps, [step.host for step in steps], hosts, cluster, program)
+
+
+def plan_restore(
+    hosts: Sequence[ObservedHost], cluster: ClusterState | None, program: ReleaseManifest | None, source: str
+) -> list[SshStep]:
+    """Return the next steps that rebuild a lost cluster on the hosts from the backup ``source``.
+
+    The hosts are the whole new cluster. Masters and nodes of the backup that are not among them, and have not returned
+    by themselves, are removed, so that nothing waits for them.
+    """
+    _raise_conflicts(_host_problems(hosts))
+    masters = masters_among(hosts)
+    first = next((host for host in masters if host.roles["master"].unfinished == setup_marker.RESTORE), None)
+    if first is not None or not masters:
+        first = first or next(host for host in hosts if "master" in host.wanted.roles)
+        restore = SshStep("restore", first, "master", _first_address(first, hosts))
+        return _with_installations([restore], hosts, hosts, None, program)
+    if all(host.restored_from != source for host in masters):
+        raise Conflict(
+            f"{masters[0]} is still a master, so its state may be newer than the backup: run `orchestr8 status` there, "
+            "or, to discard that state, `orchestr8 uninstall --purge`"
+        )
+    steps = plan_growth(hosts, cluster, program)
+    if cluster is None or not cluster.leader:
+        return steps
+    survivors = [host for host in hosts if _is_running(host, "worker") and _awaited_node(cluster, host, "worker")]
+    # The address of a former master may now belong to another host.
+    stale_masters = [
+        name
+        for name, member in cluster.masters.items()
+        if member.is_awaited
+        and not any(_is_named(host, "master", name) and member.address in host.addresses for host in hosts)
+    ]
+    steps = [
+        *(SshStep("reconnect", host, "worker") for host in survivors),
+        *(SshStep("drop", masters[0], "master", member=name) for name in stale_masters),
+        # Workers join first, so that the volumes are restored while the other masters join.
+        *sorted(steps, key=lambda step: step.action == "join" and step.role == "master"),
+    ]
+    # Nodes are removed last, so that every new node can take their volumes and a survivor has time to reconnect.
+    return steps or [
+        SshStep("drop", masters[0], "worker", member=name)
+        for name, node in cluster.nodes.items()
+        if node.is_awaited and not any(_is_named(host, "worker", name) for host in hosts)
+    ]
+
+
+def _is_named(host: ObservedHost, role: str, name: str) -> bool:
+    return role in (*host.wanted.roles, *host.roles) and host.name_as(role) == name
+
+
+def _with_installations(
+    steps: list[SshStep],
+    involved: Sequence[ObservedHost],
+    hosts: Sequence[ObservedHost],
+    cluster: ClusterState | None,
+    program: ReleaseManifest | None,
+) -> list[SshStep]:
+    """Return the steps, preceded by an installation on each of the ``involved`` hosts that needs one."""
+    need_binary = [host for host in hosts if any(each is host for each in involved) and _needs_binary(host, program)]
     if need_binary:
         _raise_conflicts(_binary_problems(need_binary, program))
         assert program is not None
@@ -232,8 +305,16 @@ def _lacks_role(host: ObservedHost, role: str) -> bool:
     return role in host.wanted.roles and role not in host.roles
 
 
-def _join_steps(missing: Sequence[tuple[ObservedHost, str]]) -> list[SshStep]:
-    return [SshStep("join", host, role, host.wanted.address) for host, role in missing]
+def _awaited_node(cluster: ClusterState | None, host: ObservedHost, role: str) -> str:
+    """Return the name of the restored node that is waiting for this host's worker, or ""."""
+    node = cluster.nodes.get(host.name_as(role)) if cluster is not None and role == "worker" else None
+    return host.name_as(role) if node is not None and node.is_awaited else ""
+
+
+def _join_steps(missing: Sequence[tuple[ObservedHost, str]], cluster: ClusterState | None = None) -> list[SshStep]:
+    return [
+        SshStep("join", host, role, host.wanted.address, _awaited_node(cluster, host, role)) for host, role in missing
+    ]
 
 
 def _resume_first_master(masters: Sequence[ObservedHost], hosts: Sequence[ObservedHost]) -> list[SshStep]:
@@ -289,7 +370,7 @@ def _name_conflicts(missing: Sequence[tuple[ObservedHost, str]], cluster: Cluste
     for host, role in missing:
         name = host.name_as(role)
         known = cluster.members(role).get(name)
-        if known is not None and known.address not in (*host.addresses, name, host.wanted.login.host):
+        if known and not known.is_awaited and known.address not in (*host.addresses, name, host.wanted.login.host):
             yield (
                 f"the cluster already has a {role} {name} at {known.address}, which is not {host}: choose another "
                 f"name or, if that host is permanently lost: orchestr8 node remove {name}"

@@ -92,7 +92,13 @@ class Ssh:
         return printed
 
     def run(
-        self, login: Login, script: str, *arguments: str, on_line: Callable[[str], None], stdin: bytes | Path = b""
+        self,
+        login: Login,
+        script: str,
+        *arguments: str,
+        on_line: Callable[[str], None],
+        stdin: bytes | Path = b"",
+        seconds: int = _RUN_SECONDS,
     ) -> None:
         """Run a script and pass each line of its output to ``on_line``."""
         command, last_lines = self.command(login, script, arguments), deque[str](maxlen=1)
@@ -108,9 +114,7 @@ class Ssh:
                     on_line(text)
 
         with _input_pipe(self._password_input(login), stdin) as source:
-            process = _run_ssh(
-                login, command, _RUN_SECONDS, stdin=source, on_stdout=on_stdout, stderr=subprocess.STDOUT
-            )
+            process = _run_ssh(login, command, seconds, stdin=source, on_stdout=on_stdout, stderr=subprocess.STDOUT)
         on_stdout(b"\n")  # the last line may lack one
         if process.returncode != 0:
             is_ours = process.returncode in (_SSH_FAILED, _NO_SUDO)

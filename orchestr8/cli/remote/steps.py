@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import DENIED, TIMED_OUT, Failure
@@ -20,8 +20,12 @@ from orchestr8.cli.remote.host_output import HostOutput
 from orchestr8.cli.remote.observed import ClusterState, ObservedHost
 from orchestr8.cli.remote.plan import SshStep, masters_among, without_duplicates
 from orchestr8.cli.remote.ssh import Ssh, can_prompt, is_this_host
+from orchestr8.limits import VOLUME_COPY_SECONDS
 from orchestr8.release.file import read_manifest
 from orchestr8.util.terminal_text import sanitized
+
+if TYPE_CHECKING:
+    from orchestr8.cli.host.restore_source import RestoreSource
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -37,6 +41,13 @@ _WITH_INPUT = """directory=$(mktemp -d /var/cache/orchestr8.XXXXXX); trap 'rm -r
 trap exit HUP INT PIPE TERM; cat >"$directory/input"
 """
 _AS_ADMINISTRATOR = _WITH_INPUT + 'KUBECONFIG=$directory/input orchestr8 "$@"'
+_RESTORE = (
+    _WITH_INPUT
+    + """cd "$directory"; mkdir keys; tar -xmof input
+orchestr8 master init --recovery-key-file=key --target-keys=keys "$@\""""
+)
+_RECONNECT = """printf '[worker]\\nmasters = ["%s"]\\n' "$1" >/etc/orchestr8/worker.d/20-masters.toml
+systemctl restart orchestr8-worker"""
 _RUN_FILE = _WITH_INPUT + 'XDG_CACHE_HOME=$directory sh "$directory/input" "$@"'
 _UPGRADE = (
     _WITH_INPUT
@@ -64,14 +75,18 @@ systemctl daemon-reload; {_RESTART}; rm {_BACKUP_PATH}"""
 
 
 class Hosts:
-    """The hosts of one command. ``program`` is the binary to install on them. The methods raise Failure."""
+    """The hosts of one command. ``program`` is the binary to install on them, and ``backup`` is the one to restore.
 
-    def __init__(self, ssh: Ssh, program: Path | None, output: HostOutput) -> None:
+    The methods raise Failure.
+    """
+
+    def __init__(self, ssh: Ssh, program: Path | None, output: HostOutput, backup: RestoreSource | None = None) -> None:
         self.all: list[ObservedHost] = []
         self.master_list: dict[str, Any] = {}  # the latest output of `master list`
         self._ssh = ssh
         self._output = output
         self._program = program
+        self.backup = backup
         self._master: ObservedHost | None = None
         self._kubeconfig = ""
 
@@ -108,12 +123,18 @@ class Hosts:
     def execute(self, steps: Sequence[SshStep]) -> None:
         """Execute the steps in order, running independent steps concurrently."""
         for (action, role), same in itertools.groupby(steps, lambda step: (step.action, step.role)):
-            is_sequential = action == "replace" or (action == "join" and role == "master")
-            join_address = self._cluster().join_address if action == "join" else ""
+            is_sequential = action in ("replace", "drop") or (action == "join" and role == "master")
+            join_address = self._cluster().join_address if action in ("join", "reconnect") else ""
             # Handle this host last, because the step may remove the running program.
             for _, group in itertools.groupby(sorted(same, key=_removes_this_host), _removes_this_host):
                 execute_step = functools.partial(self._execute_step, join_address=join_address)
                 _run_all(execute_step, list(group), 1 if is_sequential else _CONCURRENCY)
+
+    def await_restore(self) -> None:
+        """Wait until the restored cluster serves. A master checks, because this machine may not reach the sites."""
+        assert self._master is not None
+        login = self._master.wanted.login
+        self._ssh.run(login, _ORCHESTR8, "master", "init", "--await-restore", on_line=echo, seconds=VOLUME_COPY_SECONDS)
 
     def _execute_step(self, step: SshStep, join_address: str) -> None:
         echo(str(step))
@@ -128,10 +149,23 @@ class Hosts:
                 options = [f"--name={name}", *([f"--address={step.address}"] if step.address else [])]
                 run(login, _ORCHESTR8, "master", "init", "--start", "--no-tokens", *options)
                 self._master = host
+            case "restore":
+                assert self.backup is not None
+                source, bundle = self.backup.bundle()
+                options = [f"--name={name}", *([f"--address={step.address}"] if step.address else [])]
+                run(login, _RESTORE, f"--restore={source}", "--start", "--no-tokens", *options, stdin=bundle)
+            case "reconnect":
+                run(login, _RECONNECT, join_address)
+                self._as_administrator("wait", f"node/{name}", "--for=condition=Ready", "--timeout=2m")
+            case "drop" if step.role == "master":
+                self._as_administrator("master", "remove", step.member)
+            case "drop":
+                self._as_administrator("delete", "node", step.member, "--timeout=2m")
             case "delete node":
                 self._as_administrator("delete", "node", name, "--timeout=2m")
             case "join":
-                token = self._as_administrator("token", "create", "--quiet", "--ttl=15m", f"--role={step.role}")
+                options = [f"--role={step.role}", *([f"--name={step.member}"] if step.member else [])]
+                token = self._as_administrator("token", "create", "--quiet", "--ttl=15m", *options)
                 options = [f"--name={name}", *([f"--own-address={step.address}"] if step.address else [])]
                 options += ["--master"] if step.role == "master" else []
                 words = ["join", "--start", *options, "--", join_address]

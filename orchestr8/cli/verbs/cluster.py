@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 import msgspec
@@ -25,14 +25,19 @@ from orchestr8.cli.remote.host_output import HostOutput, SetupOutput
 from orchestr8.cli.remote.observed import ClusterState
 from orchestr8.cli.remote.steps import Hosts
 from orchestr8.cli.verbs.cluster_address import set_address, unset_address
+from orchestr8.cli.verbs.init import restore_options
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.config import CONFIG_DIR, STATE_DIR
 from orchestr8.release import file, keys, tree
 from orchestr8.release.manifest import ReleaseManifest
 from orchestr8.util.names import host_name
 
+if TYPE_CHECKING:
+    from orchestr8.cli.host.restore_source import RestoreSource
+
 _DEFAULT_FILE = Path("cluster.toml")
-_MAX_ROUNDS = 4  # complete the first master, start stopped masters, do the rest, then verify that nothing is left
+# complete the first master, start stopped masters, do the rest, remove a backup's lost nodes, then verify the result
+_MAX_ROUNDS = 5
 _existing_file = click.Path(path_type=Path, exists=True, dir_okay=False)
 _program_option = click.option(
     "--program", type=_existing_file, metavar="FILE", help="Binary to install on the hosts; default: the running one."
@@ -121,21 +126,38 @@ Examples:
   ./orchestr8 cluster create --masters a,b,c --workers a,b,c --ssh-user admin
   # Show the plan for a cluster file
   ./orchestr8 cluster create -f cluster.toml --dry-run
+  # Bring back a lost cluster with its data, from its backup target
+  ./orchestr8 cluster create --masters a,b,c --workers a,b,c --restore URL --recovery-key-file key
 """
 )
 @_with_hosts
 @_program_option
 @kubeconfig_option
-def create(request: _Request, program: Path | None, kubeconfig: str | None) -> None:
+@restore_options
+def create(
+    request: _Request,
+    program: Path | None,
+    kubeconfig: str | None,
+    restore: str | None,
+    target_keys: Path | None,
+    recovery_key_file: str | None,
+) -> None:
     """Install orchestr8 on hosts and form a cluster.
 
-    A cluster that was started with `orchestr8 up` is adopted.
+    A cluster that was started with `orchestr8 up` is adopted. With --restore, list the hosts that survived too: the
+    backup's other hosts are removed from the cluster, and their volumes are restored on the listed ones.
     """
     if not request.described.masters:
         raise click.UsageError("specify the hosts with --masters and --workers, or in cluster.toml")
-    output = SetupOutput()
+    if restore is None and (target_keys or recovery_key_file):
+        raise click.UsageError("--target-keys and --recovery-key-file need --restore")
+    output, backup = SetupOutput(), None
+    if restore is not None:
+        from orchestr8.cli.host.restore_source import RestoreSource
+
+        backup = RestoreSource(restore, target_keys, recovery_key_file)
     try:
-        hosts, state = _set_up_hosts(request, program, output)
+        hosts, state = _set_up_hosts(request, program, output, backup=backup)
         if state is None:
             return
         _finish_creation(hosts, state, kubeconfig)
@@ -164,6 +186,8 @@ def _finish_creation(hosts: Hosts, state: ClusterState, kubeconfig: str | None) 
     echo("\n".join(kubeconfig_hints(added, default_kubeconfig())))
     for line in sudo_user.share_kubeconfig(document, path):
         echo(line)
+    if hosts.backup is not None:
+        hosts.await_restore()
     echo(f"Next:  {suggested_commands.program()} status")
 
 
@@ -186,7 +210,11 @@ def add(request: _Request, via: str | None, program: Path | None) -> None:
 
 
 def _set_up_hosts(
-    request: _Request, program: Path | None, output: SetupOutput, via: list[WantedHost] | None = None
+    request: _Request,
+    program: Path | None,
+    output: SetupOutput,
+    via: list[WantedHost] | None = None,
+    backup: RestoreSource | None = None,
 ) -> tuple[Hosts, ClusterState | None]:
     """Set up the hosts in their roles. Return them and the cluster state, which is None in a dry run.
 
@@ -194,7 +222,7 @@ def _set_up_hosts(
     """
     program = program or tree.running_file()
     manifest = file.read_manifest(program) if program else None
-    hosts = Hosts(request.ssh, program, output)
+    hosts = Hosts(request.ssh, program, output, backup)
     try:
         state = _execute_plans(request, hosts, manifest, via)
     finally:
@@ -217,7 +245,10 @@ def _execute_plans(
         if via is not None and not plan.masters_among(hosts.all):
             raise _no_master_error()
         state = hosts.cluster()
-        steps = plan.plan_growth(hosts.all, state, manifest)
+        if hosts.backup is None:
+            steps = plan.plan_growth(hosts.all, state, manifest)
+        else:
+            steps = plan.plan_restore(hosts.all, state, manifest, hosts.backup.label)
         if request.dry_run:
             _print_plan(steps)
             return None

@@ -51,16 +51,20 @@ def token() -> None:
 )
 @click.option("--ttl", metavar="TIME", help="Lifetime of the token; default: 1h for a worker, 15m for a master.")
 @click.option("--address", metavar="HOST:PORT", help="RPC address of the master to use in the join command.")
+@click.option("--name", default="", metavar="NAME", help="The only name that may join with the token.")
 @click.option("-q", "--quiet", is_flag=True, help="Print only the token.")
 @with_cluster
-def create(cluster: Cluster, role: str, uses: int, ttl: str | None, address: str | None, quiet: bool) -> None:
+def create(
+    cluster: Cluster, role: str, uses: int, ttl: str | None, address: str | None, name: str, quiet: bool
+) -> None:
     """Create a token and print the join command."""
-    join_token, lifetime = create_token(cluster, role, uses=uses, ttl=ttl)
+    join_token, lifetime = create_token(cluster, role, uses=uses, ttl=ttl, name=name.lower())
     if quiet:
         click.echo(join_token.text())
         return
-    master = " --master --name NAME" if role == "master" else ""
-    click.echo(f"orchestr8 join {address or rpc_address(cluster)} {join_token.text()}{master}")
+    options = " --master" if role == "master" else ""
+    options += f" --name {name.lower() or 'NAME'}" if name or options else ""
+    click.echo(f"orchestr8 join {address or rpc_address(cluster)} {join_token.text()}{options}")
     where = "the new host" if uses == 1 else f"up to {uses} new hosts"
     echo(f"Run this command as root on {where}. It is valid for {format_duration(lifetime.total_seconds())}.", err=True)
 

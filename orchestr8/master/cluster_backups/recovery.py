@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 import trio
 
+from orchestr8.api.cluster.node import AWAITS_HOST, Node, NodeCondition
 from orchestr8.api.core.configuration import Secret
+from orchestr8.api.core.events import Event
 from orchestr8.api.encoding import codec
+from orchestr8.api.fields import change
+from orchestr8.api.images.loaded_image import LoadedImage, LoadedImageStatus
+from orchestr8.api.machinery.conditions import replace_condition
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume, is_locally_provisioned
+from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.backup import archive, schedule
 from orchestr8.backup.cluster_repository import STATE_FILE
 from orchestr8.backup.recovery_keys import RecoveryKey
@@ -19,9 +25,11 @@ from orchestr8.backup.restic.address import home_directory_hint
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.backup.restic.runner import open_restic
 from orchestr8.errors import CorruptState, NotFound, Orchestr8Error, from_code
+from orchestr8.master.state.batches import key_of, put
 from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_writes
-from orchestr8.store.command import Key, Put, Txn, encode_batch
+from orchestr8.store.command import Delete, Key, Put, Txn, encode_batch
 from orchestr8.store.state import State
+from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import NameGenerator
 
 
@@ -71,7 +79,57 @@ def request_volume_restores(state: State) -> None:
             _apply(state, (Put(Key(volume.kind, "", volume.metadata.name), codec.encode(marked)),))
 
 
-def _apply(state: State, writes: tuple[Put, ...]) -> None:
+def await_hosts(state: State, now: dt.datetime, *, assume_down: bool) -> None:
+    """Mark every node as not yet returned, and drop the warnings and planned reboots of the lost cluster.
+
+    With ``assume_down``, a node is not ready until it connects, so that no pod or volume is placed on a lost host.
+    """
+    view = state.view()
+    nodes, warnings = view.list(Node), [each for each in view.list(Event) if each.type == "Warning"]
+    for node in nodes:
+        _apply(state, (put(_awaited(node, now, assume_down=assume_down)),))
+    for event in warnings:
+        _apply(state, (Delete(key_of(event)),))
+    for image in view.list(LoadedImage) if assume_down else ():  # the nodes that still have it report that again
+        _apply(state, (put(change(image, status=LoadedImageStatus())),))
+
+
+def _awaited(node: Node, now: dt.datetime, *, assume_down: bool) -> Node:
+    annotations = {**node.metadata.annotations, AWAITS_HOST: "true"}
+    if annotations.pop(REBOOTS_FROM, None) is not None:
+        node = change(node, spec=change(node.spec, unschedulable=None))
+    if assume_down:
+        silent = NodeCondition(
+            type="Ready",
+            status="Unknown",
+            reason="NodeStatusUnknown",
+            message="no heartbeat since the cluster was restored",
+            last_transition_time=to_seconds(now),
+        )
+        node = change(node, status=change(node.status, conditions=replace_condition(node.status.conditions, silent)))
+    return with_metadata(node, annotations=annotations)
+
+
+def remove_replaced_node(state: State, own_names: Collection[str], master: str, addresses: Collection[str]) -> str:
+    """Remove the node of the host that this one replaces under another name. Return its name, or "".
+
+    That host was the master ``master``, or had one of the ``addresses``. Its volumes and pods then do not wait for it.
+    """
+    view = state.view()
+    nodes = view.list(Node)
+    if any(node.metadata.name in own_names for node in nodes):
+        return ""
+    named = [node for node in nodes if node.metadata.name == master]
+    found = named or [node for node in nodes if not set(addresses).isdisjoint(node.internal_addresses)]
+    if len(found) != 1:  # hosts in different sites may have the same private address
+        return ""
+    name = found[0].metadata.name
+    for each in (*view.pods_on(name), *found):
+        _apply(state, (Delete(key_of(each)),))
+    return name
+
+
+def _apply(state: State, writes: tuple[Put | Delete, ...]) -> None:
     (result,) = state.apply(encode_batch([Txn("", (), writes)]))
     if result.error:
         raise from_code(result.error, result.message)

@@ -14,7 +14,7 @@ import datetime as dt
 import msgspec
 
 from orchestr8.api.cluster.extended_resources import DEVICES_ANNOTATION, advertised, device_resources
-from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus
+from orchestr8.api.cluster.node import AWAITS_HOST, Node, NodeCondition, NodeSpec, NodeStatus
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta, with_metadata
@@ -68,10 +68,11 @@ def merged_registration(existing: Node | None, sent: Node, now: dt.datetime, uid
         spec = NodeSpec(taints=sent.spec.taints, provider_id=sent.spec.provider_id)
         return _with_report(Node(metadata=metadata, spec=spec), sent.status, now)
     metadata_before = existing.metadata
+    kept = {key: value for key, value in metadata_before.annotations.items() if key != AWAITS_HOST}
     metadata = msgspec.structs.replace(
         metadata_before,
         labels={**metadata_before.labels, **own},
-        annotations={**metadata_before.annotations, **annotations},
+        annotations={**kept, **annotations},
     )
     return _with_report(msgspec.structs.replace(existing, metadata=metadata), sent.status, now)
 

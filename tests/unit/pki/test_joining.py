@@ -6,7 +6,7 @@ import random
 import pytest
 import trio
 
-from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.node import AWAITS_HOST, Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
@@ -202,6 +202,17 @@ async def test_token_cannot_take_over_an_existing_node(cluster):
     with pytest.raises(Conflict, match="orchestr8 delete node w1"):
         await join.join_as_worker([cluster.address], token, "w1")
     assert len(cluster.tokens_left()) == 1
+
+
+async def test_only_a_token_for_its_name_joins_as_a_node_that_was_restored(cluster):
+    cluster.store.put(Node(metadata=ObjectMeta(name="w1", uid="u1", annotations={AWAITS_HOST: "true"})))
+    cluster.store.put(Node(metadata=ObjectMeta(name="w2", uid="u2")))
+    with pytest.raises(Conflict, match="orchestr8 token create --name w1"):
+        await join.join_as_worker([cluster.address], cluster.token(), "w1")
+    with pytest.raises(Conflict, match="already exists"):
+        await join.join_as_worker([cluster.address], cluster.token(name="w2"), "w2")
+    joined = await join.join_as_worker([cluster.address], cluster.token(name="w1"), "w1")
+    assert certificates.read(joined.identity.certificate_pem).name == "system:node:w1"
 
 
 @pytest.mark.parametrize(

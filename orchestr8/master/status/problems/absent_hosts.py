@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.node import AWAITS_HOST, Node
 from orchestr8.master.state.node_absence import RESTART_TIMEOUT, is_rebooting, is_silent
 from orchestr8.master.status.problems.masters import recovery_advice
 from orchestr8.master.upgrade import record
@@ -47,7 +47,7 @@ def with_host_advice(
     if problem.reason == "NoQuorum":
         role, last_resort = "master", recovery_advice(raft)
         names = [each for each in raft.voters if each not in (raft.node_id, *raft.connected)]
-    elif problem.reason in ("MasterAway", "NodeNotReady"):
+    elif problem.reason == "MasterAway" or (problem.reason == "NodeNotReady" and not _awaits_host(view, name)):
         names = [name]
     else:
         return problem
@@ -62,6 +62,12 @@ def with_host_advice(
     else:
         remedy = f"check the power and network of {' and '.join(names)}: pings get no reply"
     return msgspec.structs.replace(problem, remedy="; ".join(filter(None, (remedy, last_resort))), hosts=hosts)
+
+
+def _awaits_host(view: View, name: str) -> bool:
+    """Return whether the node is known only from a backup, so that its host may be up without having joined."""
+    node = view.get(Node, "", name)
+    return node is not None and AWAITS_HOST in node.metadata.annotations
 
 
 def _planned_restart(view: View, name: str, master_address: str, now: dt.datetime) -> str:

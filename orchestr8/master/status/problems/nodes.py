@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import msgspec
 
 from orchestr8.api.cluster.network_settings import HOST_FITS_PODS
-from orchestr8.api.cluster.node import Node, NodeCondition
+from orchestr8.api.cluster.node import AWAITS_HOST, Node, NodeCondition
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DRIVER_PROBLEM_CONDITION
@@ -49,6 +49,16 @@ def _not_ready(node: Node) -> Problem:
     if is_reporting and runtime is not None and runtime.status == "False":
         podman_error = (runtime.message or "").partition(": ")[2]
         return msgspec.structs.replace(podman_unresponsive(name, podman_error, of_systemd=True), since=since)
+    if AWAITS_HOST in node.metadata.annotations:
+        return Problem(
+            reason="NodeNotReady",
+            cause=f"node {name} is not ready: it has not connected since the cluster was restored",
+            hurts=f"node {name}",
+            remedy=f"orchestr8 token create --name {name}  # if its disk was lost, run the printed command there; if "
+            f"it has its data, start its worker; if it will not return: orchestr8 node remove {name} --force",
+            severity=FAILURE,
+            since=since,
+        )
     why = ready.message if is_reporting and ready is not None and ready.message else "its worker is not responding"
     return Problem(
         reason="NodeNotReady",

@@ -209,3 +209,36 @@ def test_discovered_hosts_are_deduplicated_and_must_be_members():
     assert sorted(str(each.login) for each in found) == ["admin@10.0.0.2", "admin@10.0.0.3", "admin@10.0.0.4"]
     with pytest.raises(Conflict, match="w1 is not the host that the cluster has"):
         plan.require_members([master, bare("w1", has_program=True)])
+
+
+def restored(masters, nodes):
+    """Return a cluster that was restored on m1. The names with "?" have not returned."""
+    state = cluster(masters, nodes)
+    for members in (state.masters, state.nodes):
+        members.update({name: replace(each, is_awaited=not each.is_up) for name, each in members.items()})
+    return state
+
+
+def test_restore_installs_on_all_hosts_and_is_repeated_after_an_interruption():
+    hosts = [bare("m1"), bare("m2"), joined("w1")]
+    assert output(plan.plan_restore(hosts, None, FILE, "url")) == ["install m1", "install m2", "restore m1 master"]
+    hosts = [joined("w1"), interrupted("m1", "master init --restore")]
+    assert output(plan.plan_restore(hosts, cluster("m1"), FILE, "url")) == ["restore m1 master"]
+
+
+@pytest.mark.parametrize("restored_from", ["", "another"])
+def test_restore_never_replaces_a_master_that_has_its_data(restored_from):
+    with pytest.raises(Conflict, match="m2 is still a master"):
+        plan.plan_restore([bare("m1"), joined("m2", running=False, restored_from=restored_from)], None, FILE, "url")
+
+
+def test_restore_keeps_the_nodes_of_listed_hosts_and_removes_the_others_last():
+    first = joined("m1", restored_from="url")
+    hosts = [first, bare("m2", "master", "worker", has_program=True, has_units=True, file_version="0.2"), joined("w1")]
+    steps = plan.plan_restore(hosts, restored("m1 m2? m3?", "m2? m3? w1? w2"), FILE, "url")
+    assert output(steps) == ["reconnect w1 worker", "drop m1 master", "join m2 worker", "join m2 master"]
+    assert [step.member for step in steps] == ["", "m3", "m2", ""]
+    hosts = [first, joined("m2", "master", "worker"), joined("w1")]
+    (step,) = plan.plan_restore(hosts, restored("m1 m2", "m2 m3? w1 w2"), FILE, "url")
+    assert (step.action, step.role, step.member) == ("drop", "worker", "m3")
+    assert plan.plan_restore(hosts, restored("m1 m2", "m2 w1 w2"), FILE, "url") == []

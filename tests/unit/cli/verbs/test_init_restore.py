@@ -1,4 +1,4 @@
-"""Tests that the follow-up command that `orchestr8 master init --restore` prints works."""
+"""Tests of `orchestr8 master init --restore` that need no running master."""
 
 from __future__ import annotations
 
@@ -6,13 +6,17 @@ import json
 import re
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+from click.testing import CliRunner
 
 from orchestr8.backup import archive
 from orchestr8.backup.new_cluster import NewCluster
-from orchestr8.cli.verbs.init import print_restored
-from orchestr8.config import load_worker
+from orchestr8.cli.verbs import init_restore
+from orchestr8.cli.verbs.init import init
+from orchestr8.cli.verbs.init_restore import print_next_steps
+from orchestr8.config import load_master, load_worker
 from tests.support.backup import build
 
 
@@ -20,7 +24,7 @@ def test_printed_command_points_workers_at_the_new_master(tmp_path: Path, capsys
     state = build.state()
     contents = archive.Contents(ca_pem=b"", ca_key_pem=b"", members={}, network={})
     verified = archive.Verified(header=build.header(state), contents=contents, digest="", chunks=1, objects=state.count)
-    print_restored(NewCluster(verified, {"m1": "10.9.0.1:7443"}, None), "m1", tmp_path / "master.toml")
+    print_next_steps(NewCluster(verified, {"m1": "10.9.0.1:7443"}, None), "m1", tmp_path / "master.toml")
     (line,) = re.findall(r"^ *(printf .*)$", capsys.readouterr().out, re.MULTILINE)
     directory = tmp_path / "worker.d"
     directory.mkdir()
@@ -32,3 +36,19 @@ def test_printed_command_points_workers_at_the_new_master(tmp_path: Path, capsys
     (tmp_path / "worker.toml").touch()
     settings = load_worker(tmp_path / "worker.toml", environ={})
     assert (settings.worker.name, tuple(settings.worker.masters)) == ("w1", ("10.9.0.1:7443",))
+
+
+def test_interrupted_restore_is_repeated_but_a_finished_one_is_kept(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    places = [f"--config={tmp_path}/master.toml", f"--data-dir={tmp_path}/state", f"--kubeconfig={tmp_path}/admin"]
+    restore = [*places, "--name=m1", f"--restore={build.backup(tmp_path)}", f"--recovery-key={build.KEY.text()}"]
+    with monkeypatch.context() as patched:
+        patched.setattr(init_restore, "_write_settings", Mock(side_effect=KeyboardInterrupt))
+        assert CliRunner().invoke(init, restore).exit_code != 0
+    refused = CliRunner().invoke(init, [*places, "--address=10.0.0.1"])
+    assert (refused.exit_code, "restore on this host is unfinished" in refused.output) == (4, True)
+    repeated = CliRunner().invoke(init, restore)
+    assert repeated.exit_code == 0, repeated.output
+    assert load_master(tmp_path / "master.toml").members == {"m1": "10.0.0.1:7443"}
+    assert CliRunner().invoke(init, restore).exit_code == 4

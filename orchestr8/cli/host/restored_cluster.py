@@ -1,0 +1,135 @@
+"""Waits until a restored cluster has its volumes back, runs its workloads and serves its sites."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+from urllib.parse import quote
+
+from orchestr8.api.cluster.node import AWAITS_HOST
+from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.api.storage.volume import BUSY, RESTORE_PENDING
+from orchestr8.cli.builds.distribution import IMAGES_PATH
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.deployment.site import site_problem
+from orchestr8.cli.display import output
+from orchestr8.cli.display.problem_list import print_reported_problems
+from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.errors import DeadlineExceeded, NotFound, Unavailable
+
+Document = dict[str, Any]
+
+_POLL_SECONDS = 0.5
+_STALL_SECONDS = 300.0
+_ABSENT_SECONDS = 120.0  # as long as a volume waits for its own node
+_TRIES = 5
+_REPLACEABLE_OWNERS = ("ReplicaSet", "ReplicationController", "Job")  # two pods of a StatefulSet could share a disk
+_HINT = "fix the problems above; the restore continues by itself, and repeating this command waits for it again"
+
+
+class _Delay(NamedTuple):
+    """Something that is not back yet. A copy that ``is_running`` may take any time."""
+
+    text: str
+    is_running: bool = False
+
+
+def wait_until_serving(cluster: Cluster) -> None:
+    """Wait, and print the sites. Raises Failure if nothing has changed for some minutes."""
+    started_at = changed_at = time.monotonic()
+    seen: set[_Delay] = set()
+    with output.ProgressLine() as progress:
+        while True:
+            now = time.monotonic()
+            try:
+                if now - started_at >= _ABSENT_SECONDS:
+                    _replace_pods_of_absent_nodes(cluster)
+                delays = [*_data_delays(cluster), *_workload_delays(cluster)]
+                sites = {} if delays else dict(_check_sites(cluster))
+                delays += [_Delay(f"{url} is not served: {problem}") for url, problem in sites.items() if problem]
+            except (Unavailable, DeadlineExceeded):
+                delays = [_Delay("no master is reachable")]
+            if not delays:
+                break
+            if not seen.issuperset(delays) or any(each.is_running for each in delays):
+                changed_at = now
+            seen.update(delays)
+            if now - changed_at >= _STALL_SECONDS:
+                print_reported_problems(cluster.api.get("/orchestr8/v1/status"))
+                raise Failure(f"the cluster is restored, but {delays[0].text}", _HINT, TIMED_OUT)
+            progress.update(delays[0].text)
+            time.sleep(_POLL_SECONDS)
+    echo("all volumes and workloads are back")
+    for url in sites:
+        echo(f"serving {url}")
+    if absent := _absent_nodes(cluster):
+        output.print_warnings([f"these nodes have not returned: {', '.join(absent)}. Next: orchestr8 status"])
+
+
+def _list(cluster: Cluster, plural: str, **query: str) -> list[Document]:
+    return list(cluster.list(cluster.find(plural), None, **query))
+
+
+def _has_annotation(document: Document, key: str) -> bool:
+    return key in (document["metadata"].get("annotations") or {})
+
+
+def _absent_nodes(cluster: Cluster) -> list[str]:
+    unready = (node for node in _list(cluster, "nodes") if not document_is_ready(node))
+    return [node["metadata"]["name"] for node in unready if _has_annotation(node, AWAITS_HOST)]
+
+
+def _replace_pods_of_absent_nodes(cluster: Cluster) -> None:
+    """Delete the pods that the masters do not evict, because the loss of most nodes looks like a network fault."""
+    for node in _absent_nodes(cluster):
+        for pod in _list(cluster, "pods", fieldSelector=f"spec.nodeName={node}"):
+            metadata = pod["metadata"]
+            if any(owner["kind"] in _REPLACEABLE_OWNERS for owner in metadata.get("ownerReferences") or ()):
+                path = cluster.find("pods").path(metadata["namespace"], metadata["name"])
+                with contextlib.suppress(NotFound):
+                    cluster.api.request("DELETE", path, {"gracePeriodSeconds": 0})
+
+
+def _data_delays(cluster: Cluster) -> Iterator[_Delay]:
+    for volume in _list(cluster, "persistentvolumes"):
+        if _has_annotation(volume, RESTORE_PENDING) and (claim := volume["spec"].get("claimRef")):
+            subject = f"the claim {claim['namespace']}/{claim['name']}"
+            selector = f"involvedObject.name={volume['metadata']['name']},type=Warning"
+            failures = _list(cluster, "events", fieldSelector=selector)
+            # The lock shows a running copy. Only the first few failed attempts may extend the wait.
+            is_copying = _has_annotation(volume, BUSY) and sum(each.get("count") or 1 for each in failures) < _TRIES
+            if failures and not is_copying:
+                latest = max(failures, key=lambda event: event.get("lastTimestamp") or "")
+                yield _Delay(f"{subject} cannot be restored: {latest['message']}")
+            else:
+                yield _Delay(f"{subject} is not restored yet", is_running=is_copying)
+    for state in cluster.api.get(f"{IMAGES_PATH}/states").values():
+        if state["isCurrent"] and state["reason"] == "ImageRestoring":
+            yield _Delay("images are being restored", is_running=True)
+
+
+def _workload_delays(cluster: Cluster) -> Iterator[_Delay]:
+    """Yield the workloads without a ready pod. There may be fewer hosts than before, and no room for every replica."""
+    for workload in (*_list(cluster, "statefulsets"), *_list(cluster, "deployments")):
+        if workload["spec"].get("replicas") and not workload.get("status", {}).get("readyReplicas"):
+            metadata = workload["metadata"]
+            yield _Delay(f"{workload['kind'].lower()} {metadata['namespace']}/{metadata['name']} has no ready pod")
+
+
+def _check_sites(cluster: Cluster) -> Iterator[tuple[str, str]]:
+    """Yield the URL of each host name that the built-in proxy serves, and why it does not respond or ""."""
+    hosts = {
+        (ingress["metadata"]["namespace"], rule["host"])
+        for ingress in _list(cluster, "ingresses")
+        for rule in ingress["spec"].get("rules") or ()
+        if rule.get("host") and not rule["host"].startswith("*")
+    }
+    for namespace, host in sorted(hosts):
+        report = cluster.api.get(f"/orchestr8/v1/ingress-hosts/{quote(namespace)}/{quote(host)}")
+        if report["enabled"] and report["problems"] and not report["taken"]:
+            problem = site_problem(report)
+            if problem or report["issuer"]:
+                yield report["url"], problem
