@@ -1,10 +1,10 @@
 """Run the main benchmarks of docs/development/benchmarks.md.
 
-Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...]``.
+Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...] [--database-mib SIZE]``.
 
-Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about 15 minutes.
+Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about 25 minutes.
 Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
-store, bounds, idle, pods, restart, leader, worker, scale, api.
+store, bounds, idle, pods, restart, leader, worker, scale, api, recovery.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.bench import bounds, decisions, etcd, failover, idle, machine, pods, scale, writes
+from tests.bench import bounds, decisions, etcd, failover, idle, machine, pods, recovery, scale, writes
 from tests.bench.client import Way
 from tests.bench.run import Run, parts_of
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.inside import Inside
 
-_PARTS = ("decisions", "store", "bounds", "idle", "pods", "restart", "leader", "worker", "scale", "api")
+_PARTS = ("decisions", "store", "bounds", "idle", "pods", "restart", "leader", "worker", "scale", "api", "recovery")
 
 
 @dataclass(frozen=True)
@@ -40,9 +40,11 @@ class Length:
     load_seconds: float = 3.0
     idle_seconds: float = 60.0
     etcd_idle_seconds: float = 20.0
+    recoveries: int = 3
+    database_mib: int = 1024
 
 
-_QUICK = Length(3, 1, 2, 1, 1, 1, 1, 1.0, 5.0, 3.0)
+_QUICK = Length(3, 1, 2, 1, 1, 1, 1, 1.0, 5.0, 3.0, 1, 8)
 
 
 class Suite(Run):
@@ -111,6 +113,7 @@ def main() -> int:
     parser.add_argument("--output", type=Path, default=machine.ROOT / ".tmp" / "bench-results.json")
     parser.add_argument("--quick", action="store_true", help="few repetitions: to see that all of it works")
     parser.add_argument("--only", default=",".join(_PARTS), help="parts to measure, separated by commas")
+    parser.add_argument("--database-mib", type=int, help="size of the database that the part `recovery` restores")
     options = parser.parse_args()
     run = Suite(parts_of(options.only, _PARTS), _QUICK if options.quick else Length())
     without_a_cluster(run)
@@ -119,6 +122,9 @@ def main() -> int:
             run.cluster("a cluster with workers", lambda: with_workers(run, peer))
         if run.wants("scale", "api"):
             run.cluster("a cluster of masters", lambda: with_masters_only(run, peer))
+    run.part(
+        "recovery", lambda: recovery.measure(options.database_mib or run.length.database_mib, run.length.recoveries)
+    )
     return run.finish(options.output)
 
 

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from orchestr8.util.trees import remove_tree
-from tests.cluster.lab import CommandFailed, Host, HostProcess, Lab, LabFailed, cgroups, traces
+from tests.cluster.lab import CommandFailed, HostProcess, Lab, LabFailed, cgroups, traces
 
 _MOUNTED = "/run/system"  # mount point of the system's disk on its lab host
 _COMMAND_SECONDS = 600
@@ -53,7 +53,7 @@ def machines(root: Path | Mapping[str, Path], addresses: Mapping[str, str]) -> I
     """
     roots = dict.fromkeys(addresses, root) if isinstance(root, Path) else root
     with Lab(hosts=list(addresses)) as lab:
-        booted = {name: Machine(lab[name], roots, addresses) for name in addresses}
+        booted = {name: Machine(lab, name, roots, addresses) for name in addresses}
         try:
             with ThreadPoolExecutor(max_workers=3) as pool:
                 list(pool.map(Machine.boot, booted.values()))
@@ -68,7 +68,9 @@ def machines(root: Path | Mapping[str, Path], addresses: Mapping[str, str]) -> I
 class Machine:
     """One booted system. While it is off or rebooting, commands return a non-zero exit code."""
 
-    def __init__(self, host: Host, roots: Mapping[str, Path], addresses: Mapping[str, str]) -> None:
+    def __init__(self, lab: Lab, name: str, roots: Mapping[str, Path], addresses: Mapping[str, str]) -> None:
+        host = lab[name]
+        self.lab = lab
         self.name = host.name
         self.address = addresses[host.name]
         self.netns = host.netns

@@ -1,0 +1,72 @@
+"""Tests that follow the tutorial, lose every host, and follow the recovery guide. They run in order."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.install.looks import members, status, wait_for_leader
+from tests.install.machine import Machine
+from tests.install.tutorial import Shop, open_shop
+
+
+@pytest.fixture(scope="module")
+def shop(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
+    with open_shop(root_of("trixie"), ("m1", "m2", "m3", "old"), tmp_path_factory.mktemp("shop")) as opened:
+        yield opened
+
+
+@pytest.fixture(scope="module")
+def printed(shop: Shop) -> str:
+    return shop.follow_tutorial(shop.hosts["m1"])
+
+
+def pages(printed: str) -> list[str]:
+    return re.findall(r"^\w+, visitor \d+$", printed, re.MULTILINE)
+
+
+def count(page: str) -> int:
+    return int(page.split()[-1])
+
+
+def built_image_nodes(host: Machine) -> list[str]:
+    return [row.split()[2] for row in host.type("orchestr8 image list").splitlines() if row.startswith("localhost/")]
+
+
+def test_commands_of_the_tutorial(printed: str) -> None:
+    assert "\nhttps://shop.example.org\n" in printed
+    assert "deployment.apps/shop configured" in printed
+    first, second, third = pages(printed)
+    assert first.startswith("Hello") and third.startswith("Hello")  # on a busy node, either version serves the second
+    assert count(third) == count(second) + 1 > 2
+
+
+def test_one_wiped_host_serves_the_same_page_again(shop: Shop, printed: str) -> None:
+    host, commands = shop.hosts["m1"], shop.recovery_commands("master init")
+    shop.wait_for_backups(host)
+    shop.wipe("m1")
+    assert "serving https://shop.example.org" in shop.run(host, commands)
+    assert shop.visit(host) == pages(printed)[-1]
+    assert "already restored" in shop.run(host, commands)
+    assert count(shop.visit(host)) == count(pages(printed)[-1]) + 1, "repeating the command kept the newer data"
+    host.wait_for("the images of both revisions are back", lambda: built_image_nodes(host) == ["1/1", "1/1"])
+
+
+def test_three_wiped_hosts_serve_the_same_page_again(shop: Shop, printed: str) -> None:
+    """Two of the hosts keep their names. m3 replaces the host `old`, which has the database."""
+    first = shop.hosts["m1"]
+    first.type("./orchestr8 cluster create --masters m1,m2,old --workers m1,old")
+    first.type("orchestr8 volume move db-data --to old --stop-pods")
+    first.type("orchestr8 rollout status deploy/db; orchestr8 volume backup db-data")
+    page = shop.visit(first)
+    shop.wait_for_backups(shop.hosts[wait_for_leader(first)])
+    shop.hosts["old"].power_off()
+    shop.wipe("m1", "m2")
+    assert "serving https://shop.example.org" in shop.run(first, shop.recovery_commands("cluster create"))
+    assert shop.visit(shop.hosts["m2"]) == page
+    assert members(first) == ("m1 m2 m3", "m1 m2 m3")
+    assert [each for each in status(first)["problems"] if each["severity"] == "failure"] == []
+    assert "were kept" in first.type("orchestr8 backup target remove")
