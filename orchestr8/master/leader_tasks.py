@@ -17,7 +17,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
 from orchestr8.master.apiserver.versions.storage_migration import run_migrations
 from orchestr8.master.autoscaler.loop import run_autoscaler
-from orchestr8.master.cluster_backups.images import run_image_backups
+from orchestr8.master.cluster_backups.images import IMAGE_JOBS
 from orchestr8.master.context import MasterContext
 from orchestr8.master.controller_registry import ControllerSettings, run_controllers
 from orchestr8.master.controllers.network.kubernetes_service import maintain_kubernetes_service
@@ -34,7 +34,7 @@ from orchestr8.master.trust.leader import run_rotations
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 
-JOB_SOURCES = (requested_operations(STORAGE_OPERATIONS), *STORAGE_JOBS)
+JOB_SOURCES = (requested_operations(STORAGE_OPERATIONS), *STORAGE_JOBS, IMAGE_JOBS)
 
 
 def leader_tasks(
@@ -70,7 +70,6 @@ def leader_tasks(
             start_queued(check_availability, leadership, deps, extensions)
             start_queued(run_autoscaler, leadership, store, context.clock, context.names, nodes.usage, extensions.get)
             nursery.start_soon(run_rotations, keeper, nodes.workers)
-            start_queued(run_image_backups, leadership, deps)
             start_queued(run_migrations, leadership, deps)
             start_queued(run_operations, leadership, deps, JOB_SOURCES)
             if context.read_commit is not None:

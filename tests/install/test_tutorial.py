@@ -67,6 +67,6 @@ def test_three_wiped_hosts_serve_the_same_page_again(shop: Shop, printed: str) -
     shop.wipe("m1", "m2")
     assert "serving https://shop.example.org" in shop.run(first, shop.recovery_commands("cluster create"))
     assert shop.visit(shop.hosts["m2"]) == page
-    assert members(first) == ("m1 m2 m3", "m1 m2 m3")
-    assert [each for each in status(first)["problems"] if each["severity"] == "failure"] == []
+    first.wait_for("only the new hosts are members", lambda: members(first) == ("m1 m2 m3", "m1 m2 m3"))
+    first.wait_for("nothing fails", lambda: all(each["severity"] != "failure" for each in status(first)["problems"]))
     assert "were kept" in first.type("orchestr8 backup target remove")

@@ -68,7 +68,7 @@ class RestoreSource:
         return ((recovery_keys.parse(self._key_text),) if self._key_text is not None else ()) + local_keys
 
     def bundle(self) -> tuple[str, bytes]:
-        """Return the value of --restore for another host, and a tar archive of `key`, `keys/` and any backup file."""
+        """Return the value of --restore for another host, and a tar archive of the keys and any backup file."""
         contents = {"key": self.recovery_keys()[0].text(), **{f"keys/{k}": v for k, v in self._credentials.items()}}
         buffer, source = io.BytesIO(), self._source if self._is_target else f"backup/{self.label}"
         with tarfile.open(fileobj=buffer, mode="w", dereference=True) as bundle:

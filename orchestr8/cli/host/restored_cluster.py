@@ -62,7 +62,7 @@ def wait_until_serving(cluster: Cluster) -> None:
                 raise Failure(f"the cluster is restored, but {delays[0].text}", _HINT, TIMED_OUT)
             progress.update(delays[0].text)
             time.sleep(_POLL_SECONDS)
-    echo("all volumes and workloads are back")
+    echo("the restore is complete, and the workloads are running")
     for url in sites:
         echo(f"serving {url}")
     if absent := _absent_nodes(cluster):
@@ -109,6 +109,8 @@ def _data_delays(cluster: Cluster) -> Iterator[_Delay]:
     for state in cluster.api.get(f"{IMAGES_PATH}/states").values():
         if state["isCurrent"] and state["reason"] == "ImageRestoring":
             yield _Delay("images are being restored", is_running=True)
+        elif state["isCurrent"] and state["reason"] == "ImageMissing":
+            yield _Delay("an image in use is missing")
 
 
 def _workload_delays(cluster: Cluster) -> Iterator[_Delay]:

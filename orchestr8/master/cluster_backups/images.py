@@ -1,84 +1,77 @@
-"""The leader's task that has nodes back up, restore and prune loaded images, one job at a time."""
+"""The leader's jobs that have nodes back up, restore and prune loaded images."""
 
 from __future__ import annotations
 
-from collections import Counter
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 
 import msgspec
 import trio
 
 from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap
-from orchestr8.api.images.loaded_image import FETCHING, LoadedImage
+from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.backup.restic import image_messages as image_rpc
-from orchestr8.backup.restic.image_messages import ImageBackupRequest, ImagePruneRequest
-from orchestr8.errors import Expired, Orchestr8Error, Unavailable
-from orchestr8.logs import get_logger
+from orchestr8.backup.restic.image_messages import IMAGE_REPOSITORY, ImageBackupRequest, ImagePruneRequest
+from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.deps import FeatureDeps
-from orchestr8.master.state.protocols import TransactionProposer
+from orchestr8.master.operations.runner import JobSource, LeaderJob, StartedJob
+from orchestr8.master.operations.turns import TurnLimit
+from orchestr8.master.operations.writes import propose_steps
+from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.volume_rules import image_backups as rules
 from orchestr8.master.volume_rules.backup_target import put_settings, target_repository
 from orchestr8.master.volume_rules.image_backups import RECORD_FIELD, RECORD_KEY, ImageBackupRecord, ImageJob
 from orchestr8.rpc.methods import Params, Received, RpcStream
-from orchestr8.store.command import Key, Txn
+from orchestr8.store.command import ABSENT, Compare
+from orchestr8.store.view import View
 from orchestr8.util.retries import Backoff
 
-_TOPIC = Key("LoadedImage", "", "")
-_RESYNC_SECONDS = 5.0  # notices changes of workloads, nodes and the target
-_FETCHING_RESYNC_SECONDS = 1.0  # a restore may only be waiting for a node to become ready
 _BACKOFF = Backoff(5.0, 600.0)
 _ERROR_CHARS = 300
+_URGENT = TurnLimit("restores of the images that pods wait for", 1)
+_BACKGROUND = TurnLimit("other image jobs", 1)  # a prune must not overlap a backup
 
 
-async def run_image_backups(leadership: TransactionProposer, deps: FeatureDeps) -> None:
-    """Run until cancelled."""
-    failures, retry_at = Counter[str](), dict[str, float]()
-    while True:
-        view = deps.store.view()
-        jobs = {job.id: job for job in rules.needed_jobs(view, deps.clock.now())}
-        for finished in failures.keys() - jobs.keys():
-            del failures[finished], retry_at[finished]
-        job = next((each for each in jobs.values() if retry_at.get(each.id, 0) <= trio.current_time()), None)
-        if job is None:
-            is_fetching = any(each.state == FETCHING for image in view.list(LoadedImage) for each in image.status.nodes)
-            with trio.move_on_after(_FETCHING_RESYNC_SECONDS if is_fetching else _RESYNC_SECONDS), suppress(Expired):
-                async with deps.store.watch(view.revision, _TOPIC) as changes:
-                    await anext(changes)
-            continue
-        node, has_failed = job.nodes[failures[job.id] % len(job.nodes)], True
-        try:
-            record = await _perform(deps, job, node)
-            await _write_record(leadership, deps, record)
-            has_failed = job.image is not None and bool(record.error_of(job.image))
-        except Orchestr8Error as error:
-            get_logger().warning("an image backup job failed", job=job.id, node=node, why=error.message)
-        failures[job.id] += has_failed
-        # A restore that has succeeded also waits, because it seems necessary until the node's next report.
-        retry_at[job.id] = trio.current_time() + _BACKOFF.after(max(failures[job.id], 1))
+def _jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
+    for job in rules.needed_jobs(deps.store.view(), deps.clock.now()):
+        yield LeaderJob(job.id, partial(_perform, deps, job), backoff=_BACKOFF)
 
 
-async def _perform(deps: FeatureDeps, job: ImageJob, node: str) -> ImageBackupRecord:
-    """Run the job and return the new record. Only a prune raises its error, because it belongs to no image."""
-    view, now = deps.store.view(), deps.clock.now()
-    record = rules.read_image_record(view)
-    if job.image is None:
-        kept, repository = rules.without_expired(view, record, now), target_repository(view, image_rpc.IMAGE_REPOSITORY)
-        prune = ImagePruneRequest(repository=repository, keep=tuple(kept.images), cutoff=now - rules.KEEP_UNUSED)
-        present = await _call(deps, node, image_rpc.IMAGE_BACKUP_PRUNE, prune)
-        # An image that the target has lost leaves the record, and so is backed up again.
-        return msgspec.structs.replace(kept, images={key: kept.images[key] for key in kept.images if key in present})
-    method = image_rpc.IMAGE_BACKUP_RESTORE if job.action == "restore" else image_rpc.IMAGE_BACKUP_CREATE
+IMAGE_JOBS = JobSource("an image backup or restore", _jobs, ("LoadedImage", "Node"))
+
+
+async def _perform(deps: FeatureDeps, job: ImageJob, run: StartedJob) -> None:
+    node = job.nodes[run.failures % len(job.nodes)]
+    async with run.turn(_URGENT if job.is_urgent else _BACKGROUND):
+        run.must_finish = True  # a restore ends the need for itself before its outcome is recorded
+        await (_prune(deps, node) if job.image is None else _copy(deps, node, job.action, job.image))
+
+
+async def _copy(deps: FeatureDeps, node: str, action: str, image: LoadedImage) -> None:
+    address = rules.read_image_record(deps.store.view()).address
+    method = image_rpc.IMAGE_BACKUP_RESTORE if action == "restore" else image_rpc.IMAGE_BACKUP_CREATE
     try:
-        repository = target_repository(view, image_rpc.IMAGE_REPOSITORY)
-        await _call(deps, node, method, ImageBackupRequest(repository=repository, blobs=job.image.spec.blobs))
+        repository = target_repository(deps.store.view(), IMAGE_REPOSITORY)
+        await _call(deps, node, method, ImageBackupRequest(repository=repository, blobs=image.spec.blobs))
     except Orchestr8Error as error:
-        return rules.with_outcome(
-            record, job.image, f"node {node} cannot {job.action} the image: {error.message[:_ERROR_CHARS]}", now
-        )
-    get_logger().info("an image backup job finished", action=job.action, image=job.image.spec.names, node=node)
-    return rules.with_outcome(record, job.image, "", now)
+        failure = f"node {node} cannot {action} the image: {error.message[:_ERROR_CHARS]}"
+        await _update_record(deps, address, lambda record: rules.with_outcome(record, image, failure, deps.clock.now()))
+        raise
+    await _update_record(deps, address, lambda record: rules.with_outcome(record, image, "", deps.clock.now()))
+
+
+async def _prune(deps: FeatureDeps, node: str) -> None:
+    view, now = deps.store.view(), deps.clock.now()
+    kept = rules.without_expired(view, rules.read_image_record(view), now)
+    repository = target_repository(view, IMAGE_REPOSITORY)
+    request = ImagePruneRequest(repository=repository, keep=tuple(kept.images), cutoff=now - rules.KEEP_UNUSED)
+    present = await _call(deps, node, image_rpc.IMAGE_BACKUP_PRUNE, request)
+    # An image that the target has lost leaves the record, and so is backed up again.
+    pruned = msgspec.structs.replace(kept, images={key: state for key, state in kept.images.items() if key in present})
+    await _update_record(deps, kept.address, lambda record: pruned)
 
 
 async def _call(deps: FeatureDeps, node: str, method: RpcStream[Params, None, Received], request: Params) -> Received:
@@ -88,9 +81,18 @@ async def _call(deps: FeatureDeps, node: str, method: RpcStream[Params, None, Re
     raise Unavailable("it did not respond")
 
 
-async def _write_record(leadership: TransactionProposer, deps: FeatureDeps, record: ImageBackupRecord) -> None:
-    view = deps.store.view()
-    if record != rules.read_image_record(view):
+async def _update_record(
+    deps: FeatureDeps, address: str, update: Callable[[ImageBackupRecord], ImageBackupRecord]
+) -> None:
+    """Change the record, unless the target is no longer the one at ``address``."""
+
+    def step(view: View) -> TransactionStep | None:
+        before, stored = rules.read_image_record(view), view.stored(*RECORD_KEY)
+        if before.address != address or (record := update(before)) == before:
+            return None
         metadata = ObjectMeta(name=RECORD_KEY.name, namespace=RECORD_KEY.namespace)
-        stored = ConfigMap(metadata=metadata, data={RECORD_FIELD: msgspec.json.encode(record).decode()})
-        await leadership.propose(Txn(deps.names.uid(), (), (put_settings(view, stored, deps.names, deps.clock.now()),)))
+        fresh = ConfigMap(metadata=metadata, data={RECORD_FIELD: msgspec.json.encode(record).decode()})
+        unchanged = Compare(RECORD_KEY, stored.revision if stored else ABSENT)
+        return TransactionStep((unchanged,), (put_settings(view, fresh, deps.names, deps.clock.now()),))
+
+    await propose_steps(deps, step)

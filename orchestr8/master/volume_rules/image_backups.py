@@ -60,6 +60,7 @@ class ImageJob(msgspec.Struct, frozen=True):
     action: Literal["restore", "back up", "prune"]
     nodes: tuple[str, ...]
     image: LoadedImage | None = None
+    is_urgent: bool = False  # pods need the image now
 
     @property
     def id(self) -> str:
@@ -140,16 +141,15 @@ def capable_nodes(view: View) -> tuple[str, ...]:
 
 
 def needed_jobs(view: View, now: dt.datetime) -> Iterator[ImageJob]:
-    """Yield the jobs, the most urgent first."""
+    """Yield the restores, the backups and the prune that are due."""
     if read_target(view) is None or not (nodes := capable_nodes(view)):
         return
     record = read_image_record(view)
-    images = sorted(view.list(LoadedImage), key=lambda each: not is_current(view, each))
-    for image in images:
+    for image in view.list(LoadedImage):
         if (record.has_backup(image) or is_used(view, image)) and is_missing(view, image):
             # The node that it was uploaded to may have all blobs and not have said so yet.
-            yield ImageJob("restore", tuple(sorted(nodes, key=lambda node: node != image.spec.source)), image)
-    for image in images:
+            preferred = tuple(sorted(nodes, key=lambda node: node != image.spec.source))
+            yield ImageJob("restore", preferred, image, is_current(view, image))
         holders = tuple(each.node for each in image.status.nodes if each.state == LOADED and each.node in nodes)
         if holders and not record.has_backup(image) and is_used(view, image):
             yield ImageJob("back up", holders, image)

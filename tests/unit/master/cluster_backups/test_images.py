@@ -16,12 +16,13 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
 from orchestr8.errors import NotFound
-from orchestr8.master.cluster_backups.images import run_image_backups
+from orchestr8.master.cluster_backups.images import IMAGE_JOBS
 from orchestr8.master.cluster_backups.target_copies import recovery_digest
 from orchestr8.master.status.problems.cluster import pod_problem
 from orchestr8.master.status.problems.loaded_images import loaded_image_problems
 from orchestr8.master.volume_rules import image_backups as rules
 from tests.support.apiserver.local_api import Api
+from tests.support.operations import lead
 from tests.support.problems.listing import made
 from tests.support.problems.volumes import TARGET, node
 from tests.support.store.build import filled
@@ -58,8 +59,7 @@ class World:
         self.calls, self.error = [], None
 
     async def lead(self, seconds=4):
-        with trio.move_on_after(seconds):
-            await run_image_backups(self.store, self.deps)
+        await lead(self.deps, seconds, [IMAGE_JOBS])
 
     def problems(self):
         return [(each.reason, each.cause) for each in loaded_image_problems(self.store.view(), NOW)]
@@ -83,7 +83,7 @@ async def test_images_of_workloads_and_revisions_are_backed_up_once_by_a_capable
     digest = recovery_digest(world.store.view())
     assert [reason for reason, _ in world.problems()] == ["ImageNotBackedUp"] * 2
     await world.lead(60)
-    assert world.calls == [("w2", "create", "job"), ("w2", "create", "earlier")]
+    assert sorted(world.calls) == [("w2", "create", "earlier"), ("w2", "create", "job")]
     assert world.problems() == []
     assert recovery_digest(world.store.view()) != digest, "the target needs a state that knows the images"
 
