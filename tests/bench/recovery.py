@@ -20,7 +20,7 @@ _RANDOM_BYTES = " || ".join(["sha512(float8send(random()))"] * 17)  # restic can
 _PLAIN_RESTORE = """\
 export AWS_ACCESS_KEY_ID=KEY AWS_SECRET_ACCESS_KEY=SECRET
 eval "$(orchestr8 backup restic-env db-data --target 's3://bucket' --recovery-key-file key)"
-orchestr8 restic restore latest --no-lock --target /srv/plain
+orchestr8 backup restic restore latest --host orchestr8 --no-lock --target /srv/plain
 """
 
 
