@@ -13,7 +13,10 @@ const startOf = (operation) => operation.status?.startedAt ?? operation.metadata
 
 /** @param {ApiObject} operation */
 function operationState({ status: { phase = "Pending", progress = "", message = "" } = {} }) {
-  return [status(TONES[phase] ?? "busy", `${phase} ${progress}`.trim()), message && h("div", { class: "muted" }, message)];
+  return [
+    status(TONES[phase] ?? "busy", `${phase} ${progress}`.trim()),
+    message && h("div", { class: "muted" }, message),
+  ];
 }
 
 /** @param {ApiObject} operation */

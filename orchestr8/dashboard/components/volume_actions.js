@@ -90,7 +90,8 @@ async function askAndRestore(target, listSources) {
   async function run() {
     if (!plan) throw new Error("Choose a backup, and wait until it has been checked.");
     if (typed.value.trim() !== claim) throw new Error(`Nothing was changed. Type "${claim}" to confirm.`);
-    const report = (text) => fill(progress, notice("busy", `Restoring: ${text}. It continues if you close this dialog.`));
+    const report = (text) =>
+      fill(progress, notice("busy", `Restoring: ${text}. It continues if you close this dialog.`));
     choice.disabled = true;
     report("starting");
     try {

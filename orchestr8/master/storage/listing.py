@@ -171,7 +171,8 @@ def find_volume(view: View, namespace: str, name: str) -> tuple[PersistentVolume
     if claim is None:
         raise NotFound(f'persistentvolumeclaim "{name}" not found in namespace "{namespace}"')
     volume = view.get(PersistentVolume, "", claim.spec.volume_name or "")
-    if volume is None or claim.status.phase != "Bound":
+    # A user may be able to write the whole claim, so the volume must refer back to it.
+    if volume is None or claim.status.phase != "Bound" or not rules.is_reserved_for(volume, claim):
         raise BadRequest(
             f'persistentvolumeclaim "{name}" has no volume yet: one is provisioned when a pod first uses it'
         )

@@ -12,6 +12,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.validation import syntax
 from orchestr8.backup.restic.messages import BackupRecord
 from orchestr8.errors import BadRequest, Conflict, NotFound
+from orchestr8.master.volume_rules.matching import is_reserved_for
 from orchestr8.store.view import View
 from orchestr8.util.sizes import format_size
 
@@ -27,8 +28,8 @@ def check_claim_name(namespace: str, claim: str) -> None:
 
 def present_volume(view: View, namespace: str, claim: str) -> PersistentVolume | None:
     stored = view.get(PersistentVolumeClaim, namespace, claim)
-    is_bound = stored is not None and stored.status.phase == "Bound"  # any claim can name any volume
-    return view.get(PersistentVolume, "", stored.spec.volume_name or "") if stored and is_bound else None
+    volume = view.get(PersistentVolume, "", stored.spec.volume_name or "") if stored is not None else None
+    return volume if stored and volume and is_reserved_for(volume, stored) else None  # any claim can name any volume
 
 
 def is_of_earlier_namespace(view: View, namespace: str, backup: BackupRecord, volume: PersistentVolume | None) -> bool:

@@ -131,6 +131,14 @@ async def test_pinned_lock_does_not_outlive_its_operation(world, autojump_clock)
     await world.until(lambda: not world.is_locked and world.images)
 
 
+async def test_cancellation_after_the_commit_lets_the_operation_finish(world, autojump_clock):
+    await start_slow_restore(world)
+    await stop_leader_after_commit(world)
+    await world.request("PATCH", f"{OPERATIONS}/mine", {"spec": {"cancel": True}}, content_type=MERGE)
+    world.elect()
+    assert ((await outcome(world)).phase, world.data[0]) == ("Succeeded", "restored")
+
+
 async def test_same_request_attaches_and_another_one_conflicts(world, autojump_clock, nursery):
     await start_slow_restore(world)
     moved = await world.post(f"{CLAIM}/move", {"node": "w2", "stopPods": True})
@@ -259,6 +267,15 @@ async def test_operation_does_only_what_its_requester_may(world, autojump_clock,
     await world.request("POST", OPERATIONS, document)
     status = await outcome(world)
     assert status.phase == "Succeeded" or (case == "backup command" and "is not running" in status.message)
+
+
+@pytest.mark.parametrize("verb", ["backups", "restore"])
+async def test_claim_with_a_forged_status_does_not_reach_the_volume_of_another(world, autojump_clock, verb):
+    await let_bob_create_operations(world, "other")
+    world.store.put(with_metadata(world.claim, namespace="other", uid="forged"))
+    world.nodes.add_backup(("planted",), claim="other/data")
+    path, body = f"/orchestr8/v1/volumes/other/data/{verb}", LATEST if verb == "restore" else {}
+    assert "has no volume yet" in str(await world.post(path, body, who=BOB)) and world.nodes.calls == []
 
 
 async def test_rollback_is_recorded_in_the_name_of_its_requester(world, autojump_clock):
