@@ -44,6 +44,7 @@ def slow_restore(cluster: Cluster, space: Space, node: str) -> Iterator[subproce
     finally:
         process.kill()
         process.wait()
+        process.stdout.close()
         if target.is_on:
             target.run(["nft", "delete table inet slow"], check=False)
 
