@@ -88,7 +88,7 @@ def test_volume_is_backed_up_restored_and_recovered_from_the_trash(cluster, visi
             expect(row(tab, "Trash", "ledger/drafts")).to_contain_text(
                 re.compile("deleted.*orchestr8 revert pvc/drafts -n ledger"), timeout=90_000
             )
-            expect(row(tab, "Operations", "Restore of books")).to_contain_text("Succeeded")
+            expect(row(tab, "Operations", re.compile("^restore-books-"))).to_contain_text("Succeeded")
             check_commands(tab, "storage?namespace=ledger")
             tab.check_accessibility()
             _confirm_restore(_open_restore_dialog(tab, row(tab, "Trash", "ledger/books")))

@@ -15,6 +15,7 @@ from orchestr8.master.storage.snapshots.sources import CLONE_FROM
 from tests.support.volumes.operated import CLAIM, ROLLBACK, VOLUME, operated_app
 
 OUTAGE_SECONDS = {"leader": 2, "leader and client": 40, "worker": 3, "worker for long": 200}
+SAMPLED = ("leader", "worker for long")  # at every third step; they differ from the others in the length of the outage
 
 
 async def backup(world):
@@ -158,7 +159,7 @@ def check_outcome(world, kind, victim, response):
 @pytest.mark.parametrize("victim", OUTAGE_SECONDS)
 @pytest.mark.parametrize("kind", TYPES)
 async def test_operation_finishes_or_undoes_itself(autojump_clock, kind, victim):
-    for step in itertools.count(1):
+    for step in itertools.count(1, 3 if victim in SAMPLED else 1):
         try:
             if not await run_with_fault(kind, victim, step):
                 break

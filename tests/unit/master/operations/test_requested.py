@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import math
 import re
-from pathlib import Path
 
 import pytest
 import trio
@@ -22,6 +21,7 @@ from orchestr8.manifests.export import is_created_by_cluster
 from orchestr8.master.operations import controller
 from orchestr8.master.state.batches import put
 from orchestr8.store.command import Txn
+from tests import ROOT
 from tests.support.history.cluster import BOB, MERGE, VIEWER
 from tests.support.problems.operator import Operator
 from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OPERATIONS, ROLLBACK, OperatedApp
@@ -85,7 +85,7 @@ async def test_operation_is_created_and_listed_through_the_api(world, autojump_c
 
 
 async def test_example_of_the_guide_is_valid(world, autojump_clock):
-    guide = (Path(__file__).parents[4] / "docs/guide/volumes.md").read_text()
+    guide = (ROOT / "docs/guide/volumes.md").read_text()
     (example,) = re.findall(r"```yaml\n(apiVersion: ops\..*?)```", guide, flags=re.DOTALL)
     await world.request("POST", f"{OPERATIONS}?fieldValidation=Strict", yaml.safe_load(example))
 
