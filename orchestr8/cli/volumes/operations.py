@@ -17,7 +17,7 @@ _operation_argument = click.argument("name", metavar="OPERATION", shell_complete
 @_operation_argument
 @with_cluster
 def follow(cluster: Cluster, name: str) -> None:
-    """Wait for a backup, restore, move or rollback, and show its progress.
+    """Wait for a backup, restore, move or rollback.
 
     `orchestr8 get operations` lists the names. If the operation fails, so does this command.
     """
@@ -29,9 +29,10 @@ def follow(cluster: Cluster, name: str) -> None:
 @_operation_argument
 @with_cluster
 def cancel(cluster: Cluster, name: str) -> None:
-    """Cancel a backup, restore, move or rollback, and wait until it is undone.
+    """Cancel a backup, restore, move or rollback.
 
-    An operation that is already switching to the new data finishes instead, and this command then fails.
+    The command waits until the operation is undone. One that is already switching to the new data finishes instead, and
+    the command then fails.
     """
     try:
         run_with_progress(cluster, f"{operation_path(cluster.namespace, name)}/cancel", {}, "copied")
