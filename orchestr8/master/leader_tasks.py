@@ -17,6 +17,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
 from orchestr8.master.apiserver.versions.storage_migration import run_migrations
 from orchestr8.master.autoscaler.loop import run_autoscaler
+from orchestr8.master.cluster_backups.images import IMAGE_JOBS
 from orchestr8.master.context import MasterContext
 from orchestr8.master.controller_registry import ControllerSettings, run_controllers
 from orchestr8.master.controllers.network.kubernetes_service import maintain_kubernetes_service
@@ -33,7 +34,7 @@ from orchestr8.master.trust.leader import run_rotations
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 
-JOB_SOURCES = (requested_operations(STORAGE_OPERATIONS), *STORAGE_JOBS)
+JOB_SOURCES = (requested_operations(STORAGE_OPERATIONS), *STORAGE_JOBS, IMAGE_JOBS)
 
 
 def leader_tasks(
