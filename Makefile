@@ -78,7 +78,7 @@ BENCH_OPTIONS = $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 bench-api: venv packages bench-packages kubernetes-server
 	$(BIN)/python -m tests.bench.api $(BENCH_OPTIONS)
 
-bench: venv packages bench-packages
+bench: venv packages bench-packages test-packages
 	$(BIN)/python -m tests.bench $(BENCH_OPTIONS)
 
 bench-node: venv packages bench-packages

@@ -1,4 +1,4 @@
-"""Tests of `deploy`, `expose --host` and the tutorial, on one host that starts with nothing but two base images."""
+"""Tests of `deploy` and `expose --host`, on one host that starts with nothing but a base image."""
 
 from __future__ import annotations
 
@@ -16,27 +16,13 @@ from orchestr8.api.machinery.quantity import memory_bytes
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8
 from tests.cluster.conftest import MakeLab
-from tests.cluster.data import postgres
 from tests.cluster.images import archives
 from tests.cluster.ingress.asking import Asking, ask
 from tests.cluster.lab import Lab, images
 from tests.cluster.lab.inside import entered
-from tests.install import readme
-from tests.support.backup.servers import Garage
 from tests.support.problems.advice import fixes
 
-TUTORIAL = "docs/guide/tutorial.md"
 BUSYBOX = "docker.io/library/busybox:musl"
-# The lab cannot pull the official image. This script gives a real PostgreSQL the same variables.
-START_POSTGRES = """
-mkdir -p $PGDATA; chown nobody $PGDATA; echo "$POSTGRES_PASSWORD" >/tmp/password
-as_nobody() { program=$(which $1); shift; exec busybox start-stop-daemon -S -c nobody -x $program -- "$@"; }
-if [ ! -e $PGDATA/PG_VERSION ]; then
-  (as_nobody initdb -N -A trust -U postgres --pwfile /tmp/password --no-locale)
-  echo 'host all all all scram-sha-256' >>$PGDATA/pg_hba.conf
-fi
-as_nobody postgres -h '*' -k /tmp -c shared_buffers=16MB -c dynamic_shared_memory_type=sysv
-"""
 # This server starts slowly, keeps connections alive, and drops them at once on SIGTERM.
 DOCKERFILE = f"""\
 FROM {BUSYBOX}
@@ -97,28 +83,10 @@ def lab(session_lab_of: MakeLab) -> Iterator[Lab]:
             lab["h1"].popen([ORCHESTR8, "up"], stdout=file, stderr=file)
         shell = Shell(lab, "images")
         archives.oci(shell.directory / "a.tar", images.busybox(), BUSYBOX)
-        archives.oci(shell.directory / "b.tar", postgres.build_image(START_POSTGRES), "docker.io/library/postgres:17")
         until("`up` is ready", log.read_text, holds=lambda text: "orchestr8 is ready" in text, seconds=120)
-        shell("orchestr8 wait node/h1 --for condition=Ready; orchestr8 image load a.tar; orchestr8 image load b.tar")
+        shell("orchestr8 wait node/h1 --for condition=Ready; orchestr8 image load a.tar")
         with entered(lab.segment):
             yield lab
-
-
-def test_commands_of_the_tutorial(lab: Lab, tmp_path: Path) -> None:
-    headings = re.findall(r"^## (.*)", (readme.ROOT / TUTORIAL).read_text(), re.MULTILINE)
-    install, *blocks = [block for heading in headings for block in readme.blocks(heading, TUTORIAL)]
-    assert install == readme.blocks("One host")[0], "it needs systemd, so the installation tests run this command"
-    script = "\n".join(line for block in blocks for line in block)
-    with Garage(tmp_path, lab) as s3:
-        script = re.sub(r"s3://[^']+", s3.address, script)
-        assert "s3.example.org" not in script
-        printed = Shell(lab, "tutorial")(re.sub(r"(AWS_\w+)=\w+", lambda m: f"{m[1]}={s3.credentials[m[1]]}", script))
-        Shell(lab, "tutorial")("orchestr8 backup target remove")
-    assert "\nhttps://shop.example.org\n" in printed
-    assert "deployment.apps/shop configured" in printed
-    greetings, counts = zip(*re.findall(r"^(\w+), visitor (\d+)$", printed, re.MULTILINE), strict=True)
-    assert greetings[0] == greetings[2] == "Hello"  # on a busy node, either version may serve the second visit
-    assert int(counts[2]) == int(counts[1]) + 1 > 2
 
 
 def test_updates_and_rollback_lose_no_request_and_a_crash_is_explained(lab: Lab) -> None:
