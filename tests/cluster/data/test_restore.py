@@ -123,6 +123,7 @@ def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Sp
     assert rows() >= before_backup
 
 
+@pytest.mark.cannot("restore another namespace's backups")
 @pytest.mark.usefixtures("s3")
 def test_namespace_restores_its_own_claims_but_not_from_another_namespace(cluster: Cluster, space: Space) -> None:
     def run(here: Space, script: str) -> list[str]:
