@@ -1,6 +1,7 @@
 """Manages the directories of PersistentVolumes on this node's disk. Blocking.
 
     VOLUMES/NAME/data         symlink to the files of the newest generation
+    VOLUMES/NAME/next-data    the next target of that symlink, while a generation returns from the trash
     VOLUMES/NAME/files-N      a generation of the class local: the volume's files
     VOLUMES/NAME/disk-N       a generation of the class disk (disks/disk.py), staged as incoming-disk-N
     VOLUMES/NAME/incoming-N   staging for a restore or move; renamed to files-N, then the symlink is switched
@@ -33,7 +34,7 @@ from orchestr8.worker.agent.host.volumes.disks.disk import (
 from orchestr8.worker.agent.host.volumes.disks.snapshots import load_shared_markers, remove_leftovers
 from orchestr8.worker.agent.host.volumes.trash import TrashDirectory
 
-_DATA = "data"
+_DATA, _NEXT_DATA = "data", "next-data"
 _FILES, _INCOMING = "files-", "incoming-"
 _PUBLISHED = (_FILES, DISK_PREFIX)
 
@@ -159,8 +160,14 @@ class VolumeDirectories:
         with self.lock(name):
             check_is_complete(self.trash.generation(entry_id))
             generation = directory / _published_name(self.trash.generation(entry_id), self._next_generation(directory))
-            self.trash.take(entry_id, generation)
-            self._switch_to(generation, replaced)
+            # Once the entry has left the trash, the masters take the restore as done, so _recover must finish it.
+            replace_symlink(directory / _NEXT_DATA, files_in(generation).relative_to(directory))
+            try:
+                sync_directory(directory)
+                self.trash.take(entry_id, generation)
+                self._switch_to(generation, replaced)
+            finally:
+                (directory / _NEXT_DATA).unlink(missing_ok=True)
 
     def discard(self, staging: Path) -> None:
         with contextlib.suppress(OSError, VolumeFailed):
@@ -207,6 +214,12 @@ class VolumeDirectories:
 
     def _recover(self, directory: Path) -> None:
         """Clean up after a crash. Without a symlink, no files count as superseded."""
+        if (link := directory / _NEXT_DATA).is_symlink():
+            if (directory / link.readlink().parts[0]).is_dir():
+                link.replace(directory / _DATA)
+                sync_directory(directory)
+            else:
+                link.unlink()
         for entry in directory.iterdir():
             if entry.name.startswith(_INCOMING):
                 with contextlib.suppress(OSError, VolumeFailed):
