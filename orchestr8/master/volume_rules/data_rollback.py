@@ -17,7 +17,10 @@ NEVER_EXPIRES = "9999-01-01T00:00:00+00:00"
 
 
 class RollbackRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Everything that is needed to finish a rollback. ``fingerprint`` identifies the images of ``revision``."""
+    """Everything that is needed to finish a rollback. ``fingerprint`` identifies the images of ``revision``.
+
+    ``store_revision`` tells whether the cluster's state was restored since the start. Earlier releases omit it.
+    """
 
     workload: str
     revision: int
@@ -26,6 +29,7 @@ class RollbackRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     undo_revision: int
     undo_snapshot: str
     started_at: dt.datetime
+    store_revision: int = 0
 
     def command(self, namespace: str) -> str:
         """Return the command that follows the rollback, or finishes it if the leader does not."""

@@ -27,8 +27,7 @@ from orchestr8.api.operation import ROLLBACK, OperationSpec, RollbackParameters
 from orchestr8.api.patch import JSON_PATCH, STRATEGIC_MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.replication import read_replication
-from orchestr8.api.storage.volume import RESTORE_PENDING, PersistentVolume
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.revision_list import Revision, rollback_patch
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.errors import Conflict, NotFound, Unavailable
@@ -158,6 +157,7 @@ async def _snapshot_present_data(deps: FeatureDeps, plan: RollbackPlan) -> Rollb
         undo_revision=notes.current_revision(view, workload),
         undo_snapshot=undo_snapshot,
         started_at=deps.clock.now(),
+        store_revision=view.revision,
     )
 
 
@@ -208,20 +208,11 @@ def orphaned_lock_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
             rollbacks.setdefault((claim.namespace or "", record), []).append(volume)
     for (namespace, record), volumes in rollbacks.items():
         is_due = deps.clock.now() - record.started_at >= _ADOPT_AFTER
-        if is_due and not any(_may_be_from_a_backup(view, each) for each in volumes):
+        # A restore of the cluster's state may have brought the lock back, although the data is newer.
+        if is_due and not predates_restore(view, record.store_revision):
             shown_as = OperationSpec(ROLLBACK, record.workload)
             perform = partial(_adopt, deps, namespace, volumes, record)
             yield LeaderJob((namespace, record), perform, namespace, shown_as=shown_as)
-
-
-def _may_be_from_a_backup(view: View, volume: PersistentVolume) -> bool:
-    """Return whether a restore of the cluster's state may have brought the lock back, although the data is newer."""
-    record = read_replication(volume)
-    return (
-        predates_restore(view, int(volume.metadata.resource_version or 0))
-        or RESTORE_PENDING in volume.metadata.annotations
-        or (record is not None and not record.is_verified(view.revision))
-    )
 
 
 async def _release(deps: FeatureDeps, step: Callable[[View], TransactionStep | None], run: StartedJob) -> None:

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.core.events import Event
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectReference, with_metadata
@@ -18,7 +19,6 @@ from orchestr8.api.operation import STORED_KIND
 from orchestr8.api.storage.volume import BUSY, DISK_PROVISIONER, PROVISIONED_BY, LocalVolumeSource, PersistentVolume
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.storage.rollback import runner
 from orchestr8.master.storage.rollback.automatic import snapshot_before_update
 from orchestr8.store.command import Delete, Txn
 from tests.support.apiserver.read_access import ANN, RBAC
@@ -266,11 +266,15 @@ async def test_advice_finishes_an_interrupted_rollback(live, node, autojump_cloc
     workload = await migrate(live, node)
     await start_stuck_rollback(live, node, workload)
     # Without its operation, the lock of a volume that may come from a backup is left to the administrator.
-    monkeypatch.setattr(runner, "_may_be_from_a_backup", lambda view, volume: True)
     (operation,) = live.store.view().stored_list(STORED_KIND)
     live.store.commit(Txn("", (), (Delete(operation.key),)))
-    await live.rest(130)
+    monkeypatch.setattr(limits, "RESTORE_REVISIONS", 200)
+    for number in range(100):  # the volumes' own revisions are recent, so only the record shows the distance
+        for volume in live.store.view().list(PersistentVolume):
+            live.store.put(with_metadata(volume, labels={"rewritten": str(number)}))
     node.faults.clear()
+    await live.rest(300)
+    assert locked(live) == ["a", "b"]
     operator = Operator.of_api(live.deps, tmp_path, monkeypatch)
     problem = await operator.problem("VolumeRollbackUnfinished")
     await operator.follow(problem, **{"--with-data": "--with-data --yes"})
