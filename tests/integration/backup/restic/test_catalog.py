@@ -19,6 +19,7 @@ from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.runner import open_restic
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.storage.backups import catalog
+from orchestr8.master.storage.provisioning.volume_binding import bound_volume
 from orchestr8.master.volume_rules.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget, target_repository
 from orchestr8.worker.agent.storage.backup_catalog import backup_catalog_service
 from tests.support.apiserver.local_api import Api
@@ -73,6 +74,7 @@ async def test_master_lists_the_backups_if_no_node_holds_the_volume_or_its_node_
     assert (await cluster.listed(), cluster.sessions.calls) == ([backup], [])
 
     claim, volume = objects.claim(volume="pv"), objects.volume("pv", on="w1")
+    volume = bound_volume(volume, claim, cluster.deps.clock.now())
     cluster.store.put(change(claim, status=change(claim.status, phase="Bound")))
     marks = {"pv.kubernetes.io/provisioned-by": "orchestr8.io/local"}
     cluster.store.put(change(volume, metadata=change(volume.metadata, annotations=marks)))
