@@ -54,7 +54,7 @@ def affected(change: Change, view: View) -> Iterator[Key]:
 
 
 def all_keys(view: View) -> Iterable[Key]:
-    return {*map(key_of, ROLES.values()), *map(key_of, BINDINGS.values()), *_aggregated_role_keys(view)}
+    return dict.fromkeys((*map(key_of, ROLES.values()), *map(key_of, BINDINGS.values()), *_aggregated_role_keys(view)))
 
 
 def _aggregated_role_keys(view: View) -> Iterator[Key]:
