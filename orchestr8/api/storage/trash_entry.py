@@ -9,18 +9,22 @@ import datetime as dt
 
 import msgspec
 
-from orchestr8.api.storage.backup_status import describe_doubt, read_backup_status
+from orchestr8.api.storage.backup_status import BACKUP_STATUS, VolumeBackupStatus, describe_doubt, read_backup_status
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.volume import NAMESPACE_UID, PersistentVolume
 
 DELETED, REPLACED, MOVED = "deleted", "replaced", "moved"
 SUPERSEDED = "superseded"  # replaced while its node was down, so it may have writes that the replacement lacks
+UNDELETED_FROM = "orchestr8.io/undeleted-from"  # volume annotation: the UID of the deleted volume whose data it has
+UNDELETED_BEFORE = "orchestr8.io/undeleted-before"  # volume annotation: that volume's own predecessors
+_EARLIER_UIDS_MAX = 16
 
 
 class TrashOrigin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The volume that data belonged to, and the ``reason`` why it left: one of the above, or volume.DISCARDED.
 
-    Earlier releases record no ``namespace_uid``.
+    A volume that returns from the trash inherits ``earlier_uids`` and ``backups``. Earlier releases record neither
+    these nor ``namespace_uid``.
     """
 
     volume: str
@@ -33,6 +37,8 @@ class TrashOrigin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     layout: VolumeLayout = VolumeLayout()
     last_backup_at: dt.datetime | None = None
     backup_doubt: str = ""  # completes a sentence about that backup
+    earlier_uids: tuple[str, ...] = ()
+    backups: VolumeBackupStatus | None = None
 
 
 class TrashEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -41,8 +47,22 @@ class TrashEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     trashed_at: dt.datetime
 
 
+def earlier_uids(volume: PersistentVolume) -> tuple[str, ...]:
+    """Return the UIDs of the deleted volumes that had this volume's data, newest first."""
+    annotations = volume.metadata.annotations
+    return tuple(f"{annotations.get(UNDELETED_FROM, '')} {annotations.get(UNDELETED_BEFORE, '')}".split())
+
+
+def inherited_annotations(origin: TrashOrigin) -> dict[str, str]:
+    """Return the annotations by which a volume that returns from the trash knows its backups."""
+    backups = msgspec.json.encode(origin.backups).decode() if origin.backups is not None else ""
+    annotations = {UNDELETED_FROM: origin.uid, UNDELETED_BEFORE: " ".join(origin.earlier_uids), BACKUP_STATUS: backups}
+    return {key: value for key, value in annotations.items() if value}
+
+
 def origin_of(volume: PersistentVolume, reason: str) -> TrashOrigin:
     claim, backups = volume.spec.claim_ref, read_backup_status(volume)
+    is_sound = backups.last is not None and not backups.last.changed and not describe_doubt(backups)
     return TrashOrigin(
         volume=volume.metadata.name,
         reason=reason,
@@ -54,4 +74,6 @@ def origin_of(volume: PersistentVolume, reason: str) -> TrashOrigin:
         layout=layout_of(volume),
         last_backup_at=backups.last.at if backups.last is not None else None,
         backup_doubt=describe_doubt(backups),
+        earlier_uids=earlier_uids(volume)[:_EARLIER_UIDS_MAX],
+        backups=VolumeBackupStatus(target=backups.target, last=backups.last) if is_sound else None,
     )

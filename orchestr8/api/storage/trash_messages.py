@@ -7,14 +7,13 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.storage.layout import TRASH_FEATURE
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.trash_entry import DELETED, TrashEntry
+from orchestr8.api.storage.trash_entry import DELETED, TrashEntry, earlier_uids
 from orchestr8.api.storage.volume import PersistentVolume
 
 TRASH_CHECK_SECONDS = 600.0  # how often entries are aged and expired
 TRASH_PAGE_ITEMS = 1_000
 UNDELETE = "orchestr8.io/undelete"  # claim annotation: the deleted volume whose data the claim waits for
 UNDELETE_APPROVAL = "orchestr8.io/undelete-approval"  # claim annotation: see master/volume_rules/deleted_data.py
-UNDELETED_FROM = "orchestr8.io/undeleted-from"  # volume annotation: the UID of the deleted volume whose data it has
 UNDELETE_ENTRY = "orchestr8.io/undelete-entry"  # volume annotation: the trash entry that its data is taken from
 
 
@@ -89,7 +88,7 @@ class TrashSurvey(msgspec.Struct, frozen=True, kw_only=True):
 
 def data_uids(volume: PersistentVolume) -> set[str]:
     """Return the volume UIDs under which this volume's data may have been backed up."""
-    return {volume.metadata.uid, volume.metadata.annotations.get(UNDELETED_FROM) or volume.metadata.uid}
+    return {volume.metadata.uid, *earlier_uids(volume)}
 
 
 def has_trash(node: Node) -> bool:

@@ -14,7 +14,7 @@ from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.cli.builds.distribution import LOADED_IMAGES
 from orchestr8.cli.builds.images import BuildRequest, build_image
 from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data
+from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, warn_if_not_restored
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.waiting import wait_for_new_pods
@@ -55,6 +55,8 @@ def deploy_application(
         site.check(app.name)
     creates_claim = app.volume is not None and CLAIM not in live
     earlier = choose_data(cluster, names[CLAIM], deleted_data, dry_run=sender.is_dry) if creates_claim else None
+    if CLAIM in live:
+        warn_if_not_restored(cluster, names[CLAIM], deleted_data)
     app = replace(app, is_image_loaded=source is not None or _is_loaded(cluster, app.image))
     ensure_namespace(cluster, sender)
     ports: Sequence[int] = ()

@@ -12,7 +12,7 @@ import click
 
 from orchestr8.cli.builds.compose import build_project
 from orchestr8.cli.cluster import Cluster
-from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data
+from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, warn_if_not_restored
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, write_objects
@@ -70,6 +70,8 @@ def deploy_project(
         for each in conversion.objects:
             placed = each | {"metadata": each["metadata"] | {"namespace": cluster.namespace}}
             sender.show(objects.ref(*key_of(each)), placed, "")
+    for claim in objects.of_kinds(CLAIM) if options.deleted_data else ():
+        warn_if_not_restored(cluster, claim["metadata"]["name"], options.deleted_data)
     up_options = UpOptions(
         chosen=(),
         wait_seconds=wait_seconds,

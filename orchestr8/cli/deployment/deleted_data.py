@@ -46,6 +46,16 @@ def choose_data(cluster: Cluster, claim: str, choice: str | None, *, dry_run: bo
     return places[0] if choice == RESTORE else None
 
 
+def warn_if_not_restored(cluster: Cluster, claim: str, choice: str | None) -> None:
+    """Say that an existing claim keeps its data, although the user has asked for the deleted data."""
+    for place in (
+        [each for each in find_earlier_data(cluster, claim) if each["source"]][:1] if choice == RESTORE else ()
+    ):
+        command = f"orchestr8 volume restore {claim} -n {cluster.namespace} --from {place['source']}"
+        advice = f"To replace it with the data in {place['description']}, run: {command}"
+        output.print_warnings([f"nothing was restored, because the claim {claim} exists and keeps its data. {advice}"])
+
+
 def _has_terminal() -> bool:
     return sys.stdin.isatty()
 

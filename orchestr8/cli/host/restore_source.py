@@ -6,6 +6,7 @@ import datetime as dt
 import io
 import os
 import random
+import sys
 import tarfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -64,7 +65,12 @@ class RestoreSource:
     def recovery_keys(self, local_keys: tuple[RecoveryKey, ...] = ()) -> tuple[RecoveryKey, ...]:
         """Return the given key and those of this host. Prompt for a key if there is none."""
         if self._key_text is None and not local_keys:
-            self._key_text = click.prompt("Recovery key", hide_input=True, err=True)
+            is_typed = sys.stdin.isatty()
+            self._key_text = (
+                click.prompt("Recovery key", hide_input=True, err=True) if is_typed else sys.stdin.readline()
+            )
+            if not self._key_text:
+                raise click.UsageError("the recovery key is missing: pass --recovery-key-file FILE")
         return ((recovery_keys.parse(self._key_text),) if self._key_text is not None else ()) + local_keys
 
     def bundle(self) -> tuple[str, bytes]:

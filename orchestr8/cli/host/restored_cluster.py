@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import time
 from collections.abc import Iterator
 from typing import Any, NamedTuple
@@ -10,6 +11,7 @@ from urllib.parse import quote
 
 from orchestr8.api.cluster.node import AWAITS_HOST
 from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.api.storage.backup_status import BACKUP_STATUS
 from orchestr8.api.storage.volume import BUSY, RESTORE_PENDING
 from orchestr8.cli.builds.distribution import IMAGES_PATH
 from orchestr8.cli.cluster import Cluster
@@ -24,6 +26,7 @@ Document = dict[str, Any]
 
 _POLL_SECONDS = 0.5
 _STALL_SECONDS = 300.0
+_LOST_SECONDS = 30.0  # replaces _STALL_SECONDS if waiting cannot help
 _ABSENT_SECONDS = 120.0  # as long as a volume waits for its own node
 _TRIES = 5
 _REPLACEABLE_OWNERS = ("ReplicaSet", "ReplicationController", "Job")  # two pods of a StatefulSet could share a disk
@@ -31,10 +34,11 @@ _HINT = "fix the problems above; the restore continues by itself, and repeating 
 
 
 class _Delay(NamedTuple):
-    """Something that is not back yet. A copy that ``is_running`` may take any time."""
+    """Something that is not back yet. A copy that ``is_running`` may take any time, and lost data needs the user."""
 
     text: str
     is_running: bool = False
+    is_lost: bool = False
 
 
 def wait_until_serving(cluster: Cluster) -> None:
@@ -48,6 +52,7 @@ def wait_until_serving(cluster: Cluster) -> None:
                 if now - started_at >= _ABSENT_SECONDS:
                     _replace_pods_of_absent_nodes(cluster)
                 delays = [*_data_delays(cluster), *_workload_delays(cluster)]
+                delays += _missing_claims(cluster) if delays else ()
                 sites = {} if delays else dict(_check_sites(cluster))
                 delays += [_Delay(f"{url} is not served: {problem}") for url, problem in sites.items() if problem]
             except (Unavailable, DeadlineExceeded):
@@ -57,7 +62,8 @@ def wait_until_serving(cluster: Cluster) -> None:
             if not seen.issuperset(delays) or any(each.is_running for each in delays):
                 changed_at = now
             seen.update(delays)
-            if now - changed_at >= _STALL_SECONDS:
+            delays.sort(key=lambda each: not each.is_lost)
+            if now - changed_at >= (_LOST_SECONDS if delays[0].is_lost else _STALL_SECONDS):
                 print_reported_problems(cluster.api.get("/orchestr8/v1/status"))
                 raise Failure(f"the cluster is restored, but {delays[0].text}", _HINT, TIMED_OUT)
             progress.update(delays[0].text)
@@ -93,6 +99,19 @@ def _replace_pods_of_absent_nodes(cluster: Cluster) -> None:
                     cluster.api.request("DELETE", path, {"gracePeriodSeconds": 0})
 
 
+def _missing_claims(cluster: Cluster) -> Iterator[_Delay]:
+    """Yield the claims that pods wait for, but that the restored state lacks because they had been deleted."""
+    claims = (each["metadata"] for each in _list(cluster, "persistentvolumeclaims"))
+    existing = {(each["namespace"], each["name"]) for each in claims}
+    for pod in _list(cluster, "pods", fieldSelector="status.phase=Pending"):
+        namespace = pod["metadata"]["namespace"]
+        for volume in pod["spec"].get("volumes") or ():
+            name = volume.get("persistentVolumeClaim", {}).get("claimName")
+            if name and (namespace, name) not in existing:
+                search = f"`orchestr8 why pvc/{name} -n {namespace}` looks for its backups"
+                yield _Delay(f"the claim {namespace}/{name} does not exist: {search}", is_lost=True)
+
+
 def _data_delays(cluster: Cluster) -> Iterator[_Delay]:
     for volume in _list(cluster, "persistentvolumes"):
         if _has_annotation(volume, RESTORE_PENDING) and (claim := volume["spec"].get("claimRef")):
@@ -103,7 +122,8 @@ def _data_delays(cluster: Cluster) -> Iterator[_Delay]:
             is_copying = _has_annotation(volume, BUSY) and sum(each.get("count") or 1 for each in failures) < _TRIES
             if failures and not is_copying:
                 latest = max(failures, key=lambda event: event.get("lastTimestamp") or "")
-                yield _Delay(f"{subject} cannot be restored: {latest['message']}")
+                has_backup = "last" in json.loads(volume["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
+                yield _Delay(f"{subject} cannot be restored: {latest['message']}", is_lost=not has_backup)
             else:
                 yield _Delay(f"{subject} is not restored yet", is_running=is_copying)
     for state in cluster.api.get(f"{IMAGES_PATH}/states").values():

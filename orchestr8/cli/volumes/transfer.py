@@ -26,6 +26,7 @@ from orchestr8.errors import NotFound, Unavailable
 from orchestr8.util.sizes import format_size
 
 _DATA_IS_LOST = "The current data will be lost."
+_PREVIOUS_DATA_NOTE = "the previous data and its restore points are in the trash: see `orchestr8 volume list --deleted`"
 _REBUILD_NOTE = "note: the volume is not protected until its second copy is rebuilt: see `orchestr8 volume list`"
 
 
@@ -59,6 +60,8 @@ def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None,
     if file is not None:
         _restore_file(cluster, claim, file, node, yes)
         return
+    if source and "." in source and Path(source).is_file():
+        raise click.UsageError(f"to restore a file, omit --from: orchestr8 volume restore {claim} {source}")
     path = claim_path(cluster, claim, "restore")
     origin = {}  # a released master rejects the field
     if source and "/" in source:
@@ -82,6 +85,8 @@ def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None,
         confirm(f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?")
     done = run_with_progress(cluster, path, {**body, "source": plan["source"], "node": plan["node"]}, "restored")
     echo(f"restored {claim} on {done['node']} from {described}")
+    if done.get("hasSnapshots"):
+        echo(f"note: {_PREVIOUS_DATA_NOTE}", err=True)
     note_left_out(done)
     _announce_rebuild(done)
 
@@ -96,6 +101,8 @@ def _consequences(plan: dict[str, Any]) -> str:
         sentences.append(f"The current data goes to {plan['keepsFilesIn']}.")
     elif plan["previousNode"]:
         sentences.append("The current data goes to the trash." if plan["keepsData"] else _DATA_IS_LOST)
+        if plan.get("hasSnapshots"):
+            sentences.append("Its restore points for `rollback --with-data` go with it.")
     return " ".join(sentences)
 
 

@@ -13,6 +13,7 @@ from contextlib import suppress
 import trio
 
 from orchestr8.api.storage.backup_status import read_backup_status
+from orchestr8.api.storage.trash_entry import earlier_uids
 from orchestr8.api.storage.volume import PersistentVolume, node_of
 from orchestr8.backup.cluster_repository import open_own_repository, upload_state
 from orchestr8.backup.manager import BackupManager
@@ -24,6 +25,7 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_repository
 from orchestr8.master.volume_rules.image_backups import read_image_record
+from orchestr8.master.volume_rules.volume_backups import claim_of
 from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
 from orchestr8.util.retries import Backoff
@@ -40,15 +42,21 @@ def recovery_digest(view: View) -> str:
     if target is None:
         return ""
     secret = view.stored("Secret", TARGET_KEY.namespace, target.secret)
-    volumes = view.derived(frozenset({"PersistentVolume"}), _backed_up_volumes)
+    volumes = view.derived(frozenset({"PersistentVolume", "PersistentVolumeClaim"}), _backed_up_volumes)
     images = sorted(digest for digest, state in read_image_record(view).images.items() if state.is_backed_up)
     facts = (target.address, target.since.isoformat(), secret and secret.revision, volumes, images)
     return hashlib.sha256(repr(facts).encode()).hexdigest()[:16]
 
 
-def _backed_up_volumes(view: View) -> list[tuple[str, str]]:
-    volumes = view.list(PersistentVolume)
-    return sorted((each.metadata.uid, node_of(each)) for each in volumes if read_backup_status(each).last)
+def _backed_up_volumes(view: View) -> list[tuple[str, str, bool]]:
+    """Return the volumes that may have backups. A rescued claim changes the result, just as its deletion did."""
+
+    def is_claimed(volume: PersistentVolume) -> bool:
+        claim = claim_of(view, volume)
+        return claim is not None and claim.metadata.deletion_timestamp is None
+
+    volumes = (each for each in view.list(PersistentVolume) if read_backup_status(each).last or earlier_uids(each))
+    return sorted((each.metadata.uid, node_of(each), is_claimed(each)) for each in volumes)
 
 
 async def keep_target_copies(keeper: BackupManager, clock: Clock) -> None:

@@ -168,6 +168,8 @@ async def plan_revert(
         body = _with_last_applied(
             with_server_part(export.with_assigned(export.as_manifest(earlier), live), live), earlier
         )
+        if key.kind == _CLAIM:
+            body = _with_own_undelete_marks(body, live)
         if authored_part(body) != authored_part(live):
             plan.steps.append(RevertStep(key, names, "PUT", live, body, body))
     if entry.reason == DELETED and key.kind in ("Namespace", _DEFINITION):
@@ -263,6 +265,14 @@ def _add_creation(
         plan.steps.append(RevertStep(key, names, "PATCH", None, manifest, manifest, APPLY_PATCH))
     else:
         plan.steps.append(RevertStep(key, names, "POST", None, manifest, manifest, undeletes=undeletes))
+
+
+def _with_own_undelete_marks(claim: Document, live: Document) -> Document:
+    """Keep the live claim's marks, because a change to them would look like a revert of its data."""
+    marks, metadata = (UNDELETE, UNDELETE_APPROVAL), dict(claim["metadata"])
+    annotations = {key: value for key, value in metadata.pop("annotations", {}).items() if key not in marks}
+    annotations |= {key: value for key, value in live["metadata"].get("annotations", {}).items() if key in marks}
+    return {**claim, "metadata": metadata | ({"annotations": annotations} if annotations else {})}
 
 
 def _note_replaced_claim(plan: RevertPlan, key: Key, earlier: Document, live: Document, view: View) -> None:

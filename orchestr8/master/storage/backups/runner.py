@@ -24,6 +24,7 @@ from orchestr8.api.storage.backup_status import (
 from orchestr8.api.storage.csi_volume import allows_many_nodes
 from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.api.storage.nas import volume_export
+from orchestr8.api.storage.trash_messages import data_uids
 from orchestr8.api.storage.volume import PersistentVolume, is_locally_provisioned
 from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.address import volume_repository
@@ -153,8 +154,8 @@ class BackupRunner:
 
     async def request_trial(self, listed: Sequence[restic_rpc.BackupRecord]) -> None:
         """Make a trial restore due at once, unless ``listed`` has the last backup or the last trial has failed."""
-        uid, last = self._bound.volume.metadata.uid, status_in(self._target, self._bound.volume).last
-        if not plan.is_gone(last, [each for each in listed if each.volume_uid == uid]):
+        uids, last = data_uids(self._bound.volume), status_in(self._target, self._bound.volume).last
+        if not plan.is_gone(last, [each for each in listed if each.volume_uid in uids]):
             return
         await self._record(
             lambda status: (
@@ -218,7 +219,7 @@ class BackupRunner:
 
     async def _own_backups(self, repository: restic_rpc.Repository) -> list[restic_rpc.BackupRecord]:
         backups = await read_repository(self._deps.sessions, self._node, repository)
-        return [each for each in backups if each.volume_uid == self._bound.volume.metadata.uid]
+        return [each for each in backups if each.volume_uid in data_uids(self._bound.volume)]
 
     async def _record(self, update: Callable[[VolumeBackupStatus], VolumeBackupStatus]) -> None:
         """Update the volume's status, unless the volume or the target has been replaced in the meantime."""

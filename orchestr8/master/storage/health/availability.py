@@ -114,6 +114,8 @@ def unavailable_data(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Un
     elif health.last is not None or reason == RESTORE_PENDING:
         restore_to = restore_node(view, volume, layout_of(volume).features | {RESTIC_FEATURE})
         remedy = _restore_command(claimed, restore_to, reason, hostname)
+        if health.last is None:
+            remedy += "; if it has no backup and its node is lost, delete the claim and create it again, empty"
     elif reason == NODE_DOWN:
         remedy = f"bring node {hostname} back with its disk, and keep the claim: that node has the only copy"
     else:

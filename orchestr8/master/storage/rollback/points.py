@@ -78,8 +78,9 @@ class RestorePoints:
         point = default if default and default.fingerprint == wanted else self._last_with(self.points, wanted)
         if point is None:
             raise NotFound(
-                f"there is no snapshot from the time when {self._name} ran revision {number}: none was taken, or it "
-                f"was deleted to make room. Choose another from `{self.list_command}`, {_OTHER_CHOICES}"
+                f"there is no snapshot from the time when {self._name} ran revision {number}: none was taken, it "
+                "was deleted to make room, or a restore or move has put it in the trash with the volume's earlier "
+                f"data. Choose another from `{self.list_command}`, {_OTHER_CHOICES}"
             )
         return point
 

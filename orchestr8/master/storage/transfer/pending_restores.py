@@ -117,8 +117,9 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
         return "nothing was restored, because the volume has never held data"
     if not backups:
         raise NotFound(
-            f"the target has no backup of this volume. If `orchestr8 volume backups {name} -n {namespace}` shows one "
-            "of an earlier volume, restore it with `orchestr8 volume restore --from`"
+            "the target has no backup of this volume, so only its node has the data. To start empty, delete the claim "
+            f"and create it again. If `orchestr8 volume backups {name} -n {namespace}` shows a backup of an earlier "
+            "volume, you can restore that with `orchestr8 volume restore --from`"
         )
     backup = backups[-1]
     to = sized_for_backup(deps.store.view(), volume, to, backup)

@@ -80,6 +80,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     is_of_earlier_namespace: bool = False  # lets the client warn; of a backup, only its time can tell
     keeps_files_in: str = ""  # where the present data goes, unless that is the trash of ``previous_node``
     is_replicated: bool = False
+    has_snapshots: bool = False  # they go to the trash with the present data
     changed: FileNotes = FileNotes()
     corrupt: FileNotes = FileNotes()
     left_out: FileNotes = FileNotes()
@@ -184,7 +185,8 @@ class ClaimRestore:
             backups = [each for each in backups if not sources.is_of_earlier_namespace(view, namespace, each, volume)]
         claim = view.get(PersistentVolumeClaim, namespace, name)
         has_command = claim is not None and COMMAND in claim.metadata.annotations
-        backup = sources.choose_backup(backups, params.source, volume, has_command=has_command)
+        subject = f"the claim {params.source_claim}" if params.source_claim else "the claim"
+        backup = sources.choose_backup(backups, params.source, volume, has_command=has_command, subject=subject)
         option = f"--from {params.source_claim}:" if params.source_claim else "--from "
         return backup, sources.check_earlier_volume(backups, backup, option) if params.source == LATEST else ""
 
@@ -398,5 +400,6 @@ class ClaimRestore:
             keeps_files_in="the trash" if to.layout.export is not None else "",
             pods=[pod.metadata.name for pod in lock_steps.pods_using(view, (volume,))],
             keeps_data=not is_on_old_worker,
+            has_snapshots=layout_of(volume).fs_type == BTRFS and bool(storage.node_of(volume)),
             is_replicated=placement.will_be_replicated(volume, None),
         )

@@ -40,7 +40,12 @@ def is_of_earlier_namespace(view: View, namespace: str, backup: BackupRecord, vo
 
 
 def choose_backup(
-    backups: Sequence[BackupRecord], source: str, volume: PersistentVolume | None, *, has_command: bool = False
+    backups: Sequence[BackupRecord],
+    source: str,
+    volume: PersistentVolume | None,
+    *,
+    has_command: bool = False,
+    subject: str = "the claim",
 ) -> BackupRecord:
     """Return the named backup. The latest is the volume's own, or else that of an earlier claim of the same name.
 
@@ -53,7 +58,7 @@ def choose_backup(
         matches = [each for each in backups if each.id == source]
     if not matches:
         what = "no backups" if source == LATEST else f'no backup "{source}"'
-        raise NotFound(f"the claim has {what} in the target: see `orchestr8 volume backups`")
+        raise NotFound(f"{subject} has {what} in the target: see `orchestr8 volume backups`")
     if source == LATEST and matches[-1].corrupt and not has_command:
         raise BadRequest(_describe_corrupt_latest(matches))
     return matches[-1]

@@ -23,11 +23,10 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.nas import volume_export
 from orchestr8.api.storage.replication import is_replicated_class, with_new_replication, without_replication
-from orchestr8.api.storage.trash_entry import REPLACED, origin_of
+from orchestr8.api.storage.trash_entry import REPLACED, inherited_annotations, origin_of
 from orchestr8.api.storage.trash_messages import (
     UNDELETE,
     UNDELETE_ENTRY,
-    UNDELETED_FROM,
     TrashItem,
     TrashListRequest,
     TrashSurvey,
@@ -78,7 +77,7 @@ def recreated_volume(view: View, claim: PersistentVolumeClaim, item: TrashItem, 
     """Return the volume for the entry's data. The entry decides the layout, as the class may have changed since."""
     origin, class_name = item.entry.origin, storage.class_of(claim) or ""
     storage_class = view.get(StorageClass, "", class_name) or with_metadata(StorageClass(), name=class_name)
-    marks = {storage.DIRECTORY_CREATED: "yes", UNDELETE_ENTRY: item.entry.id, UNDELETED_FROM: origin.uid}
+    marks = {storage.DIRECTORY_CREATED: "yes", UNDELETE_ENTRY: item.entry.id, **inherited_annotations(origin)}
     if item.export is not None:
         volume = provision_nfs_volume(claim, storage_class, item.export, origin.volume)
         return with_metadata(volume, annotations=volume.metadata.annotations | marks)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from orchestr8.api.core.events import Event
-from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
-from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.storage.backup_status import BACKUP_STATUS, CompletedBackup, VolumeBackupStatus, read_backup_status
+from orchestr8.api.storage.trash_entry import DELETED, UNDELETED_FROM, TrashOrigin, origin_of
+from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL, data_uids
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.messages import ClientCertificate
@@ -93,6 +96,32 @@ async def test_latest_backup_of_a_reverted_volume_is_its_own(api, autojump_clock
     own, foreign = (SimpleNamespace(volume_uid=uid, corrupt=None) for uid in ("deleted", "of a later namespace"))
     (volume,) = api.store.view().list(PersistentVolume)
     assert choose_backup([own, foreign], "latest", volume) is own
+
+
+async def test_volume_that_was_reverted_twice_knows_all_its_backups(api, autojump_clock):
+    owner = {"namespace_uid": await create_shop(api), "claim_uid": await create_claim(api)}
+    backups = VolumeBackupStatus(target="file:///backups", last=CompletedBackup(id="1", at=api.deps.clock.now()))
+    marks = {UNDELETED_FROM: "first", BACKUP_STATUS: msgspec.json.encode(backups).decode()}
+    deleted = PersistentVolume(metadata=ObjectMeta(name="pvc-data", uid="second", annotations=marks))
+    api.trash.add(
+        b"marker", msgspec.structs.replace(origin_of(deleted, DELETED), namespace="shop", claim="data", **owner)
+    )
+    await delete_claim(api)
+    await api.revert(DATA, who=BOB)
+    assert await restored(api) == [b"marker"]
+    (volume,) = api.store.view().list(PersistentVolume)
+    assert (data_uids(volume), read_backup_status(volume)) == ({volume.metadata.uid, "second", "first"}, backups)
+
+
+async def test_revert_leaves_a_re_created_claim_unchanged(api, autojump_clock):
+    await shop_with_trashed_data(api)
+    await delete_claim(api)
+    await api.revert(DATA, who=BOB)
+    await restored(api)
+    await delete_claim(api)
+    await create_claim(api)
+    await api.revert(DATA, who=BOB)
+    assert UNDELETE not in (await api.request("GET", f"{CLAIMS}/data"))["metadata"].get("annotations", {})
 
 
 @with_and_without_uid
