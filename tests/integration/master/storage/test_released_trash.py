@@ -62,8 +62,11 @@ def run_release(tmp_path_factory):
 
 
 @pytest.mark.parametrize("count", [2, 1_001])
-@pytest.mark.usefixtures("autojump_clock")  # starting the released worker must not count against the timeout
-async def test_released_worker_is_searched_and_its_truncated_list_is_reported(run_release, tmp_path, count):
+async def test_released_worker_is_searched_and_its_truncated_list_is_reported(
+    run_release, tmp_path, count, autojump_clock
+):
+    """The virtual clock keeps the start of the released worker from counting against the timeout."""
+
     async def list_trash(peer, params, stream):
         await stream.send(run_release(WORKER, [str(tmp_path), count, params]))
 
