@@ -137,7 +137,7 @@ class Cluster:
         )
 
     def wait_nodes(self) -> None:
-        """Wait until the ready nodes are exactly the workers, and have lost their taints, which happens later."""
+        """Wait until the ready nodes are exactly the workers, and have their pod ranges and no taints."""
         names = {host.name for host in self.workers}
         until(
             "all workers are ready nodes",
@@ -227,4 +227,5 @@ class Cluster:
 
 def _is_available(node: dict[str, Any]) -> bool:
     taints = {taint["key"] for taint in node.get("spec", {}).get("taints", ())}
-    return is_ready(node) and taints.isdisjoint({"node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"})
+    is_tainted = not taints.isdisjoint({"node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"})
+    return is_ready(node) and not is_tainted and "podCIDR" in node.get("spec", {})
