@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated
 
 import msgspec
@@ -15,6 +16,7 @@ BUILT_PREFIX = "build-"  # of the name of such a LoadedImage
 DETAILS = "orchestr8.io/build-details"  # on such a LoadedImage: its ImageDetails as JSON
 REQUESTED_AT = "orchestr8.io/build-requested-at"  # when a command last asked for the image
 PAUSE_IMAGE = "localhost/orchestr8-pause:1"  # every node creates this image for its infra containers
+DEFAULT_SHELL = ("/bin/sh", "-c")
 LOCAL_HINT = "add --local to build with Docker or Podman on this machine"
 
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z", max_length=limits.DOCKERFILE_BYTES)]
@@ -31,12 +33,24 @@ class BuildParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     no_cache: bool = False
 
 
+class ImageHealthCheck(msgspec.Struct, frozen=True, kw_only=True):
+    """An image's HEALTHCHECK, with Docker's defaults. ``command`` includes the shell if the check needs one."""
+
+    command: tuple[str, ...]
+    interval_seconds: float = 30.0
+    timeout_seconds: float = 30.0
+    start_period_seconds: float = 0.0
+    start_interval_seconds: float = 5.0
+    retries: int = 3
+
+
 class ImageDetails(msgspec.Struct, frozen=True, kw_only=True):
-    """An image's architecture, exposed TCP ports and VOLUME paths."""
+    """An image's architecture, exposed TCP ports, VOLUME paths and HEALTHCHECK."""
 
     architecture: str
     ports: tuple[int, ...] = ()
     volumes: tuple[str, ...] = ()
+    health_check: ImageHealthCheck | None = None
 
 
 class BuildResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,7 +66,35 @@ class BuildEvent(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     result: BuildResult | None = None
 
 
+class HealthConfig(msgspec.Struct, frozen=True, rename="pascal"):
+    """A HEALTHCHECK as an image stores it. Durations are in nanoseconds, and zero selects the default."""
+
+    test: tuple[str, ...] | None = None
+    interval: int = 0
+    timeout: int = 0
+    start_period: int = 0
+    start_interval: int = 0
+    retries: int = 0
+
+    def resolve(self, shell: Sequence[str] | None) -> ImageHealthCheck | None:
+        """Return the check that Docker would run in an image with this SHELL."""
+        kind, *command = self.test or ("NONE",)
+        if kind not in ("CMD", "CMD-SHELL") or not command:
+            return None
+        default = ImageHealthCheck(command=())
+        return ImageHealthCheck(
+            command=(*((shell or DEFAULT_SHELL) if kind == "CMD-SHELL" else ()), *command),
+            interval_seconds=self.interval / 1e9 or default.interval_seconds,
+            timeout_seconds=self.timeout / 1e9 or default.timeout_seconds,
+            start_period_seconds=self.start_period / 1e9,
+            start_interval_seconds=self.start_interval / 1e9 or default.start_interval_seconds,
+            retries=self.retries or default.retries,
+        )
+
+
 class _RunConfig(msgspec.Struct, rename="pascal"):
+    healthcheck: HealthConfig | None = None
+    shell: tuple[str, ...] | None = None
     exposed_ports: dict[str, object] | None = None
     volumes: dict[str, object] | None = None
 
@@ -67,7 +109,8 @@ def read_details(configuration: bytes) -> ImageDetails:
     image = msgspec.json.decode(configuration, type=_ImageConfig)
     config = image.config or _RunConfig()
     ports, volumes = tcp_ports(list(config.exposed_ports or ())), tuple(sorted(config.volumes or ()))
-    return ImageDetails(architecture=image.architecture, ports=ports, volumes=volumes)
+    health_check = config.healthcheck.resolve(config.shell) if config.healthcheck else None
+    return ImageDetails(architecture=image.architecture, ports=ports, volumes=volumes, health_check=health_check)
 
 
 def tcp_ports(exposed: list[str]) -> tuple[int, ...]:

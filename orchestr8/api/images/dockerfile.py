@@ -7,11 +7,13 @@ build. Source: Docker's Dockerfile reference.
 from __future__ import annotations
 
 import dataclasses
+import json
 import re
 from collections.abc import Iterator, Mapping
 
-from orchestr8.api.images.builds import LOCAL_HINT, ImageDetails, tcp_ports
+from orchestr8.api.images.builds import LOCAL_HINT, HealthConfig, ImageDetails, tcp_ports
 from orchestr8.api.images.names import InvalidImageName, Reference, parse
+from orchestr8.api.machinery.durations import UNIT_NANOS, split_duration
 from orchestr8.errors import BadRequest
 
 _WORD = re.compile(r"""(?:"[^"]*"|'[^']*'|\S)+""")
@@ -45,6 +47,8 @@ class _BuildStage:
     sources: list[tuple[_Instruction, str, str]] = dataclasses.field(default_factory=list)
     ports: list[str] = dataclasses.field(default_factory=list)
     volumes: list[str] = dataclasses.field(default_factory=list)
+    health: HealthConfig = dataclasses.field(default_factory=HealthConfig)
+    shell: tuple[str, ...] = ()
 
 
 class Dockerfile:
@@ -83,10 +87,11 @@ class Dockerfile:
         return "\n".join(lines)
 
     def details(self) -> ImageDetails:
-        """Return what the file itself declares. A base image may add ports and volumes."""
+        """Return what the file itself declares. A base image may add ports, volumes and a health check."""
         stage = self._stages[self._target]
         volumes = tuple(sorted(set(stage.volumes)))
-        return ImageDetails(architecture=self._architecture, ports=tcp_ports(stage.ports), volumes=volumes)
+        ports, check = tcp_ports(stage.ports), stage.health.resolve(stage.shell)
+        return ImageDetails(architecture=self._architecture, ports=ports, volumes=volumes, health_check=check)
 
     def check_syntax(self, podman_version: str) -> None:
         """Raise BadRequest if this version of Podman would reject or misread an instruction."""
@@ -120,6 +125,10 @@ class Dockerfile:
                 stage.variables[name] = self._args.get(name, value) if keyword == "ARG" else value
         elif keyword == "EXPOSE":
             stage.ports += _expand(" ".join(words), stage.variables).split()
+        elif keyword == "HEALTHCHECK":
+            stage.health = _read_health_check(instruction)
+        elif keyword == "SHELL":
+            stage.shell = _json_list(" ".join(words))
         elif keyword == "VOLUME":
             stage.volumes += re.findall(r"[^\s,\[\]]+", _expand(" ".join(words), stage.variables))
         for found in filter(None, map(_SOURCE.match, instruction.flags)):
@@ -133,6 +142,7 @@ class Dockerfile:
         if base.lower() in self._indexes:
             parent = self._stages[self._indexes[base.lower()]]
             stage.variables, stage.ports, stage.volumes = {**parent.variables}, [*parent.ports], [*parent.volumes]
+            stage.health, stage.shell = parent.health, parent.shell
         for name in filter(None, (stage.name, str(len(self._stages)))):
             self._indexes.setdefault(name, len(self._stages))
         self._stages.append(stage)
@@ -153,6 +163,27 @@ class Dockerfile:
 def local_name(image: Reference) -> str:
     """Return a base image's name in the build cache. Copying an image changes its digest, so that becomes a tag."""
     return f"{image.name}:{image.digest.replace(':', '-')[:128] or image.tag}"
+
+
+def _json_list(text: str) -> tuple[str, ...]:
+    try:
+        return tuple(map(str, json.loads(text))) if text.startswith("[") else ()
+    except (ValueError, RecursionError):
+        return ()
+
+
+def _read_health_check(instruction: _Instruction) -> HealthConfig:
+    if len(instruction.words) < 2:
+        return HealthConfig()
+    options = dict(flag[2:].partition("=")[::2] for flag in instruction.flags)
+    durations = {
+        name.replace("-", "_"): sum(int(float(number) * UNIT_NANOS[unit]) for number, unit in parts)
+        for name in ("interval", "timeout", "start-period", "start-interval")
+        if (parts := split_duration(options.get(name, "")))
+    }
+    text, retries = " ".join(instruction.words[1:]), options.get("retries", "")
+    test = ("CMD", *command) if (command := _json_list(text)) else ("CMD-SHELL", text)
+    return HealthConfig(test=test, retries=int(retries) if retries.isdecimal() else 0, **durations)
 
 
 def _parse_version(text: str) -> tuple[int, ...]:

@@ -58,7 +58,7 @@ class _ImageBuild:
         self._prefix = f"localhost/{cluster.namespace}/{request.name}:"
         built = [each for each in self._loaded if _annotation(each, DETAILS) and _name(each).startswith(self._prefix)]
         self._earlier = sorted(built, key=lambda each: _annotation(each, REQUESTED_AT), reverse=True)
-        previous = _built_image(self._earlier[0]).architecture if self._earlier else ""
+        previous = _details(self._earlier[0]).architecture if self._earlier else ""
         self._architecture = request.architecture or placement.choose_architecture(self._nodes, previous)
         self._dockerfile = Dockerfile(self._context.dockerfile, request.args, request.target, self._architecture)
 
@@ -70,8 +70,9 @@ class _ImageBuild:
         if same and image is None:
             name += f"-{time.time_ns() // 1_000_000:x}"  # a name never changes its content, or rollbacks would break
         if dry_run:
-            own = self._dockerfile.details()
-            return _built_image(image) if image else BuiltImage(name, own.ports, own.volumes, own.architecture)
+            if image is None:
+                return self._built_image(name, self._dockerfile.details())
+            return self._built_image(_name(image), _details(image))
         if image is None:
             image = self._publish(name, *self._build())
         else:
@@ -86,7 +87,12 @@ class _ImageBuild:
         if problems and not any(each["state"] == "Loaded" for each in reports):
             raise Failure(problems[0])
         output.print_warnings(problems)
-        return _built_image(image)
+        return self._built_image(_name(image), _details(image))
+
+    def _built_image(self, name: str, details: ImageDetails) -> BuiltImage:
+        # Released workers and masters do not report a health check.
+        health_check = details.health_check or self._dockerfile.details().health_check
+        return BuiltImage(name, details.ports, details.volumes, details.architecture, health_check)
 
     def _digest_inputs(self) -> str:
         bases = {each.exact for each in self._dockerfile.base_images()}
@@ -127,9 +133,8 @@ class _ImageBuild:
         return image
 
 
-def _built_image(image: Object) -> BuiltImage:
-    details = msgspec.json.decode(_annotation(image, DETAILS), type=ImageDetails)
-    return BuiltImage(_name(image), details.ports, details.volumes, details.architecture)
+def _details(image: Object) -> ImageDetails:
+    return msgspec.json.decode(_annotation(image, DETAILS), type=ImageDetails)
 
 
 def _name(image: Object) -> str:

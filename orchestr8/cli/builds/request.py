@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from orchestr8.api.images.builds import ImageHealthCheck
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildRequest:
@@ -23,9 +25,10 @@ class BuildRequest:
 
 @dataclass(frozen=True, slots=True)
 class BuiltImage:
-    """A built image with its exposed TCP ports and VOLUME paths. Its pods must be pinned to ``architecture``."""
+    """A built image with its TCP ports, VOLUME paths and HEALTHCHECK. Its pods must be pinned to ``architecture``."""
 
     name: str
     ports: tuple[int, ...]
     volumes: tuple[str, ...]
     architecture: str
+    health_check: ImageHealthCheck | None = None

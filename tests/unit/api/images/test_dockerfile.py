@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.api.images.builds import ImageDetails
+from orchestr8.api.images.builds import ImageDetails, ImageHealthCheck, read_details
 from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.errors import BadRequest
 
@@ -39,6 +39,16 @@ def test_only_the_images_of_needed_stages_are_found_and_renamed() -> None:
         "FROM docker.io/library/node:latest AS node",
     ]
     assert dockerfile.details() == ImageDetails(architecture="arm64", ports=(80,), volumes=("/data", "/logs"))
+
+
+def test_health_check_is_read_from_the_dockerfile_and_from_the_image() -> None:
+    text = 'FROM a AS b\nHEALTHCHECK --interval=1m30s --retries=5 CMD check it\nFROM b\nSHELL ["bash", "-c"]\n'
+    expected = ImageHealthCheck(command=("bash", "-c", "check it"), interval_seconds=90, retries=5)
+    assert Dockerfile(text, {}, "", "amd64").details().health_check == expected
+    assert Dockerfile(f"{text}HEALTHCHECK NONE", {}, "", "amd64").details().health_check is None
+    stored = b"""{"architecture": "amd64", "config": {"Shell": ["bash", "-c"],
+        "Healthcheck": {"Test": ["CMD-SHELL", "check it"], "Interval": 90000000000, "Retries": 5}}}"""
+    assert read_details(stored).health_check == expected
 
 
 def test_here_documents_need_a_newer_podman() -> None:
