@@ -180,6 +180,7 @@ DOCKERFILE_BYTES = 128 * KIB  # also the limit of an ignore file
 BUILD_CONTEXT_BYTES = 1_024 * MIB  # before compression; a larger directory usually lacks an ignore file
 BUILD_CONTEXT_FILES = 200_000
 BUILD_CONTEXT_DEPTH = 200
+BUILD_SECRETS_BYTES = 64 * KIB  # of all secrets of a build, which share one request with the Dockerfile
 BUILD_SECONDS = 3_600  # including the wait for other builds on the node
 BUILD_PROCESSES = 2_048  # processes and threads
 BUILD_HEARTBEAT_SECONDS = 10  # lets the client tell a quiet build from a dead master

@@ -11,19 +11,25 @@ from orchestr8 import limits
 from orchestr8.api.images.loaded_image import ImageBlob
 
 BUILD_FEATURE = "ImageBuilds"  # declared by a node that can build images
+BUILDKIT_FEATURE = "BuildKitSyntax"  # declared by a node that takes build secrets and rewrites Dockerfiles
 BUILD_LABEL = "orchestr8.io/build"  # on a build pod, and on a LoadedImage that is deleted once nothing uses it
 BUILT_PREFIX = "build-"  # of the name of such a LoadedImage
 DETAILS = "orchestr8.io/build-details"  # on such a LoadedImage: its ImageDetails as JSON
 REQUESTED_AT = "orchestr8.io/build-requested-at"  # when a command last asked for the image
 PAUSE_IMAGE = "localhost/orchestr8-pause:1"  # every node creates this image for its infra containers
+SECRET_ID = r"\A[A-Za-z0-9_.][A-Za-z0-9_.-]{0,127}\Z"
 DEFAULT_SHELL = ("/bin/sh", "-c")
 LOCAL_HINT = "add --local to build with Docker or Podman on this machine"
 
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z", max_length=limits.DOCKERFILE_BYTES)]
+_SecretId = Annotated[str, msgspec.Meta(pattern=SECRET_ID)]
 
 
 class BuildParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A request to build in a pod's sandbox. ``context`` is the digest of a gzipped tar that the node has received."""
+    """A request to build in a pod's sandbox. ``context`` is the digest of a gzipped tar that the node has received.
+
+    ``secrets`` must never be stored or logged.
+    """
 
     pod_uid: str
     context: str
@@ -31,6 +37,7 @@ class BuildParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     args: Annotated[dict[_Text, _Text], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = {}
     target: _Text = ""
     no_cache: bool = False
+    secrets: Annotated[dict[_SecretId, bytes], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = {}
 
 
 class ImageHealthCheck(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,11 +66,15 @@ class BuildResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BuildEvent(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One message from a build. The last has a result or an error, and an empty message is a heartbeat."""
+    """One message from a build. The last has a result or an error, and an empty message is a heartbeat.
+
+    A node confirms that it has received secrets in its first message, because a released master drops them.
+    """
 
     output: str = ""
     error: str = ""
     result: BuildResult | None = None
+    has_secrets: bool = False
 
 
 class HealthConfig(msgspec.Struct, frozen=True, rename="pascal"):

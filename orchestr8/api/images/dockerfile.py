@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from orchestr8.api.images.builds import LOCAL_HINT, HealthConfig, ImageDetails, tcp_ports
 from orchestr8.api.images.names import InvalidImageName, Reference, parse
@@ -54,7 +54,10 @@ class _BuildStage:
 class Dockerfile:
     """A Dockerfile with its build arguments applied. Raises BadRequest."""
 
-    def __init__(self, text: str, args: Mapping[str, str], target: str, architecture: str) -> None:
+    def __init__(
+        self, text: str, args: Mapping[str, str], target: str, architecture: str, secrets: Collection[str] = ()
+    ) -> None:
+        self.args, self.target, self.secrets = args, target, secrets
         self._text, self._args, self._architecture = text, args, architecture
         platform = {"OS": "linux", "ARCH": architecture, "PLATFORM": f"linux/{architecture}"}
         self._globals = {side + key: value for side in ("BUILD", "TARGET") for key, value in platform.items()}

@@ -98,6 +98,7 @@ class _ImageBuild:
         bases = {each.exact for each in self._dockerfile.base_images()}
         loaded = sorted(each["spec"]["blobs"][0]["digest"] for each in self._loaded if bases & set(stored_names(each)))
         options = [sorted(self._request.args.items()), self._request.target, self._architecture]
+        options += sorted(self._request.secrets)  # only the IDs: a digest of a value would let others guess it
         return _short_digest(json.dumps([self._context.digest(), self._context.dockerfile, loaded, options]))
 
     def _is_available(self, image: Object) -> bool:
@@ -107,7 +108,8 @@ class _ImageBuild:
         if self._request.local:
             return build_locally(self._cluster, self._request, self._context, self._architecture)
         previous = self._earlier[0]["spec"].get("source", "") if self._earlier else ""
-        node = placement.choose_node(self._nodes, self._architecture, previous)
+        needs = "use build secrets" if self._request.secrets else ""
+        node = placement.choose_node(self._nodes, self._architecture, previous, needs)
         echo(f"Building {self._request.name} on {node['metadata']['name']} ({self._architecture})", err=True)
         return build_on_node(self._cluster, self._request, self._context, node), node["metadata"]["name"]
 

@@ -31,10 +31,13 @@ def build_locally(
         _copy_context(context, directory / "context")
         (directory / "Dockerfile").write_text(context.dockerfile, encoding="utf-8")
         (directory / "Dockerfile.dockerignore").write_text("# The ignore file has already been applied.\n")
+        for index, value in enumerate(request.secrets.values()):
+            (directory / f"secret-{index}").write_bytes(value)  # only this user can enter the directory
         options = [
             *(f"--platform=linux/{architecture}", f"--tag={tag}", f"--file={directory}/Dockerfile"),
             *(["--format=docker", f"--ignorefile={directory}/Dockerfile.dockerignore"] if engine == "podman" else []),
             *(f"--build-arg={key}={value}" for key, value in request.args.items()),
+            *(f"--secret=id={name},src={directory}/secret-{index}" for index, name in enumerate(request.secrets)),
             *([f"--target={request.target}"] if request.target else []),
             *(["--no-cache", "--pull"] if request.no_cache else []),
         ]

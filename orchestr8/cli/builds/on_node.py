@@ -51,6 +51,7 @@ def build_on_node(cluster: Cluster, request: BuildRequest, context: BuildContext
             args=dict(request.args),
             target=request.target,
             no_cache=request.no_cache,
+            secrets=dict(request.secrets),
         )
         try:
             return _follow_build(cluster, request, params, name)
@@ -64,8 +65,12 @@ def _follow_build(cluster: Cluster, request: BuildRequest, params: BuildParams, 
     path, body = f"{IMAGES_PATH}/builds?node={quote(node)}", msgspec.json.encode(params)
     chunks = cluster.api.stream(path, method="POST", body=body, silent_seconds=6 * limits.BUILD_HEARTBEAT_SECONDS)
     event, pending = BuildEvent(), ""
+    is_confirmed = not params.secrets
     for line in split_lines(chunks):
         event = msgspec.json.decode(line, type=BuildEvent)
+        is_confirmed |= event.has_secrets
+        if not is_confirmed and (event.output or event.result):
+            raise placement.upgrade_needed("a master runs", "use build secrets")
         *complete, pending = (pending + event.output).split("\n")
         if pending and (not event.output or len(pending) > _PENDING_CHARS):
             complete, pending = [*complete, pending], ""

@@ -17,6 +17,7 @@ class BuildRequest:
     directory: Path
     dockerfile: Path | None = None
     args: Mapping[str, str] = field(default_factory=dict)
+    secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     target: str = ""
     architecture: str = ""
     local: bool = False

@@ -17,6 +17,7 @@ from typing import Any
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.logs import get_logger
 from orchestr8.worker.runtime import translate
 from orchestr8.worker.runtime.base import (
@@ -70,17 +71,18 @@ _ENVIRONMENT = {
 class BuildJob:
     """One build.
 
-    ``workspace`` holds ``context`` and ``Dockerfile``, and receives an OCI layout in ``image``. ``cache`` outlives
+    ``workspace`` holds ``context``, and receives an OCI layout in ``image``. ``cache`` outlives
     the build. ``bases`` maps names in the Dockerfile to the IDs of images on the node.
     """
 
     sandbox: Sandbox
     workspace: Path
     cache: Path
+    dockerfile: Dockerfile
     bases: Mapping[str, str]
-    args: Mapping[str, str]
-    target: str
+    secrets: Mapping[str, bytes] = dataclasses.field(repr=False)
     no_cache: bool
+    podman_version: str
     limits: ResourceLimits
     pod_files: Sequence[Mount]
 
@@ -100,6 +102,7 @@ class PodmanBuilder:
 
     async def build(self, job: BuildJob, on_output: Callable[[bytes], Awaitable[None]]) -> int:
         """Run the build and return its exit code. Cancelling kills it. Raises OSError and runtime errors."""
+        job.dockerfile.check_syntax(job.podman_version)
         for image_id in set(job.bases.values()):
             if not await trio.Path(job.cached_image(image_id)).exists():
                 await self._export_image(image_id, job.workspace / f"{image_id}.tar")
@@ -175,6 +178,9 @@ def _prepare_workspace(job: BuildJob, process: ProcessLimits) -> None:
         (root / name).symlink_to(f"usr/{name}")
     for name, text in _ROOT_FILES.items():
         (root / name).write_text(text)
+    (job.workspace / "Dockerfile").write_text(job.dockerfile.with_local_names(), encoding="utf-8")
+    for name, value in job.secrets.items():
+        (job.workspace / f"secret-{name}.value").write_bytes(value)
     os.mkfifo(job.workspace / "output")
     (job.workspace / "status").touch()
     (job.workspace / "ignore").write_text("# The client has already applied the ignore file.\n")
@@ -188,9 +194,10 @@ def _build_script(job: BuildJob, process: ProcessLimits) -> str:
         "--volume=/sys/fs/cgroup:/sys/fs/cgroup:ro",  # Buildah's own mount would let a step change its limits
         *("--isolation=oci", "--pull=never", "--ignorefile=/work/ignore", "--iidfile=id", "--file=/work/Dockerfile"),
         *(f"--ulimit={name}={value}:{value}" for name, value in process.rlimits.items()),
-        *(f"--build-arg={name}={value}" for name, value in job.args.items()),
-        *([f"--target={job.target}"] if job.target else []),
-        *(["--no-cache"] if job.no_cache else []),
+        *(f"--build-arg={name}={value}" for name, value in job.dockerfile.args.items()),
+        *(f"--secret=id={name},src=/work/secret-{name}.value" for name in job.secrets),
+        *([f"--target={job.dockerfile.target}"] if job.dockerfile.target else []),
+        *(["--no-cache"] if job.no_cache or not job.dockerfile.is_cacheable(job.podman_version) else []),
         "/work/context",
     ]
     lines = [

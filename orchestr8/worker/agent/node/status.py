@@ -30,7 +30,7 @@ from orchestr8.api.cluster.node import (
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.devices.node_devices import CLAIMS_FEATURE
 from orchestr8.api.encoding import codec
-from orchestr8.api.images.builds import BUILD_FEATURE
+from orchestr8.api.images.builds import BUILD_FEATURE, BUILDKIT_FEATURE
 from orchestr8.api.images.loaded_image import BACKUP_FEATURE
 from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta
@@ -243,6 +243,7 @@ def node_status(
             CLAIMS_FEATURE,
             DOCKER_FEATURE,
             BUILD_FEATURE,
+            BUILDKIT_FEATURE,
             BACKUP_FEATURE,
             API_ADDRESS_FEATURE,
             *([HAPROXY_FEATURE] if has_haproxy else []),

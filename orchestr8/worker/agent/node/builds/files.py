@@ -35,12 +35,11 @@ class BuildFiles:
         self._blobs = DirectoryBlobStore(state / BLOB_DIRECTORY)
         self._exported = self.workspace / "image/blobs/sha256"
 
-    def prepare(self, context: str, dockerfile: str) -> None:
+    def prepare(self, context: str) -> None:
         """Create the workspace from an uploaded context. Raises BadRequest."""
         self.remove_workspace()
         self.workspace.mkdir(parents=True, mode=0o700)
         unpack_context(self._blobs.path(context), self.workspace / "context")
-        (self.workspace / "Dockerfile").write_text(dockerfile, encoding="utf-8")
         self._exported.mkdir(parents=True)
         self._blobs.link_into(self._exported)  # Podman does not export the layers that it finds there
 

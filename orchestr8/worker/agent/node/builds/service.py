@@ -112,6 +112,8 @@ class BuildService:
             await self._context.runtime.stop_container(state.id, 1)
 
     async def _build_in_turn(self, request: BuildParams, stream: ReplyStream[BuildEvent]) -> BuildResult:
+        if request.secrets:
+            await stream.send(BuildEvent(has_secrets=True))
         task = await self._wait_for_pod(request.pod_uid)
         if self._turns.is_in_use:
             await stream.send(BuildEvent(output="Waiting for another build on this node\n"))
@@ -145,16 +147,14 @@ class BuildService:
     async def _build(self, request: BuildParams, task: PodTask, stream: ReplyStream[BuildEvent]) -> BuildResult:
         pod, architecture = task.pod, self._context.facts.architecture
         dockerfile = await trio.to_thread.run_sync(
-            Dockerfile, request.dockerfile, request.args, request.target, architecture
+            Dockerfile, request.dockerfile, request.args, request.target, architecture, request.secrets.keys()
         )
-        version = await self._context.runtime.version()
-        dockerfile.check_syntax(version)
         bases = {
             local_name(each): await self._ensure_base(each.exact, pod, request.no_cache, stream)
             for each in dockerfile.base_images()
         }
         await self._builder.remove_container()
-        await trio.to_thread.run_sync(lambda: self._files.prepare(request.context, dockerfile.with_local_names()))
+        await trio.to_thread.run_sync(self._files.prepare, request.context)
         image_directory = await self._context.runtime.images.directory()
         cache = await trio.to_thread.run_sync(self._files.open_cache, image_directory, pod.metadata.namespace)
         observed = task.observed
@@ -164,10 +164,11 @@ class BuildService:
             sandbox=observed.sandbox,
             workspace=self._files.workspace,
             cache=cache,
+            dockerfile=dockerfile,
             bases=bases,
-            args=request.args,
-            target=request.target,
-            no_cache=request.no_cache or not dockerfile.is_cacheable(version),
+            secrets=request.secrets,
+            no_cache=request.no_cache,
+            podman_version=await self._context.runtime.version(),
             limits=container_limits(pod, pod.spec.containers[0]),
             pod_files=[Mount(source=observed.paths[each], target=each) for each in (HOSTS, RESOLV_CONF)],
         )
