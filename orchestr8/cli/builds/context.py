@@ -7,9 +7,11 @@ import gzip
 import hashlib
 import os
 import re
+import shutil
 import stat
 import tarfile
-from collections.abc import Iterator
+import tempfile
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import IO
 
@@ -23,6 +25,8 @@ _DOCKERFILES = ("Dockerfile", "Containerfile", "dockerfile")
 _IGNORE_FILES = (".containerignore", ".dockerignore")
 _SENSITIVE = re.compile(r"\.git|\.env(\.(?!example$|sample$|template$|dist$).+)?")
 _NAMES_SHOWN = 5
+_MEMORY_BYTES = 16 << 20
+_VANISHED = (FileNotFoundError, NotADirectoryError, IsADirectoryError)  # such as the temporary file of another program
 
 
 class BuildContext:
@@ -42,7 +46,7 @@ class BuildContext:
         self._ignore_name = ignore_file.name if ignore_file else ".dockerignore"
         self._rules = IgnoreRules(_read_text(ignore_file), self._ignore_name) if ignore_file else IgnoreRules()
         self.entries: list[tarfile.TarInfo] = []
-        total_bytes = 0
+        self._digest, total_bytes = "", 0
         for entry in self._walk():
             self.entries.append(entry)
             total_bytes += entry.size
@@ -57,28 +61,50 @@ class BuildContext:
         ]
 
     def digest(self) -> str:
-        """Hash the names, modes and contents. Times and owners are omitted, so a fresh checkout has the same digest."""
-        digest = hashlib.sha256()
-        for entry in self.entries:
-            digest.update(ascii((entry.name, entry.type, entry.mode, entry.linkname)).encode())
-            if entry.isreg():
-                with (self.directory / entry.name).open("rb") as file:
-                    digest.update(hashlib.file_digest(file, "sha256").digest())
-        return digest.hexdigest()
+        """Hash the names, modes and contents. Times and owners are omitted, so a fresh checkout has the same digest.
+
+        Files may change at any time, so after ``pack`` or ``copy_to`` this is the digest of what they wrote.
+        """
+        if not self._digest:
+            self._read_entries(lambda _entry, _content: None)
+        return self._digest
 
     def pack(self, target: IO[bytes]) -> None:
         """Write a gzipped tar. Files keep their times, from which web servers derive their cache validators."""
         with gzip.GzipFile("", "wb", 1, target, mtime=0) as zipped, tarfile.open(fileobj=zipped, mode="w") as tar:
-            for entry in self.entries:
-                if not entry.isreg():
-                    tar.addfile(entry)
-                    continue
-                with (self.directory / entry.name).open("rb") as file:
-                    tar.addfile(entry, file)
-                    now = os.fstat(file.fileno())
-                if (now.st_size, now.st_mtime) != (entry.size, entry.mtime):
-                    hint = f"run the command again, or add the file to {self._ignore_name}"
-                    raise Failure(f"{entry.name} changed while it was being read", hint)
+            self._read_entries(tar.addfile)
+
+    def copy_to(self, target: Path) -> None:
+        """Copy the entries into a new directory."""
+
+        def copy_entry(entry: tarfile.TarInfo, content: IO[bytes] | None) -> None:
+            path = target / entry.name
+            if content:
+                with path.open("xb") as file:
+                    shutil.copyfileobj(content, file)
+                path.chmod(entry.mode)
+                os.utime(path, (entry.mtime, entry.mtime))
+            elif entry.isdir():
+                path.mkdir()
+            else:
+                path.symlink_to(entry.linkname)
+
+        target.mkdir()
+        self._read_entries(copy_entry)
+        for entry in reversed(self.entries):  # last, because a directory may be read-only
+            if entry.isdir():
+                (target / entry.name).chmod(entry.mode)
+
+    def _read_entries(self, consume: Callable[[tarfile.TarInfo, IO[bytes] | None], None]) -> None:
+        """Pass on each entry that still exists, with a copy of its content that cannot change, and set the digest."""
+        digest = hashlib.sha256()
+        for entry in self.entries:
+            with tempfile.SpooledTemporaryFile(_MEMORY_BYTES) as content:
+                content_digest = _copy_file(self.directory / entry.name, entry, content) if entry.isreg() else b""
+                if content_digest is not None:
+                    digest.update(ascii((entry.name, entry.type, entry.mode, entry.linkname)).encode() + content_digest)
+                    consume(entry, content if entry.isreg() else None)
+        self._digest = digest.hexdigest()
 
     def _walk(self) -> Iterator[tarfile.TarInfo]:
         """Yield the entries in sorted order. An ignored directory is included only if something in it is."""
@@ -106,7 +132,12 @@ class BuildContext:
                 unvisited += self._list_reversed(f"{name}/")
 
     def _list_reversed(self, prefix: str) -> list[str]:
-        return sorted((prefix + path.name for path in (self.directory / prefix).iterdir()), reverse=True)
+        try:
+            return sorted((prefix + path.name for path in (self.directory / prefix).iterdir()), reverse=True)
+        except _VANISHED:
+            if not prefix:
+                raise
+            return []
 
     def _size_failure(self, *, by_bytes: bool) -> Failure:
         sizes: collections.Counter[str] = collections.Counter()
@@ -120,18 +151,39 @@ class BuildContext:
 
 
 def _describe_file(path: Path, name: str) -> tarfile.TarInfo | None:
-    """Return the tar header of a file, or None for a socket, pipe or device."""
-    status, entry = path.lstat(), tarfile.TarInfo(name)
+    """Return the tar header of a file, or None for a socket, pipe, device or file that has vanished."""
+    entry = tarfile.TarInfo(name)
+    try:
+        status = path.lstat()
+        entry.linkname = str(path.readlink()) if stat.S_ISLNK(status.st_mode) else ""
+    except _VANISHED:
+        return None
     entry.mode = stat.S_IMODE(status.st_mode)
     if stat.S_ISREG(status.st_mode):
         entry.size, entry.mtime = status.st_size, status.st_mtime
     elif stat.S_ISDIR(status.st_mode):
         entry.type = tarfile.DIRTYPE
     elif stat.S_ISLNK(status.st_mode):
-        entry.type, entry.linkname = tarfile.SYMTYPE, str(path.readlink())
+        entry.type = tarfile.SYMTYPE
     else:
         return None
     return entry
+
+
+def _copy_file(path: Path, entry: tarfile.TarInfo, target: IO[bytes]) -> bytes | None:
+    """Copy a file and update its header. Return the digest of the copy, or None if the file has vanished."""
+    try:
+        file = path.open("rb")
+    except _VANISHED:
+        return None
+    with file:
+        status, digest = os.fstat(file.fileno()), hashlib.sha256()
+        while chunk := file.read(min(status.st_size - target.tell(), _MEMORY_BYTES)):  # a log may grow without end
+            digest.update(chunk)
+            target.write(chunk)
+    entry.size, entry.mtime = target.tell(), status.st_mtime
+    target.seek(0)
+    return digest.digest()
 
 
 def _read_text(path: Path) -> str:

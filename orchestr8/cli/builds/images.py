@@ -68,13 +68,16 @@ class _ImageBuild:
         same = [each for each in self._earlier if _name(each).startswith(name)]
         image = same[0] if same and not self._request.no_cache and self._is_available(same[0]) else None
         if same and image is None:
-            name += f"-{time.time_ns() // 1_000_000:x}"  # a name never changes its content, or rollbacks would break
+            name += _unique_suffix()
         if dry_run:
             if image is None:
                 return self._built_image(name, self._dockerfile.details())
             return self._built_image(_name(image), _details(image))
         if image is None:
-            image = self._publish(name, *self._build())
+            result, source = self._build()
+            if not name.startswith(built := complete(self._prefix + self._digest_inputs())):  # files have changed
+                name = built + _unique_suffix()
+            image = self._publish(name, result, source)
         else:
             echo(f"Image {_name(image)} is up to date", err=True)
             change = {"metadata": {"annotations": _request_time()}}
@@ -149,6 +152,11 @@ def _annotation(image: Object, key: str) -> str:
 
 def _request_time() -> dict[str, str]:
     return {REQUESTED_AT: dt.datetime.now(dt.UTC).isoformat()}
+
+
+def _unique_suffix() -> str:
+    """A name never changes its content, or rollbacks would break."""
+    return f"-{time.time_ns() // 1_000_000:x}"
 
 
 def _short_digest(text: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import shutil
-from pathlib import Path
 
 from orchestr8.api.images.builds import BuildResult, read_details
 from orchestr8.api.images.loaded_image import ImageBlob
@@ -28,7 +27,7 @@ def build_locally(
     engine = _choose_engine()
     tag = f"localhost/{cluster.namespace}/{request.name}:local-build"
     with temporary_directory() as directory:
-        _copy_context(context, directory / "context")
+        context.copy_to(directory / "context")  # Docker would not read a .containerignore file
         (directory / "Dockerfile").write_text(context.dockerfile, encoding="utf-8")
         (directory / "Dockerfile.dockerignore").write_text("# The ignore file has already been applied.\n")
         for index, value in enumerate(request.secrets.values()):
@@ -60,19 +59,6 @@ def _choose_engine() -> str:
     except ProgramFailed:
         return installed[-1]
     return installed[0]
-
-
-def _copy_context(context: BuildContext, target: Path) -> None:
-    """Copy the selected files, because Docker would not read a .containerignore file."""
-    target.mkdir()
-    for entry in context.entries:
-        if entry.isdir():
-            (target / entry.name).mkdir()
-        else:
-            shutil.copy2(context.directory / entry.name, target / entry.name, follow_symlinks=False)
-    for entry in reversed(context.entries):  # last, because a directory may be read-only
-        if entry.isdir():
-            shutil.copystat(context.directory / entry.name, target / entry.name)
 
 
 def _run_engine(engine: str, verb: str, *arguments: str) -> None:

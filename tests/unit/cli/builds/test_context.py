@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -74,11 +75,33 @@ def test_digest_covers_content_and_modes_but_not_times_or_ignored_files(tmp_path
     assert len({first, second, context_of(tmp_path, {}).digest()}) == 3
 
 
-def test_a_file_that_changes_after_hashing_is_an_error(tmp_path: Path) -> None:
-    context = context_of(tmp_path, {"a": "1"})
-    (tmp_path / "a").write_text("22")
-    with pytest.raises(Failure, match="a changed"):
-        context.pack(io.BytesIO())
+def test_files_may_vanish_or_change_after_hashing(tmp_path: Path) -> None:
+    source = tmp_path / "source"
+    context = context_of(source, {"gone": "1", "grows": "1", "shrinks": "22"})
+    before = context.digest()
+    (source / "gone").unlink()
+    after = context_of(source, {"grows": "333", "shrinks": ""}).digest()
+    context.pack(packed := io.BytesIO())
+    with tarfile.open(fileobj=io.BytesIO(packed.getvalue())) as tar:
+        files = {each.name: tar.extractfile(each).read() for each in tar}
+    assert files == {"Dockerfile": b"FROM scratch", "grows": b"333", "shrinks": b""}
+    assert context.digest() == after != before
+    context.copy_to(tmp_path / "copy")
+    assert BuildContext(tmp_path / "copy", None).digest() == after
+
+
+def test_files_and_directories_may_vanish_while_they_are_listed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def iterdir(directory: Path) -> list[Path]:
+        if directory.name == "cache":
+            directory.rmdir()
+        return [*list_directory(directory), directory / "gone"]
+
+    list_directory = Path.iterdir
+    (tmp_path / "cache").mkdir()
+    monkeypatch.setattr(Path, "iterdir", iterdir)
+    assert [each.name for each in context_of(tmp_path, {}).entries] == ["Dockerfile", "cache"]
 
 
 def test_an_oversized_context_names_its_largest_entry(tmp_path: Path) -> None:
