@@ -26,23 +26,39 @@ ROLLING_UPDATE: Document = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge
 PORT_NAME = "main"
 VOLUME_NAME = "data"
 _DEFAULT_VOLUME_SIZE = "1Gi"
-_STARTUP_SECONDS = 600
+STARTUP_SECONDS = 600
 _UNPROBED_SECONDS = 2  # without a probe, a container that crashes at its start is ready for a moment
 
 
 class ApplicationVolume(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
-    """A persistent volume that is mounted at ``path``. Empty fields mean 1Gi and a class that the cluster chooses."""
+    """A persistent volume that is mounted at ``path``. Empty fields mean 1Gi and a class that the cluster chooses.
+
+    Without a ``name``, this is the volume "data", which must not be mounted elsewhere. With one, it may be moved.
+    """
 
     path: str
+    name: str = ""
     size: str = ""
     storage_class: str = ""
+
+
+class ApplicationOrigin(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An absolute ``directory``, and a ``repository``: a git remote with the path in it, or an image without a tag."""
+
+    directory: str = ""
+    repository: str = ""
 
 
 class Application(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
     """An application. It gets a Service if it has a ``port``, and an Ingress if it also has a ``host``.
 
-    A pod is ready when ``health_path`` responds successfully, or by default when its port accepts connections.
-    ``env_secrets`` names Secrets whose keys all become variables.
+    A pod is ready when ``health_path`` responds successfully, or else when the image's HEALTHCHECK passes, or else
+    when its port accepts connections.
+
+    ``env_secrets`` names Secrets whose keys all become variables. The application also has a Secret of its own:
+    ``env_file`` replaces all of its variables, and ``secret_env`` sets some. ``unset_env`` removes variables.
+
+    ``origin`` is the source of the code. It is checked against the earlier one if ``is_name_implied``.
     """
 
     name: str
@@ -52,11 +68,16 @@ class Application(msgspec.Struct, frozen=True, kw_only=True, rename="camel", for
     host: str = ""
     env: dict[str, str] = {}
     env_secrets: tuple[str, ...] = ()
+    env_file: dict[str, str] | None = None
+    secret_env: dict[str, str] = {}
+    unset_env: tuple[str, ...] = ()
     volume: ApplicationVolume | None = None
     replicas: int | None = None
     health_path: str = ""
     is_image_loaded: bool = False  # the cluster has the image, and no registry may have it
     architecture: str = ""  # of an image that runs on only one
+    origin: ApplicationOrigin | None = None
+    is_name_implied: bool = False  # the name is that of a directory or image, which other applications may share
 
 
 def application_objects(app: Application) -> list[Document]:
@@ -82,6 +103,11 @@ def check_application(app: Application) -> None:
         ("port", app.port, "" if app.port is None else syntax.port(app.port)),
         ("host", app.host, app.host and host_problem(app.host)),
         *((f"env[{name}]", name, _variable_problem(name, value)) for name, value in app.env.items()),
+        *(
+            (f"{field}[{name}]", name, syntax.data_key(name) or _variable_problem(name, value))
+            for field, values in (("envFile", app.env_file or {}), ("secretEnv", app.secret_env))
+            for name, value in values.items()
+        ),
         *(("envSecrets", name, syntax.subdomain(name)) for name in app.env_secrets),
     ]
     if app.health_path and (syntax.word(app.health_path) or not app.health_path.startswith("/")):
@@ -89,6 +115,8 @@ def check_application(app: Application) -> None:
     if volume := app.volume:
         if not re.fullmatch(r"/[^:\x00-\x1f]+", volume.path) or not posixpath.normpath(volume.path).strip("/"):
             checks.append(("volume.path", volume.path, "must be an absolute path in the container, such as /data"))
+        if volume.name:
+            checks.append(("volume.name", volume.name, syntax.label(volume.name)))
         if volume.size and not (quantity.is_valid(volume.size) and quantity.parse(volume.size) >= 10**6):
             checks.append(("volume.size", volume.size, "must be a size with a unit, such as 500Mi or 10Gi"))
         if volume.storage_class:
@@ -167,8 +195,31 @@ def _object(api_version: str, kind: str, app: Application, spec: Document, name:
     return {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
 
 
-def claim_name(application: str) -> str:
-    return f"{application}-{VOLUME_NAME}"
+def volume_name(volume: ApplicationVolume | None) -> str:
+    return (volume and volume.name) or VOLUME_NAME
+
+
+def claim_name(application: str, volume: ApplicationVolume | None = None) -> str:
+    return f"{application}-{volume_name(volume)}"
+
+
+def main_container(deployment: Document) -> Document:
+    containers, name = deployment["spec"]["template"]["spec"]["containers"], deployment["metadata"]["name"]
+    container: Document = next((each for each in containers if each["name"] == name), containers[0])
+    return container
+
+
+def annotations_of(document: Document) -> Document:
+    """Return the annotations of an object or pod template."""
+    return document.get("metadata", {}).get("annotations") or {}
+
+
+def set_annotation(document: Document, name: str, value: str) -> None:
+    """Set an annotation of an object or pod template, or remove it if ``value`` is empty."""
+    annotations = {key: each for key, each in (annotations_of(document) | {name: value}).items() if each or key != name}
+    document.setdefault("metadata", {}).pop("annotations", None)
+    if annotations:
+        document["metadata"]["annotations"] = annotations
 
 
 def _claim(app: Application, volume: ApplicationVolume) -> Document:
@@ -177,7 +228,7 @@ def _claim(app: Application, volume: ApplicationVolume) -> Document:
         "accessModes": ["ReadWriteOncePod"],
         "resources": {"requests": {"storage": volume.size or _DEFAULT_VOLUME_SIZE}},
     }
-    claim = _object("v1", "PersistentVolumeClaim", app, spec, claim_name(app.name))
+    claim = _object("v1", "PersistentVolumeClaim", app, spec, claim_name(app.name, volume))
     if volume.storage_class:
         spec["storageClassName"] = volume.storage_class
     else:
@@ -195,8 +246,9 @@ def _deployment(app: Application) -> Document:
     strategy = ROLLING_UPDATE
     if app.volume:
         strategy = {"type": "Recreate"}  # the old pod must release the volume first
-        metadata["annotations"] = {FILL_FROM_IMAGE: VOLUME_NAME}
-        pod["volumes"] = [{"name": VOLUME_NAME, "persistentVolumeClaim": {"claimName": claim_name(app.name)}}]
+        metadata["annotations"] = {FILL_FROM_IMAGE: volume_name(app.volume)}
+        claim = {"claimName": claim_name(app.name, app.volume)}
+        pod["volumes"] = [{"name": volume_name(app.volume), "persistentVolumeClaim": claim}]
     spec = {
         **({} if app.replicas is None else {"replicas": app.replicas}),
         **({"minReadySeconds": _UNPROBED_SECONDS} if app.port is None else {}),
@@ -222,7 +274,7 @@ def _container(app: Application) -> Document:
         container["ports"] = [{"name": PORT_NAME, "containerPort": app.port}]
         container |= readiness_probes(PORT_NAME, app.health_path)
     if app.volume:
-        container["volumeMounts"] = [{"name": VOLUME_NAME, "mountPath": app.volume.path}]
+        container["volumeMounts"] = [{"name": volume_name(app.volume), "mountPath": app.volume.path}]
     return container
 
 
@@ -230,6 +282,6 @@ def readiness_probes(port: int | str, path: str = "") -> Document:
     """Return a container's probes. The frequent startup probe speeds up a rollout, and stops afterwards."""
     handler = {"httpGet": {"path": path, "port": port}} if path else {"tcpSocket": {"port": port}}
     return {
-        "startupProbe": {**handler, "timeoutSeconds": 5, "periodSeconds": 1, "failureThreshold": _STARTUP_SECONDS},
+        "startupProbe": {**handler, "timeoutSeconds": 5, "periodSeconds": 1, "failureThreshold": STARTUP_SECONDS},
         "readinessProbe": {**copy.deepcopy(handler), "timeoutSeconds": 5, "periodSeconds": 5},
     }

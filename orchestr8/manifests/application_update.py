@@ -7,50 +7,159 @@ the volume of earlier runs, and undo the user's edits.
 from __future__ import annotations
 
 import copy
+import posixpath
+import re
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
+from orchestr8.api.well_known import FILL_FROM_IMAGE
 from orchestr8.errors import Conflict
+from orchestr8.manifests import application_health, application_image, application_origin, application_variables
 from orchestr8.manifests.application import (
     PORT_NAME,
     ROLLING_UPDATE,
     Application,
+    ApplicationVolume,
     Document,
+    annotations_of,
     application_objects,
     check_ownership,
     claim_name,
+    main_container,
+    normalize_host,
+    set_annotation,
+    volume_name,
 )
+from orchestr8.manifests.application_facts import ApplicationFacts
+
+__all__ = [
+    "CLAIM",
+    "change_warnings",
+    "check_not_deleted",
+    "desired_objects",
+    "ingress_hosts",
+    "main_container",
+    "object_names",
+    "updated_ingress",
+    "writable_volumes",
+]
 
 CLAIM = "PersistentVolumeClaim"
 _IMAGE_PORT = "orchestr8.io/port-from-image"  # on a Deployment whose port the user did not choose
-_PROBE_HANDLERS = ("exec", "grpc", "httpGet", "tcpSocket")
+_NO_FACTS = ApplicationFacts()
 
 
-def object_names(application: str) -> dict[str, str]:
-    """Return the name of each object that an application can have, by kind."""
-    return {CLAIM: claim_name(application)} | dict.fromkeys(("Deployment", "Service", "Ingress"), application)
+def object_names(application: str, volume: ApplicationVolume | None = None) -> dict[str, str]:
+    """Return the name of each object that a deployment with this volume can write, by kind."""
+    return {CLAIM: claim_name(application, volume)} | dict.fromkeys(("Deployment", "Service", "Ingress"), application)
 
 
-def desired_objects(app: Application, live: Mapping[str, Document], image_ports: Sequence[int] = ()) -> list[Document]:
+def desired_objects(
+    app: Application,
+    live: Mapping[str, Document],
+    image_ports: Sequence[int] = (),
+    facts: ApplicationFacts = _NO_FACTS,
+) -> list[Document]:
     """Return the objects to create or replace, given the existing ones by kind and the ports that the image exposes.
 
-    Raises Invalid, AlreadyExists or Conflict.
+    Create ``application_variables.new_secrets`` first. Raises Invalid, AlreadyExists or Conflict.
     """
-    deployment, image_port = live.get("Deployment"), None
+    deployment, image_port, hosts = live.get("Deployment"), None, ingress_hosts(live.get("Ingress"))
     if deployment is not None:
         check_ownership(app.name, deployment)
+        application_origin.check_same_application(app, deployment, hosts)
+        app = replace(app, volume=app.volume and _volume_to_write(app, app.volume, deployment))
     if app.port is None:
         port, is_from_image = _choose_port(deployment, image_ports)
         app, image_port = replace(app, port=port), port if is_from_image else None
     objects = [
         _updated(app, new, live[new["kind"]]) if new["kind"] in live else new for new in application_objects(app)
     ]
-    metadata = next(each for each in objects if each["kind"] == "Deployment")["metadata"]
-    metadata.get("annotations", {}).pop(_IMAGE_PORT, None)
-    if image_port is not None:
-        metadata.setdefault("annotations", {})[_IMAGE_PORT] = str(image_port)
+    desired = next(each for each in objects if each["kind"] == "Deployment")
+    set_annotation(desired, _IMAGE_PORT, str(image_port or ""))
+    application_origin.record_origin(desired, app.origin)
+    application_variables.update_variables(app, desired, deployment, facts)
+    if app.host:
+        hosts = [app.host]
+    _apply_facts(app, desired, deployment, hosts, facts)
     return objects
+
+
+def change_warnings(app: Application, deployment: Document, earlier_hosts: Sequence[str]) -> list[str]:
+    """Return the effects of deploying ``app`` as ``deployment`` that the user may not expect."""
+    warnings = [
+        f"{name} in the env file has no effect, because it is also set directly. "
+        f"To remove that value: orchestr8 set env deploy/{app.name} -n {app.namespace} {name}-"
+        for each in main_container(deployment).get("env", ())
+        if (name := each["name"]) in (app.env_file or ()) and name not in app.env
+    ]
+    if app.host and earlier_hosts and normalize_host(app.host) not in earlier_hosts:
+        warnings.append(f"{normalize_host(app.host)} replaces {earlier_hosts[0]}, which is no longer served")
+    return warnings
+
+
+def _apply_facts(
+    app: Application, desired: Document, live: Document | None, hosts: Sequence[str], facts: ApplicationFacts
+) -> None:
+    """Make the pod template depend on the image's content, the variables' values and the host name."""
+    is_same_template = live is not None and desired["spec"]["template"] == live["spec"]["template"]
+    is_same_image = live is not None and application_image.has_image(live, app.image)
+    completed = copy.deepcopy(desired)
+    application_image.pin_image(completed, live if is_same_image else None, facts.image)
+    if facts.image is not None or not is_same_image:
+        application_health.use_health_check(completed, facts.image and facts.image.health_check)
+    application_health.use_host_name(completed, hosts)
+    application_variables.record_values(app, completed, live, facts)
+    # An earlier release recorded none of this. Adding it would restart pods that are up to date, so it waits for the
+    # next real change.
+    if live and is_same_template and not _has_records(live) and _are_pods_current(live, facts):
+        return
+    desired["spec"] = completed["spec"]
+
+
+def _has_records(deployment: Document) -> bool:
+    records = (
+        application_image.IMAGE_ID,
+        application_health.HEALTH_CHECK,
+        application_health.PROBE_HOST,
+        application_variables.VARIABLES_DIGEST,
+    )
+    return any(each in annotations_of(deployment["spec"]["template"]) for each in records)
+
+
+def _are_pods_current(live: Document, facts: ApplicationFacts) -> bool:
+    statuses = facts.container_statuses(main_container(live)["name"])
+    return (
+        bool(statuses)
+        and live.get("status", {}).get("updatedReplicas") == live.get("status", {}).get("replicas")
+        and all(each.get("ready") and application_image.runs_image(each, facts.image) for each in statuses)
+        and application_variables.started_after_changes(live, facts)
+    )
+
+
+def _volume_to_write(app: Application, volume: ApplicationVolume, deployment: Document) -> ApplicationVolume | None:
+    """Return the volume, or None if another one already serves its path. Raises Conflict rather than drop a mount."""
+    name, path = volume_name(volume), posixpath.normpath(volume.path)
+    mounts = main_container(deployment).get("volumeMounts", ())
+    paths = {posixpath.normpath(each["mountPath"]): each["name"] for each in mounts}
+    if (other := paths.get(path, name)) != name:
+        volumes = deployment["spec"]["template"]["spec"].get("volumes", ())
+        is_claim = any(each["name"] == other and "persistentVolumeClaim" in each for each in volumes)
+        if is_claim and volume == ApplicationVolume(path=volume.path):
+            return None
+        advice = f"to change it, pass --volume {other}:{path}" if is_claim else "choose another path"
+        raise Conflict(f"the volume {other} of {app.name} is already mounted at {path}: {advice}")
+    current = [each for each, mounted in paths.items() if mounted == name]
+    if current and path not in current and (not volume.name or len(current) > 1):
+        suggestion = re.sub(r"[^a-z0-9]+", "-", posixpath.basename(path).lower()).strip("-")
+        suggestion = "second" if suggestion in ("", *paths.values()) else suggestion
+        move = f" To move the volume with its files instead, pass --volume {name}:{path}" if len(current) == 1 else ""
+        raise Conflict(
+            f"{app.name} already has a volume at {' and '.join(current)}, which would lose its mount. "
+            f"To add a volume, give it a name: --volume {suggestion}:{path}{move and '.'}{move}"
+        )
+    return volume
 
 
 def ingress_hosts(ingress: Document | None) -> list[str]:
@@ -70,12 +179,6 @@ def updated_ingress(new: Document, live: Document) -> Document:
         for tls in result["spec"].get("tls", ()):
             tls["hosts"] = [host if each == before[0] else each for each in tls.get("hosts", ())]
     return result
-
-
-def main_container(deployment: Document) -> Document:
-    containers, name = deployment["spec"]["template"]["spec"]["containers"], deployment["metadata"]["name"]
-    container: Document = next((each for each in containers if each["name"] == name), containers[0])
-    return container
 
 
 def writable_volumes(pod_spec: Document) -> list[str]:
@@ -127,7 +230,7 @@ def _updated(app: Application, new: Document, live: Document) -> Document:
             spec["storageClassName"] = app.volume.storage_class
         if app.volume.storage_class not in ("", spec.get("storageClassName")):
             raise Conflict(
-                f"the volume has another storage class. To change it: orchestr8 volume move {claim_name(app.name)} "
+                f"the volume has another storage class. To change it: orchestr8 volume move {live['metadata']['name']} "
                 f"-n {app.namespace} --class {app.volume.storage_class} --stop-pods"
             )
     return result
@@ -144,12 +247,13 @@ def _update_deployment(app: Application, spec: Document, new: Document) -> None:
     for volume in new["template"]["spec"].get("volumes", ()):
         if all(each["name"] != volume["name"] for each in pod.setdefault("volumes", [])):
             pod["volumes"].append(volume)
-            annotations = template["metadata"].get("annotations", {})
-            template["metadata"]["annotations"] = new["template"]["metadata"]["annotations"] | annotations
-    claims = [each.get("persistentVolumeClaim", {}).get("claimName") for each in pod.get("volumes", ())]
-    has_claim = claim_name(app.name) in claims
-    if app.volume and not has_claim:
-        raise Conflict(f"deployment {app.name} already has another volume named data: deploy it without a new volume")
+            filled = annotations_of(template).get(FILL_FROM_IMAGE)
+            set_annotation(template, FILL_FROM_IMAGE, ",".join(filter(None, (filled, volume["name"]))))
+    claims = {each["name"]: each.get("persistentVolumeClaim", {}).get("claimName") for each in pod.get("volumes", ())}
+    has_claim = any(claim == f"{app.name}-{name}" for name, claim in claims.items())
+    if app.volume and claims[name := volume_name(app.volume)] != claim_name(app.name, app.volume):
+        advice = f"give the new one another name, as in --volume NAME:{app.volume.path}"
+        raise Conflict(f"deployment {app.name} already has another volume named {name}: {advice}")
     if has_claim and spec.get("replicas", 1) > 1:
         raise Conflict(f"only one pod can use the volume of {app.name}: set the number of replicas to 1")
     if has_claim or (writable_volumes(pod) and spec.get("strategy") == ROLLING_UPDATE):
@@ -161,7 +265,9 @@ def _update_container(app: Application, container: Document, new: Document) -> N
     if app.is_image_loaded:
         container["imagePullPolicy"] = new["imagePullPolicy"]
     container["image"] = app.image
-    for field in ("env", "ports", "volumeMounts"):
+    paths = {posixpath.normpath(each["mountPath"]) for each in container.get("volumeMounts", ())}
+    is_mounted = app.volume is not None and posixpath.normpath(app.volume.path) in paths
+    for field in ("env", "ports", *(() if is_mounted else ("volumeMounts",))):
         for item in new.get(field, ()):
             items = container.setdefault(field, [])
             if (same := next((each for each in items if each.get("name") == item["name"]), None)) is None:
@@ -172,9 +278,8 @@ def _update_container(app: Application, container: Document, new: Document) -> N
     for source in new.get("envFrom", ()):
         if source not in container.setdefault("envFrom", []):
             container["envFrom"].append(source)
-    for probe in ("startupProbe", "readinessProbe"):
+    for probe in application_health.PROBES:
         if app.health_path:
-            timing = {key: value for key, value in container.get(probe, {}).items() if key not in _PROBE_HANDLERS}
-            container[probe] = new[probe] | timing
+            application_health.use_path(container, probe, new[probe])
         elif probe in new and not had_port:
             container.setdefault(probe, new[probe])

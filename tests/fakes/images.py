@@ -82,6 +82,9 @@ class FakeImages:
             raise ImagePullFailed("the registry answers 404")
         return self.tags[reference]
 
+    async def health_check(self, image: Image) -> None:
+        return None
+
     async def tag(self, reference: str, name: str, tag: str) -> None:
         await self._verb("tag_image")
         image = self.here[reference]

@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.well_known import INSPECT_IMAGES
 
 INSPECTED = "ImageInspected"  # the reason of the terminated container
@@ -28,10 +29,15 @@ _FOR_QUOTAS = {"resources": {"limits": {"cpu": "1m", "memory": "1Mi"}}}
 
 
 class ImageReport(msgspec.Struct, frozen=True, kw_only=True):
-    """An image on a node. ``ids`` holds every ID and digest by which a container's ``imageID`` may refer to it."""
+    """An image on a node. ``ids`` holds every ID and digest by which a container's ``imageID`` may refer to it.
+
+    If there are several digests and the tag was just pulled, ``digest`` is the one that the registry has for it.
+    """
 
     ids: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
+    digest: str = ""
+    health_check: ImageHealthCheck | None = None
 
 
 def inspection_pods(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -13,18 +14,22 @@ import click
 from orchestr8.cli.builds.compose import build_project
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.deleted_data import choose_data, create_with_data, warn_if_not_restored
+from orchestr8.cli.deployment.origin import directory_origin
 from orchestr8.cli.deployment.reporting import keeping_stdout_for_objects, showing_crash_logs
 from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, write_objects
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.compose_project import CLAIM, WORKLOADS, ProjectObjects, key_of
 from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
 from orchestr8.compose import frontend as frontends
-from orchestr8.compose.convert import convert
-from orchestr8.compose.files import Options
+from orchestr8.compose.convert import ConvertedProject, convert
+from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.objects import object_name
-from orchestr8.compose.project import Project, load, read_local
+from orchestr8.compose.project import Project, load_files, read_local
 from orchestr8.compose.storage import BindSources
+from orchestr8.manifests.application import ApplicationOrigin
+from orchestr8.manifests.application_origin import check_same_origin, record_origin, recorded_origin
 from orchestr8.manifests.application_update import check_not_deleted, ingress_hosts
 
 
@@ -39,16 +44,21 @@ class ProjectOptions:
     local: bool
     no_cache: bool
     deleted_data: str | None
+    file: tuple[str, ...]
+    profile: tuple[str, ...]
+    env_file: tuple[str, ...]
 
 
 def deploy_project(
-    cluster: Cluster, sender: ChangeSender, directory: Path, options: ProjectOptions, wait_seconds: float
+    cluster: Cluster, sender: ChangeSender, directory: Path | None, options: ProjectOptions, wait_seconds: float
 ) -> None:
-    written = load(Options(name=options.name, directory=str(directory), environ=os.environ), ())
+    written = _load_project(directory, options)
     cluster.namespace = cluster.explicit_namespace or object_name(written.name)
     objects, names = ProjectObjects(cluster, written.name), frontends.object_names(written)
     for claim in objects.of_kinds(CLAIM):
         check_not_deleted(claim)
+    origin = directory_origin(written.directory)
+    _check_origin(objects, written, options, origin)
     frontend, project = _choose_frontend(cluster, written, options), written
     site = HttpsSite(cluster, frontend.host) if frontend else None
     if frontend and site:
@@ -61,7 +71,7 @@ def deploy_project(
             objects, project, dry_run=sender.is_dry, local=options.local, no_cache=options.no_cache
         )
     sources = BindSources(objects.bind_node(None), read_local)
-    conversion, adjust = convert(project, sources), partial(frontends.use_rolling_updates, written, frontend)
+    conversion, adjust = convert(project, sources), partial(_adjust, written, frontend, origin)
     plan = partial(frontends.frontend_objects, written, conversion, frontend, cluster.namespace) if frontend else None
     if plan:
         plan(read_objects(cluster, names))  # refuses names that are in use before any service changes
@@ -92,6 +102,37 @@ def deploy_project(
             site.enable_ingress()
             with keeping_stdout_for_objects(sender):
                 site.wait_until_served(names["Ingress"], up.deadline)
+
+
+def _load_project(directory: Path | None, options: ProjectOptions) -> Project:
+    # As with --dockerfile, a relative path starts at the directory, unless only the working directory has the file.
+    base = directory or Path()
+    named = [str(base / each) if (base / each).exists() else each for each in options.file]
+    where = str(directory) if directory else None
+    files = ProjectFiles(Options(named, options.name, where, options.env_file, options.profile, os.environ))
+    main, *overrides = files.where.split(", ")
+    if overrides and not named:
+        echo(f"Merging {', '.join(overrides)} into {main}. To deploy only that file, add -f {main}", err=True)
+    return load_files(files, options.profile)
+
+
+def _check_origin(
+    objects: ProjectObjects, project: Project, options: ProjectOptions, origin: ApplicationOrigin
+) -> None:
+    """Raise Conflict if the project is named after its directory, and another one may have that name."""
+    if options.name or project.name != re.sub(r"[^a-z0-9_-]", "", project.directory.name.lower()).lstrip("_-"):
+        return
+    earlier = next(filter(None, map(recorded_origin, objects.of_kinds(*WORKLOADS))), None)
+    ingress = read_objects(objects.cluster, {"Ingress": frontends.object_names(project)["Ingress"]}).get("Ingress")
+    check_same_origin(project.name, origin, options.host or "", earlier, ingress_hosts(ingress))
+
+
+def _adjust(
+    project: Project, frontend: frontends.Frontend | None, origin: ApplicationOrigin, conversion: ConvertedProject
+) -> None:
+    frontends.use_rolling_updates(project, frontend, conversion)
+    for owner in conversion.pods:
+        record_origin(conversion.services[owner][-1], origin)
 
 
 def _restore_claims(

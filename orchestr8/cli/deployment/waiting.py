@@ -5,6 +5,7 @@ This gives up on a crashing pod sooner than `apply --wait` does, where a pod may
 
 from __future__ import annotations
 
+import datetime as dt
 import time
 
 from orchestr8.cli.cluster import Cluster, ResourceRef
@@ -12,7 +13,8 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects.rollouts import PodProblemFinder, revisions_of, rollout_progress
-from orchestr8.manifests.application import Document
+from orchestr8.manifests.application import APPLICATION_LABEL, Document
+from orchestr8.manifests.application_health import has_failed_health_check
 
 _POLL_SECONDS = 0.1
 _PROPAGATION_SECONDS = 0.5  # nodes do not report when their Service rules have dropped the old pods
@@ -36,7 +38,8 @@ def wait_for_new_pods(cluster: Cluster, item: ResourceRef, deadline: float) -> N
             problem = finder.problem or {}
             crashed_at = crashed_at or (now if problem.get("log") else None)
             keeps_crashing = problem.get("log") and crashed_at and now - crashed_at >= _CRASHING_SECONDS
-            if keeps_crashing or finder.is_persistent or now >= deadline:
+            is_unhealthy = problem.get("reason") == "Unhealthy" and _is_unhealthy(cluster, deployment)
+            if keeps_crashing or is_unhealthy or finder.is_persistent or now >= deadline:
                 message = f"{item.name} did not start: {problem.get('cause', text)}{_consequences(cluster, deployment)}"
                 hint = problem.get("remedy", f"orchestr8 why deploy/{item.name} -n {item.namespace}")
                 raise Failure(message, hint, TIMED_OUT if now >= deadline else FAILED)
@@ -49,6 +52,12 @@ def wait_for_new_pods(cluster: Cluster, item: ResourceRef, deadline: float) -> N
     echo(text)
     if deployment["metadata"]["generation"] > 1:
         time.sleep(_PROPAGATION_SECONDS)
+
+
+def _is_unhealthy(cluster: Cluster, deployment: Document) -> bool:
+    selector = f"{APPLICATION_LABEL}={deployment['metadata']['name']}"
+    pods = cluster.list(cluster.find("pods"), cluster.namespace, labelSelector=selector)
+    return has_failed_health_check(deployment, pods, dt.datetime.now(dt.UTC))
 
 
 def _consequences(cluster: Cluster, deployment: Document) -> str:

@@ -14,12 +14,14 @@ import click
 
 from orchestr8.api.well_known import DOCKER_CONFIG_JSON_SECRET, TLS_SECRET
 from orchestr8.cli.cluster import Cluster, F
+from orchestr8.cli.display import output
 from orchestr8.cli.objects.files import read_bytes
 from orchestr8.cli.objects.new_objects import Document, creates, split_values
 from orchestr8.cli.options import parse_pairs
 from orchestr8.errors import BadRequest
 from orchestr8.util import text_files
 
+_DOTENV_ADVICE = "To read the file as Compose does, use `orchestr8 deploy --env-file` or `set secret --env-file`"
 _VARIABLE = re.compile(r"[-._a-zA-Z][-._a-zA-Z0-9]*")
 
 
@@ -30,7 +32,7 @@ def _with_source_options(command: F) -> F:
             "--from-env-file",
             multiple=True,
             metavar="FILE",
-            help="File with NAME=VALUE lines; each line becomes a key.",
+            help="File with NAME=VALUE lines; quotes stay in the values.",
         ),
         click.option("--from-literal", multiple=True, metavar="NAME=VALUE", help="Key and literal value to add."),
         click.option(
@@ -201,15 +203,29 @@ def _read_files(text: str) -> Iterator[tuple[str, bytes]]:
 def _read_env_file(path: str) -> Iterator[tuple[str, str]]:
     """Yield the variables in an env file. A NAME without a value is read from the environment."""
     try:
-        lines = text_files.decode(read_bytes(path)).split("\n")
+        text = text_files.decode(read_bytes(path))
     except ValueError as error:
         raise BadRequest(f"{path}: {error}") from error
-    for number, line in enumerate(lines, 1):
-        text = line.lstrip()
-        if not text or text.startswith("#"):
+    as_in_compose, variables = _read_as_in_compose(text), []
+    for number, line in enumerate(map(str.lstrip, text.split("\n")), 1):
+        if not line or line.startswith("#"):
             continue
-        name, equals, value = text.partition("=")
+        name, equals, value = line.partition("=")
         if not _VARIABLE.fullmatch(name):
-            raise BadRequest(f"{path}:{number}: {name!r} is not a valid variable name")
+            advice = f". {_DOTENV_ADVICE}" if as_in_compose else ""
+            raise BadRequest(f"{path}:{number}: {name!r} is not a valid variable name{advice}")
         if equals or name in os.environ:
-            yield name, value if equals else os.environ[name]
+            variables.append((name, value if equals else os.environ[name]))
+    if different := [name for name, value in variables if as_in_compose and as_in_compose.get(name) != value]:
+        problem = f"{path}: quotes, $, comments and spaces stay in the value of {', '.join(different)}"
+        output.print_warnings([f"{problem}. {_DOTENV_ADVICE}"])
+    yield from variables
+
+
+def _read_as_in_compose(text: str) -> dict[str, str] | None:
+    from orchestr8.compose.variables import parse_env_file
+
+    try:
+        return parse_env_file(text, os.environ, set())
+    except ValueError:
+        return None

@@ -9,17 +9,23 @@ from typing import Any
 
 import click
 
+from orchestr8.api.images.names import InvalidImageName, parse
 from orchestr8.cli.builds.images import BuildRequest
+from orchestr8.cli.builds.secrets import read_build_secrets
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.deployment.application import deploy_application
 from orchestr8.cli.deployment.deleted_data import IGNORE, RESTORE
+from orchestr8.cli.deployment.origin import directory_origin
+from orchestr8.cli.failures import Failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.env_files import read_env_files
 from orchestr8.cli.objects.new_objects import container_name_for
 from orchestr8.compose.files import COMPOSE_FILE_NAMES
 from orchestr8.compose.objects import object_name
-from orchestr8.manifests.application import Application, ApplicationVolume
+from orchestr8.manifests.application import Application, ApplicationOrigin, ApplicationVolume
 
-_CONTAINER_OPTIONS = ("env", "env_from", "volume", "storage_class", "replicas", "health_path", "build_arg", "target")
+_BUILD_OPTIONS = ("build_arg", "build_secret", "target")
+_CONTAINER_OPTIONS = ("env", "env_from", "volume", "storage_class", "replicas", "health_path", *_BUILD_OPTIONS)
 
 
 @click.command(
@@ -27,7 +33,7 @@ _CONTAINER_OPTIONS = ("env", "env_from", "volume", "storage_class", "replicas", 
 Examples:
   orchestr8 deploy . --host shop.example.org  # Build it and serve HTTPS
   orchestr8 deploy .                          # Roll out a new version
-  orchestr8 deploy . -e MODE=production --volume /data:10Gi
+  orchestr8 deploy . --env-file .env --volume /data:10Gi
   orchestr8 deploy . --dry-run -o yaml        # Only print the objects
   orchestr8 deploy --image redis:7 --port 6379
 """
@@ -43,8 +49,14 @@ Examples:
     metavar="NAME=VALUE",
     help="Set an environment variable; without =VALUE, use your shell's value.",
 )
+@click.option("--env-file", multiple=True, metavar="FILE", help="Keep the variables of this .env file in a Secret.")
 @click.option("--env-from", multiple=True, metavar="SECRET", help="Set a variable for each key of this Secret.")
-@click.option("--volume", metavar="MOUNT[:SIZE]", help="Mount a persistent volume, such as /data:10Gi.")
+@click.option(
+    "--volume",
+    multiple=True,
+    metavar="MOUNT[:SIZE]",
+    help="Mount a persistent volume, such as /data:10Gi. Add more as NAME:MOUNT.",
+)
 @click.option("--storage-class", metavar="CLASS", help="Storage class of the volume; default: one with snapshots.")
 @click.option(
     "--deleted-data",
@@ -54,13 +66,21 @@ Examples:
 @click.option(
     "--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; default: 1, or the current number."
 )
-@click.option("--health-path", metavar="URLPATH", help="A pod is ready when this responds; default: its port is open.")
+@click.option("--health-path", metavar="URLPATH", help="A pod is ready when this responds; default: HEALTHCHECK.")
 @click.option("--image", metavar="IMAGE", help="Deploy this image instead of building a directory.")
 @click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
 @click.option("--build-arg", multiple=True, metavar="NAME=VALUE", help="Set an ARG of the Dockerfile.")
+@click.option(
+    "--build-secret",
+    multiple=True,
+    metavar="id=NAME,src=FILE",
+    help="Secret for RUN --mount=type=secret; also id=NAME,env=VARIABLE.",
+)
 @click.option("--target", metavar="STAGE", help="Stage of the Dockerfile to build; default: the last one.")
 @click.option("--no-cache", is_flag=True, help="Build every step again, with the newest base images.")
 @click.option("--local", is_flag=True, help="Build with this computer's Podman or Docker instead of on a node.")
+@click.option("-f", "--file", multiple=True, metavar="FILE", help="Compose file; later ones override earlier ones.")
+@click.option("--profile", multiple=True, metavar="NAME", help="Also deploy the Compose services in this profile.")
 @click.option("--service", metavar="SERVICE", help="Compose service that receives the requests for --host.")
 @click.option("--timeout", default="5m", show_default=True, metavar="TIME", help="How long to wait after the build.")
 @with_change_options
@@ -75,18 +95,21 @@ def deploy(cluster: Cluster, directory: Path | None, sender: ChangeSender, timeo
     wait_seconds, image = duration_seconds(timeout), options["image"]
     for name in (name for name, value in options.items() if value == ""):
         raise click.UsageError(f"{_flag(name)} must not be empty")
-    if (directory is None) == (image is None):
+    if options["file"]:
+        _refuse(options, ("image", "dockerfile"), "a Compose file")
+    elif (directory is None) == (image is None):
         raise click.UsageError("specify either a directory, such as `.`, or --image")
-    if directory and not options["dockerfile"] and any((directory / each).is_file() for each in COMPOSE_FILE_NAMES):
+    has_compose_file = directory and any((directory / each).is_file() for each in COMPOSE_FILE_NAMES)
+    if options["file"] or (has_compose_file and not options["dockerfile"]):
         from orchestr8.cli.deployment.compose import ProjectOptions, deploy_project
 
         _refuse(options, _CONTAINER_OPTIONS, "a Compose file: set it in that file, or add --dockerfile Dockerfile")
         chosen = ProjectOptions(**{field.name: options[field.name] for field in dataclasses.fields(ProjectOptions)})
         deploy_project(cluster, sender, directory, chosen, wait_seconds)
         return
-    _refuse(options, ("service",), "a single container")
+    _refuse(options, ("service", "profile"), "a single container")
     if directory is None:
-        _refuse(options, ("dockerfile", "build_arg", "target", "no_cache", "local"), "--image")
+        _refuse(options, ("dockerfile", *_BUILD_OPTIONS, "no_cache", "local"), "--image")
     default_name = object_name(
         Path(os.path.normpath(directory.absolute())).name if directory else container_name_for(image)
     )
@@ -98,12 +121,22 @@ def deploy(cluster: Cluster, directory: Path | None, sender: ChangeSender, timeo
         host=options["host"] or "",
         env=_parse_variables(options, "env"),
         env_secrets=options["env_from"],
+        env_file=read_env_files(options["env_file"]) if options["env_file"] else None,
         volume=_parse_volume(options["volume"], options["storage_class"]),
         replicas=options["replicas"],
         health_path=options["health_path"] or "",
+        origin=directory_origin(directory) if directory else _image_origin(image),
+        is_name_implied=not options["name"],
     )
     source = _build_request(app.name, directory, options) if directory else None
     deploy_application(cluster, sender, app, source, wait_seconds, options["deleted_data"])
+
+
+def _image_origin(image: str) -> ApplicationOrigin:
+    try:
+        return ApplicationOrigin(repository=parse(image).name)
+    except InvalidImageName as error:
+        raise Failure(f"--image: {error.message}", exit_code=2) from error
 
 
 def _build_request(name: str, directory: Path, options: dict[str, Any]) -> BuildRequest:
@@ -112,6 +145,7 @@ def _build_request(name: str, directory: Path, options: dict[str, Any]) -> Build
         directory=directory,
         dockerfile=Path(options["dockerfile"]) if options["dockerfile"] else None,
         args=_parse_variables(options, "build_arg"),
+        secrets=read_build_secrets(options["build_secret"]),
         target=options["target"] or "",
         local=options["local"],
         no_cache=options["no_cache"],
@@ -136,10 +170,15 @@ def _parse_variables(options: dict[str, Any], option: str) -> dict[str, str]:
     return variables
 
 
-def _parse_volume(text: str | None, storage_class: str | None) -> ApplicationVolume | None:
-    if text is None:
+def _parse_volume(texts: tuple[str, ...], storage_class: str | None) -> ApplicationVolume | None:
+    if len(texts) > 1:
+        raise click.UsageError("pass one --volume at a time, such as uploads:/uploads; earlier volumes are kept")
+    if not texts:
         if storage_class:
             raise click.UsageError("--storage-class requires --volume")
         return None
-    path, _, size = text.partition(":")
-    return ApplicationVolume(path=path, size=size, storage_class=storage_class or "")
+    name, _, rest = texts[0].partition(":")
+    if name.startswith("/") or not rest.startswith("/"):
+        name, rest = "", texts[0]
+    path, _, size = rest.partition(":")
+    return ApplicationVolume(path=path, name=name, size=size, storage_class=storage_class or "")

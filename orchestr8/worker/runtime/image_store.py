@@ -10,6 +10,7 @@ from typing import Protocol
 
 import msgspec
 
+from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.errors import Orchestr8Error
 
 
@@ -102,6 +103,10 @@ class ImageStore(Protocol):
 
     async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
         """Return the tag's current digest in the registry, without pulling. Raises ImagePullFailed."""
+        ...
+
+    async def health_check(self, image: Image) -> ImageHealthCheck | None:
+        """Return the HEALTHCHECK in a local image's configuration, if it has one."""
         ...
 
     async def tag(self, reference: str, name: str, tag: str) -> None:

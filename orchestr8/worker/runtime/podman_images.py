@@ -16,13 +16,14 @@ import shutil
 import tarfile
 import time
 from collections.abc import AsyncIterable, Mapping
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
 import msgspec
 import trio
 
-from orchestr8.api.images.builds import PAUSE_IMAGE
+from orchestr8.api.images.builds import PAUSE_IMAGE, ImageHealthCheck, read_details
 from orchestr8.api.images.names import parse
 from orchestr8.logs import get_logger
 from orchestr8.util.programs import run_program
@@ -161,6 +162,9 @@ class PodmanImages:
     async def tag_digest(self, reference: str, trust: RegistryTrust, login: PullCredentials | None) -> str:
         return await trio.to_thread.run_sync(tag_digest, parse(reference), trust, login, abandon_on_cancel=True)
 
+    async def health_check(self, image: Image) -> ImageHealthCheck | None:
+        return await trio.to_thread.run_sync(_read_health_check, await self.directory(), image.id)
+
     async def tag(self, reference: str, name: str, tag: str) -> None:
         await self._client.call("POST", f"{_path(reference)}/tag", {"repo": name, "tag": tag})
 
@@ -268,6 +272,15 @@ def image(entry: Mapping[str, Any]) -> Image:
         digest=str(entry.get("Digest") or ""),
         used=bool(entry.get("Containers")),
     )
+
+
+def _read_health_check(storage: str, image_id: str) -> ImageHealthCheck | None:
+    """Read the stored configuration, because Podman's API omits the SHELL, and the HEALTHCHECK of an OCI image."""
+    name = "=" + base64.b64encode(f"sha256:{image_id}".encode()).decode()
+    for path in Path(storage).glob(f"*-images/{image_id}/{name}"):
+        with contextlib.suppress(OSError, msgspec.DecodeError):
+            return read_details(path.read_bytes()).health_check
+    return None
 
 
 def _modification_times(storage: str) -> tuple[float, ...]:

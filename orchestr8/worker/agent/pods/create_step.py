@@ -5,6 +5,7 @@ During a pull, the container's waiting message shows the progress, and events re
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
@@ -21,6 +22,7 @@ from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.environment import ConfigMissing, environment, service_links
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.images import registries
 from orchestr8.worker.agent.images.manager import ImageManager, ImageNeverPulled
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision, docker_compatibility
@@ -44,6 +46,7 @@ from orchestr8.worker.runtime.base import (
 from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, PullProgress
 
 PROGRESS_SECONDS = 2.0  # minimum interval between progress updates in the pod status
+_HEALTH_CHECK_BYTES = 8192
 _REPORTED_MAX = 64  # IDs and volumes in an image report, which is part of the pod status
 _FIRST_EVENT_SECONDS = 10.0  # delay before the first progress event; the interval then grows exponentially
 
@@ -241,11 +244,30 @@ class ImageStep:
             if (image := await self._images.find(step.image)) is not None:
                 digests = (each.partition("@")[2] for each in image.names)
                 ids = tuple(dict.fromkeys(filter(None, (image.id, image.digest, *digests))))
-                report = inspection.ImageReport(ids=ids[:_REPORTED_MAX], volumes=image.volumes[:_REPORTED_MAX])
+                check = await self._context.runtime.images.health_check(image)
+                is_ambiguous = step.policy == "Always" and len(ids) > 2  # as for an image with several architectures
+                digest = await self._registry_digest(pod, step.image) if is_ambiguous else ""
+                report = inspection.ImageReport(
+                    ids=ids[:_REPORTED_MAX],
+                    volumes=image.volumes[:_REPORTED_MAX],
+                    digest=digest if digest in ids else "",
+                    health_check=check if len(msgspec.json.encode(check)) <= _HEALTH_CHECK_BYTES else None,
+                )
         text = msgspec.json.encode(report).decode()
         return lambda now: msgspec.structs.replace(
             now.with_problem(name, None), images=now.images | {name}, reports={**now.reports, name: text}
         )
+
+    async def _registry_digest(self, pod: Pod, image: str) -> str:
+        """Return the digest that the registry has for a tag, or "" if it does not answer."""
+        assignments, reference = self._assignments(), parse(image)
+        settings = assignments.settings().spec.registries
+        sources = registries.pull_sources(reference, assignments.pull_secrets(pod), settings, assignments.secret)
+        for name, login, _ in () if reference.digest else sources:
+            with contextlib.suppress(ImagePullFailed):
+                tag = f"{name}:{reference.tag}"
+                return await self._context.runtime.images.tag_digest(tag, registries.trust(settings), login)
+        return ""
 
     async def _is_present(self, image: str) -> bool:
         try:

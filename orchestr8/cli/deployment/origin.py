@@ -1,0 +1,25 @@
+"""Identify the directory that is being deployed."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+
+from orchestr8.manifests.application import ApplicationOrigin
+from orchestr8.manifests.application_origin import repository_name
+from orchestr8.util.programs import run_program
+
+_GIT_SECONDS = 10.0
+
+
+def directory_origin(directory: Path) -> ApplicationOrigin:
+    """Return the directory's path and, in a git checkout, a name that other checkouts share."""
+    repository = ""
+    with contextlib.suppress(OSError):  # git is missing, or this is not a clone
+        remote, path = (
+            run_program(["git", "-C", str(directory), *arguments], seconds=_GIT_SECONDS).check().text.strip()
+            for arguments in (("config", "--local", "remote.origin.url"), ("rev-parse", "--show-prefix"))
+        )
+        repository = repository_name(remote, path)
+    printable = str(directory.resolve()).encode(errors="replace").decode()
+    return ApplicationOrigin(directory=printable, repository=repository)

@@ -1,0 +1,151 @@
+"""Keep an application's secret variables, and restart its pods when a Secret or ConfigMap of variables changes. Pure.
+
+The application's own Secret gets a new name whenever a deployment changes it, so every revision keeps its values.
+
+The pod template holds a digest of all values. It is an HMAC whose key is in another Secret, because users who may only
+view the template could otherwise test guesses of a password against it.
+"""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import json
+from collections.abc import Iterator
+
+from orchestr8.api.well_known import DEPLOYMENT_REVISION
+from orchestr8.manifests.application import (
+    APPLICATION_LABEL,
+    Application,
+    Document,
+    annotations_of,
+    main_container,
+    set_annotation,
+)
+from orchestr8.manifests.application_facts import ApplicationFacts
+
+OWN_SECRET = "orchestr8.io/own-variables"  # on a pod template: the Secret's name; also a label of such Secrets
+VARIABLES_DIGEST = "orchestr8.io/variables-digest"  # on a pod template: REVISION:DIGEST
+_KEY_DIGITS = 56  # of the random digits; the others are for a name
+_REFERENCES = {
+    "secretRef": "Secret",
+    "secretKeyRef": "Secret",
+    "configMapRef": "ConfigMap",
+    "configMapKeyRef": "ConfigMap",
+}
+
+
+def sources_to_read(app: Application, live: Document | None) -> list[tuple[str, str]]:
+    """Return the kind and name of each object that belongs in ``ApplicationFacts.sources`` if it exists."""
+    sources = [("Secret", name) for name in app.env_secrets]
+    sources += [(kind, name) for kind, name, _ in variable_references(live["spec"]["template"])] if live else []
+    return sorted({*sources, ("Secret", _key_name(app))}) if sources or app.env_file or app.secret_env else []
+
+
+def new_secrets(app: Application, live: Document | None, facts: ApplicationFacts) -> list[Document]:
+    """Return the Secrets to create before the application's other objects."""
+    secrets = []
+    if sources_to_read(app, live) and facts.sources is not None and not facts.source("Secret", _key_name(app)):
+        secrets.append(_secret(app, _key_name(app), {"key": _key(app, facts)}, {}))
+    if (own := _changed_own_secret(app, live, facts)) and own["data"]:
+        secrets.append(own)
+    return secrets
+
+
+def update_variables(app: Application, deployment: Document, live: Document | None, facts: ApplicationFacts) -> None:
+    """Remove the variables that ``app`` unsets or makes secret, and refer to its own Secret."""
+    template, container = deployment["spec"]["template"], main_container(deployment)
+    removed = {*app.unset_env, *app.secret_env} - app.env.keys()
+    lists = {"env": [each for each in container.get("env", ()) if each["name"] not in removed]}
+    if own := _changed_own_secret(app, live, facts):
+        earlier, name = annotations_of(template).get(OWN_SECRET), own["metadata"]["name"] if own["data"] else ""
+        sources, old = list(container.get("envFrom", ())), {"secretRef": {"name": earlier}}
+        position = sources.index(old) if old in sources else len(sources)  # later sources take precedence
+        sources[position : position + 1] = [{"secretRef": {"name": name}}] if name else []
+        lists["envFrom"] = sources
+        set_annotation(template, OWN_SECRET, name)
+    for field, items in lists.items():
+        container.pop(field, None)
+        if items:
+            container[field] = items
+
+
+def record_values(app: Application, deployment: Document, live: Document | None, facts: ApplicationFacts) -> None:
+    """Change the pod template unless the running pods have the current values of their variables."""
+    if facts.sources is None:
+        return
+    template = deployment["spec"]["template"]
+    created = {("Secret", each["metadata"]["name"]): each for each in new_secrets(app, live, facts)}
+    values = []
+    for kind, name, key in variable_references(template):
+        data = (created.get((kind, name)) or facts.source(kind, name) or {}).get("data") or {}
+        values.append(data if key is None else data.get(key))
+    text = json.dumps(values, sort_keys=True).encode()
+    digest = hmac.new(_key(app, facts).encode(), text, "sha256").hexdigest()[:20]
+    recorded_revision, _, recorded = annotations_of(template).get(VARIABLES_DIGEST, "").partition(":")
+    revision = annotations_of(live).get(DEPLOYMENT_REVISION, "0") if live else "0"
+    # An equal digest is no proof: a rollback or restart may have started pods while the Secret had other values. Only
+    # the pods of the rollout that recorded the digest are known to match it.
+    known_until = _rollout_end(live) if live and recorded_revision == revision else ""
+    is_unchanged = live and recorded == digest and template == live["spec"]["template"]
+    if not (live and is_unchanged and started_after_changes(live, facts, known_until)):
+        set_annotation(template, VARIABLES_DIGEST, f"{int(revision) + 1}:{digest}" if values else "")
+
+
+def started_after_changes(live: Document, facts: ApplicationFacts, ignore_until: str = "") -> bool:
+    """Return whether the running containers started after the last write to the sources of their variables.
+
+    Containers that started up to the time ``ignore_until`` do not count.
+    """
+    sources = (facts.source(kind, name) for kind, name, _ in variable_references(live["spec"]["template"]))
+    written = max((_written_at(each) for each in sources if each), default="")
+    starts = (each.get("state", {}).get("running", {}).get("startedAt") for each in facts.container_statuses())
+    return not any(ignore_until < each <= written for each in starts if each)
+
+
+def variable_references(template: Document) -> Iterator[tuple[str, str, str | None]]:
+    """Yield the kind, name and key of each source of variables. The key is None if all keys are used."""
+    for container in (*template["spec"].get("initContainers", ()), *template["spec"]["containers"]):
+        for entry in (*container.get("envFrom", ()), *(each.get("valueFrom", {}) for each in container.get("env", ()))):
+            for field in entry.keys() & _REFERENCES.keys():
+                yield _REFERENCES[field], entry[field].get("name", ""), entry[field].get("key")
+
+
+def _rollout_end(deployment: Document) -> str:
+    """Return when the newest revision became available, or a time after all others if it has not."""
+    conditions = deployment.get("status", {}).get("conditions") or ()
+    ends = (each.get("lastUpdateTime", "") for each in conditions if each.get("reason") == "NewReplicaSetAvailable")
+    return next(ends, "9999")
+
+
+def _written_at(source: Document) -> str:
+    """Return the latest time at which the values can have changed. Such times sort as text."""
+    metadata = source["metadata"]
+    entries = (each for each in metadata.get("managedFields") or () if "f:data" in (each.get("fieldsV1") or ()))
+    return str(max([metadata.get("creationTimestamp", ""), *(each.get("time", "") for each in entries)]))
+
+
+def _changed_own_secret(app: Application, live: Document | None, facts: ApplicationFacts) -> Document | None:
+    """Return the next version of the application's own Secret, or None if its values stay the same."""
+    name = annotations_of(live["spec"]["template"]).get(OWN_SECRET, "") if live else ""
+    current = (facts.source("Secret", name) or {}).get("data") or {}
+    kept = {key: value for key, value in current.items() if app.env_file is None and key not in app.unset_env}
+    values = (app.env_file or {}) | app.secret_env
+    secret = _secret(app, f"{app.name}-env-{facts.random[_KEY_DIGITS:]}", values, {OWN_SECRET: "true"})
+    secret["data"] = kept | secret["data"]
+    return None if secret["data"] == current else secret
+
+
+def _key_name(app: Application) -> str:
+    return f"{app.name}-digest-key"
+
+
+def _key(app: Application, facts: ApplicationFacts) -> str:
+    stored = (facts.source("Secret", _key_name(app)) or {}).get("data", {}).get("key")
+    return base64.b64decode(stored).decode(errors="replace") if stored else facts.random[:_KEY_DIGITS]
+
+
+def _secret(app: Application, name: str, values: dict[str, str], labels: dict[str, str]) -> Document:
+    metadata = {"name": name, "namespace": app.namespace, "labels": {APPLICATION_LABEL: app.name, **labels}}
+    data = {key: base64.b64encode(value.encode(errors="surrogateescape")).decode() for key, value in values.items()}
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data}
