@@ -13,7 +13,7 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.master.controllers import Controller
-from orchestr8.master.controllers.cleanup import built_images, expiry, garbage_collector, namespaces
+from orchestr8.master.controllers.cleanup import built_images, expiry, garbage_collector, namespaces, variable_secrets
 from orchestr8.master.controllers.cluster import (
     api_services,
     cluster_defaults,
@@ -50,6 +50,7 @@ from orchestr8.master.controllers.workloads import (
     daemonset,
     deployment,
     disruption,
+    followers,
     job,
     replicaset,
     statefulset,
@@ -230,6 +231,8 @@ def controllers(
         _controller("certificate-request-cleaner", expiry.CertificateRequests, "CertificateSigningRequest"),
         _controller("pod-certificate-request-cleaner", expiry.PodCertificateRequests, "PodCertificateRequest"),
         _controller("build-cleaner", built_images, "LoadedImage", "Pod"),
+        _controller("variable-secret-cleaner", variable_secrets, "Secret"),
+        _controller("follower-controller", followers, "CronJob", "Deployment"),
         _controller("token-cleaner", expiry.JoinTokens, "Secret"),
         _controller("event-expiry-controller", expiry.Events, "Event", pause_seconds=10.0),
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from typing import Any
 
@@ -11,7 +12,8 @@ from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.well_known import DEFAULT_CONTAINER
 from orchestr8.cli.cluster import Cluster, F, ResourceRef, duration_seconds
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.errors import BadRequest, DeadlineExceeded, NotFound
+from orchestr8.cli.objects.rollouts import revision_number
+from orchestr8.errors import BadRequest, DeadlineExceeded, Forbidden, NotFound
 
 Pod = dict[str, Any]
 _POLL_SECONDS = 0.3
@@ -28,6 +30,7 @@ _STATUSES = ("containerStatuses", "ephemeralContainerStatuses")
 def find_pod(cluster: Cluster, what: str, pod_timeout: str = "0") -> tuple[Pod, dict[str, Any]]:
     """Resolve ``web-1``, ``pod/web-1``, ``deploy/web`` or ``svc/web`` to a pod. Return it and the named object.
 
+    A ready pod of the newest revision is preferred, and a terminating one is never chosen for a workload.
     ``pod_timeout`` is how long to wait for a workload's pod to be running. Raises NotFound.
     """
     deadline = time.monotonic() + duration_seconds(pod_timeout)
@@ -35,11 +38,46 @@ def find_pod(cluster: Cluster, what: str, pod_timeout: str = "0") -> tuple[Pod, 
         pods, named = find_pods(cluster, what)
         if named["kind"] == "Pod":
             return pods[0], named
-        if running := [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]:
-            return max(running, key=document_is_ready), named
+        staying = [pod for pod in pods if not _is_terminating(pod)]
+        if running := [pod for pod in staying if (pod.get("status") or {}).get("phase") == "Running"]:
+            return _of_newest_revision(cluster, list(filter(document_is_ready, running)) or running)[0], named
         if time.monotonic() >= deadline:
-            raise NotFound(f"{what} has no running pod ({len(pods)} in total)")
+            terminating = f", {len(pods) - len(staying)} terminating" if staying != pods else ""
+            raise NotFound(f"{what} has no running pod ({len(pods)} in total{terminating})")
         time.sleep(_POLL_SECONDS)
+
+
+def current_pods(cluster: Cluster, pods: list[Pod]) -> list[Pod]:
+    """Leave out the pods that others have replaced: terminating ones, and older ones if a newer one is ready."""
+    staying = [pod for pod in pods if not _is_terminating(pod)] or pods
+    newest = _of_newest_revision(cluster, staying)
+    return newest if any(map(document_is_ready, newest)) else staying
+
+
+def _is_terminating(pod: Pod) -> bool:
+    return bool(pod["metadata"].get("deletionTimestamp"))
+
+
+def _of_newest_revision(cluster: Cluster, pods: list[Pod]) -> list[Pod]:
+    """Return the pods of the newest revision among them. A pod's age does not tell, as any pod can be replaced."""
+    revisions = [_revision_of(pod) for pod in pods]
+    if len(set(revisions)) < 2:
+        return pods
+    numbers = dict.fromkeys(revisions, 0)
+    for resource, name in filter(None, numbers):
+        with contextlib.suppress(NotFound, Forbidden):
+            numbers[resource, name] = revision_number(cluster.get(ResourceRef(cluster.find(resource), name)))
+    return [pod for pod, revision in zip(pods, revisions, strict=True) if numbers[revision] == max(numbers.values())]
+
+
+def _revision_of(pod: Pod) -> tuple[str, str] | None:
+    """Return the resource and name of the object that stands for the pod's revision."""
+    owner: dict[str, str] = next(iter(pod["metadata"].get("ownerReferences") or ()), {})
+    if owner.get("kind") == "ReplicaSet":
+        return "replicasets", owner["name"]
+    if label := (pod["metadata"].get("labels") or {}).get("controller-revision-hash"):
+        return "controllerrevisions", f"{owner['name']}-{label}" if owner.get("kind") == "DaemonSet" else label
+    return None
 
 
 def with_pod_timeout_option(command: F) -> F:

@@ -196,11 +196,11 @@ class PodProblemFinder:
             candidates = self._cluster.list(self._cluster.find(plural), metadata["namespace"])
             owned = [each for each in candidates if is_owned_by(each, metadata["uid"])]
             if owned:
-                labels[key] = (max(owned, key=_revision_number)["metadata"].get("labels") or {}).get(key, "")
+                labels[key] = (max(owned, key=revision_number)["metadata"].get("labels") or {}).get(key, "")
         return ",".join(f"{key}={value}" for key, value in labels.items() if value)
 
 
-def _revision_number(revision: Document) -> int:
+def revision_number(revision: Document) -> int:
     return int(
         revision.get("revision") or (revision["metadata"].get("annotations") or {}).get(DEPLOYMENT_REVISION) or 0
     )

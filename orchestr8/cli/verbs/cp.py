@@ -13,10 +13,11 @@ import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, with_cluster
 from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.objects.pods import find_pod
 from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.transport.websocket import STATUS, STDERR, STDIN, STDOUT, Channels
 from orchestr8.cli.verbs.exec import exec_path, exit_code
-from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
 
 if sys.version_info >= (3, 12):
     import tarfile
@@ -26,11 +27,13 @@ else:  # Debian 12's Python 3.11 has no extraction filters
 _MAX_STDERR_BYTES = 4096
 _OUTPUT_BYTES = 4 * 1024 * 1024  # limit on output that was received but not yet read
 _CHUNK_BYTES = 32 * 1024
+_WORKLOADS = ("deploy", "deployment", "sts", "statefulset", "ds", "daemonset", "job", "svc", "service")
 
 
 @click.command(
     epilog="""\b
 Examples:
+  orchestr8 cp deploy/web:/data/db.sqlite db.sqlite  # Copy from a workload's pod
   orchestr8 cp ./site web-7d9f:/srv/www                     # Copy into the container
   orchestr8 cp web-7d9f:/var/log/app.log .                  # Copy out of it
   orchestr8 cp shop/web-7d9f:/etc/app.conf app.conf -c app  # Choose namespace and container
@@ -53,10 +56,10 @@ def cp(cluster: Cluster, source: str, target: str, container: str | None) -> Non
             "exactly one of SOURCE and TARGET must be POD:PATH (write ./a:b for a local path that contains a colon)"
         )
     if pod_target is not None:
-        _upload(_ContainerPath(cluster, container, *pod_target), Path(source))
+        _upload(_ContainerPath(cluster, container, *_resolve_workload(cluster, *pod_target)), Path(source))
     else:
         assert pod_source is not None
-        _download(_ContainerPath(cluster, container, *pod_source), Path(target))
+        _download(_ContainerPath(cluster, container, *_resolve_workload(cluster, *pod_source)), Path(target))
 
 
 def _parse_remote(text: str) -> tuple[str, str, str] | None:
@@ -68,6 +71,16 @@ def _parse_remote(text: str) -> tuple[str, str, str] | None:
     if not pod or not path:
         raise BadRequest(f"{text}: expected POD:PATH or NAMESPACE/POD:PATH")
     return namespace, pod, path
+
+
+def _resolve_workload(cluster: Cluster, prefix: str, name: str, path: str) -> tuple[str, str, str]:
+    """Replace ``deploy/web`` with one of its pods, unless a namespace called deploy has a pod called web."""
+    if prefix not in _WORKLOADS:
+        return prefix, name, path
+    with contextlib.suppress(NotFound, Forbidden):
+        cluster.get(ResourceRef(cluster.find("pods"), name, prefix))
+        return prefix, name, path
+    return "", find_pod(cluster, f"{prefix}/{name}")[0]["metadata"]["name"], path
 
 
 class _ContainerPath:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.objects.derived_pods import follower_labels, from_option, read_source, template_from
 from orchestr8.cli.objects.new_objects import Document, container_name_for, creates, number_or_name, split_values
 from orchestr8.cli.options import parse_map
 from orchestr8.errors import BadRequest
@@ -13,7 +14,10 @@ _command = click.argument("command", nargs=-1, type=click.UNPROCESSED, metavar="
 
 
 @creates(
-    "deployment", "deployment web --image=nginx --replicas=3 --port=80\ndeployment sleep --image=busybox -- sleep 1000"
+    "deployment",
+    "deployment web --image=nginx --replicas=3 --port=80\n"
+    "deployment sleep --image=busybox -- sleep 1000\n"
+    "deployment worker --from=deploy/shop -- celery worker",
 )
 @click.argument("name")
 @_command
@@ -21,27 +25,37 @@ _command = click.argument("command", nargs=-1, type=click.UNPROCESSED, metavar="
     "--image",
     "images",
     multiple=True,
-    required=True,
     metavar="IMAGE",
     help="Container image; repeat the option for several containers.",
 )
+@from_option
 @click.option("-r", "--replicas", type=int, default=1, show_default=True, help="Number of pods.")
 @click.option("--port", type=int, help="Port on which the first container listens.")
 def deployment(
-    cluster: Cluster, name: str, command: tuple[str, ...], images: tuple[str, ...], replicas: int, port: int | None
+    cluster: Cluster,
+    name: str,
+    command: tuple[str, ...],
+    images: tuple[str, ...],
+    source: str | None,
+    replicas: int,
+    port: int | None,
 ) -> Document:
-    """Create a Deployment."""
-    containers = [{"name": container_name_for(image), "image": image} for image in split_values(images)]
+    """Create a Deployment. With --from, it follows each rollout of that Deployment."""
+    containers: list[Document] = [{"name": container_name_for(each), "image": each} for each in split_values(images)]
+    template: Document = {"metadata": {}, "spec": {"containers": containers}}
+    if followed := read_source(cluster, source, has_image=bool(containers)):
+        template = template_from(followed, container_name_for(name))
+        containers = template["spec"]["containers"]
     if command and len(containers) > 1:
         raise BadRequest("a command cannot be combined with several images")
-    containers[0] |= {"command": list(command)} if command else {}  # type: ignore[dict-item]
-    containers[0] |= {"ports": [{"containerPort": port}]} if port is not None else {}  # type: ignore[dict-item]
+    containers[0] |= {"command": list(command)} if command else {}
+    containers[0] |= {"ports": [{"containerPort": port}]} if port is not None else {}
     labels = {"app": name}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": containers}}
+    template["metadata"]["labels"] = labels
     return {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": {"name": name, "labels": labels},
+        "metadata": {"name": name, "labels": labels | (follower_labels(followed) if followed else {})},
         "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template},
     }
 
@@ -57,7 +71,7 @@ def job(cluster: Cluster, name: str, command: tuple[str, ...], image: str | None
         raise BadRequest("specify exactly one of --image IMAGE and --from cronjob/NAME")
     base = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}}
     if source is None:
-        return {**base, "spec": _job_spec(name, str(image), command, "Never")}
+        return {**base, "spec": _job_spec(_image_template(name, str(image)), command, "Never")}
     if command:
         raise BadRequest("a command cannot be combined with --from")
     items = cluster.items([source])
@@ -76,26 +90,45 @@ def job(cluster: Cluster, name: str, command: tuple[str, ...], image: str | None
     return {**base, "metadata": metadata, "spec": template["spec"]}
 
 
-@creates("cronjob", 'cronjob backup --image=busybox --schedule="0 3 * * *" -- /bin/backup')
+@creates(
+    "cronjob",
+    'cronjob backup --image=busybox --schedule="0 3 * * *" -- /bin/backup\n'
+    'cronjob mail --from=deploy/shop --schedule="0 * * * *" -- ./send-mail',
+)
 @click.argument("name")
 @_command
-@click.option("--image", required=True, metavar="IMAGE", help="Image of the container.")
+@click.option("--image", metavar="IMAGE", help="Image of the container.")
+@from_option
 @click.option("--schedule", required=True, metavar="CRON", help="Cron schedule: minute, hour, day, month, weekday.")
 @click.option("--restart", type=click.Choice(("OnFailure", "Never")), default="OnFailure", help="Restart policy.")
-def cronjob(cluster: Cluster, name: str, command: tuple[str, ...], image: str, schedule: str, restart: str) -> Document:
-    """Create a CronJob, which runs a Job on a schedule."""
-    template = {"metadata": {"name": name}, "spec": _job_spec(name, image, command, restart)}
+def cronjob(
+    cluster: Cluster,
+    name: str,
+    command: tuple[str, ...],
+    image: str | None,
+    source: str | None,
+    schedule: str,
+    restart: str,
+) -> Document:
+    """Create a CronJob, which runs a Job on a schedule. With --from, it follows each rollout of that Deployment."""
+    followed = read_source(cluster, source, has_image=image is not None)
+    pod = template_from(followed, name) if followed else _image_template(name, str(image))
+    template = {"metadata": {"name": name}, "spec": _job_spec(pod, command, restart)}
     return {
         "apiVersion": "batch/v1",
         "kind": "CronJob",
-        "metadata": {"name": name},
+        "metadata": {"name": name, **({"labels": follower_labels(followed)} if followed else {})},
         "spec": {"schedule": schedule, "jobTemplate": template},
     }
 
 
-def _job_spec(name: str, image: str, command: tuple[str, ...], restart: str) -> Document:
-    container = {"name": name, "image": image, **({"command": list(command)} if command else {})}
-    return {"template": {"spec": {"containers": [container], "restartPolicy": restart}}}
+def _image_template(name: str, image: str) -> Document:
+    return {"spec": {"containers": [{"name": name, "image": image}]}}
+
+
+def _job_spec(template: Document, command: tuple[str, ...], restart: str) -> Document:
+    container = template["spec"]["containers"][0] | ({"command": list(command)} if command else {})
+    return {"template": template | {"spec": template["spec"] | {"containers": [container], "restartPolicy": restart}}}
 
 
 @creates("namespace", "namespace shop")

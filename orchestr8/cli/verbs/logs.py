@@ -16,7 +16,7 @@ from orchestr8.cli.cluster import Cluster, duration_seconds, split_lines, with_c
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure, failure
 from orchestr8.cli.objects.merged_logs import open_merged, print_merged
-from orchestr8.cli.objects.pods import Pod, find_pods, selector_of, with_pod_timeout_option
+from orchestr8.cli.objects.pods import Pod, current_pods, find_pods, selector_of, with_pod_timeout_option
 from orchestr8.cli.transport.http import ApiClient
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.client.resources import with_query
@@ -115,6 +115,8 @@ def logs(
             f"no pods found for {what or selector} in namespace {cluster.namespace}; --deleted includes deleted pods"
         )
     pods = pods or []
+    if choice.get("workload", "").startswith("Deployment/") and not search and not options["follow"]:
+        pods, choice = _without_replaced_pods(cluster, pods, choice)
     sources = [(pod, name) for pod in pods for name in _containers(pod, container or of, all_containers)]
     has_several_sources = len(sources) > 1 or (options["follow"] and "pod" not in choice)
     if search or not pods or (has_several_sources and not options["limit_bytes"]):
@@ -139,6 +141,17 @@ def _are_starting(pods: list[Pod]) -> bool:
     """Return whether it is worth waiting: no pod has started, or a scheduled pod is about to start."""
     pending = [pod for pod in pods if (pod.get("status") or {}).get("phase", "Pending") == "Pending"]
     return len(pending) == len(pods) or any(pod["spec"].get("nodeName") for pod in pending)
+
+
+def _without_replaced_pods(
+    cluster: Cluster, pods: list[Pod], choice: dict[str, str]
+) -> tuple[list[Pod], dict[str, str]]:
+    """Return a Deployment's current pods, and a query that leaves out the revisions that have none of them."""
+    if (current := current_pods(cluster, pods)) == pods:
+        return pods, choice
+    labels = [each["metadata"].get("labels") or {} for each in current]
+    shared = [f"{key}={value}" for key, value in labels[0].items() if all(each.get(key) == value for each in labels)]
+    return current, {"selector": ",".join(shared)} if shared else choice
 
 
 def _select_pods(

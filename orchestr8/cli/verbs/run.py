@@ -11,6 +11,7 @@ from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_c
 from orchestr8.cli.display.dashboard_pages import is_human_readable
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.derived_pods import from_option, read_source, template_from
 from orchestr8.cli.objects.new_objects import create_object, with_overrides
 from orchestr8.cli.objects.pods import wait_exit_code, wait_started
 from orchestr8.cli.options import parse_map, parse_pairs
@@ -37,11 +38,14 @@ Examples:
   orchestr8 run -it --rm shell --image=busybox -- sh
   # Run a command once and print its output
   orchestr8 run sum --image=busybox --restart=Never --attach -- expr 1 + 1
+  # Run a command with the image and variables of an application
+  orchestr8 run -it --rm shell --from deploy/shop --command -- sh
 """
 )
 @click.argument("name")
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[-- ARGUMENT...]")
-@click.option("--image", required=True, metavar="IMAGE", help="Image of the container.")
+@click.option("--image", metavar="IMAGE", help="Image of the container.")
+@from_option
 @click.option(
     "--command", "is_command", is_flag=True, help="Use the arguments as the container's command instead of its args."
 )
@@ -50,7 +54,9 @@ Examples:
 @click.option("--annotations", multiple=True, metavar="NAME=VALUE", help="Annotation of the pod.")
 @click.option("--port", type=int, help="Port on which the container listens.")
 @click.option("--expose", is_flag=True, help="Also create a Service for this port.")
-@click.option("--restart", type=click.Choice(("Always", "OnFailure", "Never")), default="Always", show_default=True)
+@click.option(
+    "--restart", type=click.Choice(("Always", "OnFailure", "Never")), help="Default: Always, or Never with --from."
+)
 @click.option(
     "--image-pull-policy", type=click.Choice(("Always", "IfNotPresent", "Never")), help="When to pull the image."
 )
@@ -91,6 +97,7 @@ def run(
     override_type: str,
     save_config: bool,
     pod_running_timeout: str,
+    source: str | None,
     **options: Any,
 ) -> None:
     """Run an image in a single pod."""
@@ -103,7 +110,8 @@ def run(
         raise BadRequest("--expose requires --port")
     if should_attach and sender.is_dry:
         raise BadRequest("--dry-run cannot be combined with --attach or -i")
-    pod = with_overrides(pod_for(name, **options), overrides, _OVERRIDES[override_type])
+    deployment = read_source(cluster, source, has_image=options["image"] is not None)
+    pod = with_overrides(pod_for(name, deployment, **options), overrides, _OVERRIDES[override_type])
     wait_seconds = duration_seconds(pod_running_timeout)
     pod = create_object(cluster, sender, pod, None if should_attach else "created", is_applied=save_config)
     if expose:
@@ -128,13 +136,17 @@ def run(
     raise SystemExit(code)
 
 
-def pod_for(name: str, **options: Any) -> Document:
-    """Build the pod from the options of `run`."""
-    container: Document = {"name": name, "image": options["image"]}
+def pod_for(name: str, deployment: Document | None, **options: Any) -> Document:
+    """Build the pod from the options of `run`, and the Deployment that --from names."""
+    spec: Document = {"containers": [{"name": name, "image": options["image"]}], "dnsPolicy": "ClusterFirst"}
+    if deployment is not None:
+        spec |= template_from(deployment, name)["spec"]
+    container = spec["containers"][0]
     if options["words"]:
         container["command" if options["is_command"] else "args"] = list(options["words"])
     if env := parse_pairs(options["env"]):
-        container["env"] = [{"name": variable, "value": value} for variable, value in env.items()]
+        inherited = [each for each in container.get("env", ()) if each["name"] not in env]
+        container["env"] = [*inherited, *({"name": variable, "value": value} for variable, value in env.items())]
     if options["port"] is not None:
         container["ports"] = [{"containerPort": options["port"]}]
     if options["image_pull_policy"]:
@@ -152,7 +164,7 @@ def pod_for(name: str, **options: Any) -> Document:
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": metadata,
-        "spec": {"containers": [container], "dnsPolicy": "ClusterFirst", "restartPolicy": options["restart"]},
+        "spec": spec | {"restartPolicy": options["restart"] or ("Never" if deployment else "Always")},
     }
 
 

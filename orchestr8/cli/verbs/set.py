@@ -15,6 +15,7 @@ from orchestr8.cli.objects.selection import SelectionOptions, with_selection_opt
 from orchestr8.cli.options import KeyValueChanges, parse_changes, parse_map
 from orchestr8.cli.transport.http import STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
+from orchestr8.cli.verbs.set_secret import secret
 from orchestr8.errors import BadRequest, NotFound
 
 Container = dict[str, Any]
@@ -30,10 +31,14 @@ Examples:
   orchestr8 set image deploy/web web=web:2       # Update the image of the container web
   orchestr8 set env deploy/web LEVEL=debug OLD-  # Set one variable and remove another
   orchestr8 set resources deploy/web --limits=memory=512Mi
+  orchestr8 set secret db PASSWORD=s3cret        # Change one key of a Secret
 """,
 )
 def set_() -> None:
-    """Set a workload's image, environment, resources or service account."""
+    """Set a workload's image, environment or resources, or a Secret's keys."""
+
+
+set_.add_command(secret)
 
 
 @set_.command(

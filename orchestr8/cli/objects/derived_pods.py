@@ -1,0 +1,41 @@
+"""The --from option of `run` and `create`, which takes the image and variables of a Deployment."""
+
+from __future__ import annotations
+
+import click
+
+from orchestr8.cli.cluster import Cluster, ResourceRef
+from orchestr8.cli.display import output
+from orchestr8.errors import BadRequest
+from orchestr8.manifests.application import Document
+from orchestr8.manifests.application_followers import FOLLOWS, derived_template, omitted_mounts
+
+from_option = click.option("--from", "source", metavar="deploy/NAME", help="Use this Deployment's image and variables.")
+
+
+def read_source(cluster: Cluster, source: str | None, *, has_image: bool) -> Document | None:
+    """Return the Deployment that --from names, or None if --image was given instead. Raises BadRequest."""
+    if (source is not None) == has_image:
+        raise click.UsageError("specify exactly one of --image IMAGE and --from deploy/NAME")
+    if source is None:
+        return None
+    kind, _, name = source.rpartition("/")
+    if not name or (resource := cluster.find(kind or "deployments")).kind != "Deployment":
+        raise BadRequest("--from must have the form deploy/NAME")
+    return cluster.get(ResourceRef(resource, name))
+
+
+def template_from(deployment: Document, name: str) -> Document:
+    """Return the derived pod template, and warn about the volumes that it lacks."""
+    if paths := omitted_mounts(deployment):
+        owner = deployment["metadata"]["name"]
+        output.print_warnings([f"{name} does not mount {', '.join(paths)}: to use those files, exec in deploy/{owner}"])
+    return derived_template(deployment, name)
+
+
+def follower_labels(deployment: Document) -> dict[str, str]:
+    """Return the labels with which a workload follows the Deployment. Raises BadRequest."""
+    metadata = deployment["metadata"]
+    if followed := (metadata.get("labels") or {}).get(FOLLOWS):
+        raise BadRequest(f"{metadata['name']} follows another Deployment: use --from deploy/{followed}")
+    return {FOLLOWS: metadata["name"]}
