@@ -24,7 +24,7 @@ from orchestr8.worker.agent.pods.addresses import from_label
 from orchestr8.worker.agent.pods.executor import StepExecutor
 from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod, PodEnding, ProbeState
-from orchestr8.worker.agent.pods.probes import ContainerProbes, ProbeErrored, run_handler
+from orchestr8.worker.agent.pods.probes import STARTING, ContainerProbes, ProbeErrored, run_handler
 from orchestr8.worker.agent.pods.status import new_backoffs, pod_status
 from orchestr8.worker.agent.volumes.content import follows_pod_fields
 from orchestr8.worker.agent.volumes.plan import follows_configuration
@@ -403,7 +403,8 @@ class PodTask:
         self._woken.set()  # a started sidecar unblocks the next container
 
     def _record_probe_failure(self, container: Container, message: str) -> None:
-        self._executor.record_event(self.pod, "Warning", "Unhealthy", message, container.name)
+        type_ = "Normal" if message.startswith(STARTING) else "Warning"
+        self._executor.record_event(self.pod, type_, "Unhealthy", message, container.name)
 
     def _show_pull_progress(self, container: str, text: str) -> None:
         """Show the progress of an image pull in the container's waiting message."""

@@ -26,6 +26,9 @@ from orchestr8.worker.runtime.base import ExecSession, ExecSpec, Runtime, Runtim
 Attempt = Callable[[Probe], Awaitable[None]]
 ReportProbeState = Callable[[ProbeState], None]
 RecordProbeFailure = Callable[[str, str], None]
+STARTING = "Startup probe has not passed yet"  # the start of a message that is no cause for a warning
+_NORMAL_START_SECONDS = 60.0
+_START_MESSAGES_MAX = 5
 OUTPUT_BYTES_MAX = 1024  # how much of a command's output the event shows
 _AGE_RESOLUTION_SECONDS = 0.01  # the kernel records the start of a process in clock ticks
 
@@ -164,10 +167,17 @@ async def run_probes(
 
 
 async def _wait_for_startup(probe: Probe, attempt: Attempt, record_failure: RecordProbeFailure) -> bool:
-    counts = ProbeCounts()
+    """Return whether the container has started. Failures are expected at first, so only lasting ones are warnings."""
+    counts, reported, warn_at = ProbeCounts(), set[str](), trio.current_time() + _NORMAL_START_SECONDS
     await trio.sleep(probe.initial_delay_seconds or 0)
     while True:
-        counts = await _probe_once("Startup", probe, counts, attempt, record_failure)
+        counts, problem = await _probe_once("Startup", probe, counts, attempt, record_failure)
+        if problem and (counts.outcome is False or trio.current_time() >= warn_at):
+            record_failure("Startup", f"Startup probe failed: {problem}")
+            warn_at = math.inf
+        elif problem and problem not in reported and len(reported) < _START_MESSAGES_MAX and warn_at < math.inf:
+            record_failure("Startup", f"{STARTING}: {problem}")  # `why` explains a slow start with the newest one
+            reported.add(problem)
         if counts.outcome is not None:
             return counts.outcome
         await trio.sleep(probe.period_seconds or 10)
@@ -179,7 +189,10 @@ async def _probe_periodically(
     counts = ProbeCounts()
     await trio.sleep(probe.initial_delay_seconds or 0)
     while True:
-        counts = await _probe_once(kind, probe, counts, attempt, record_failure)
+        counts, problem = await _probe_once(kind, probe, counts, attempt, record_failure)
+        # Report only the first consecutive failure and the one that reaches the threshold.
+        if problem and counts.failures in (1, probe.failure_threshold or 3):
+            record_failure(kind, f"{kind} probe failed: {problem}")
         if counts.outcome is not None:
             report(counts.outcome)
         await trio.sleep(probe.period_seconds or 10)
@@ -187,7 +200,8 @@ async def _probe_periodically(
 
 async def _probe_once(
     kind: str, probe: Probe, counts: ProbeCounts, attempt: Attempt, record_failure: RecordProbeFailure
-) -> ProbeCounts:
+) -> tuple[ProbeCounts, str]:
+    """Return the new counts, and why the probe failed."""
     problem = ""
     # An exec probe enforces its own timeout, which must exclude the runtime's delays.
     with trio.move_on_after(math.inf if probe.exec is not None else probe.timeout_seconds or 1) as scope:
@@ -196,16 +210,12 @@ async def _probe_once(
         except ProbeErrored as error:
             if not counts.errored:
                 record_failure(kind, f"{kind} probe errored and resulted in unknown state: {error.message}")
-            return msgspec.structs.replace(counts, errored=True)
+            return msgspec.structs.replace(counts, errored=True), ""
         except ProbeFailed as error:
             problem = error.message or "failed"
     if scope.cancelled_caught:
         problem = f"timed out after {probe.timeout_seconds or 1} s"
-    counted = count_result(counts, probe, not problem)
-    # Report only the first consecutive failure and the one that reaches the threshold.
-    if problem and (counted.failures == 1 or counted.failures == (probe.failure_threshold or 3)):
-        record_failure(kind, f"{kind} probe failed: {problem}")
-    return counted
+    return count_result(counts, probe, not problem), problem
 
 
 async def run_handler(
