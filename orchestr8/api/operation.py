@@ -22,7 +22,9 @@ REQUESTED_BY = "orchestr8.io/requested-by"  # annotation, by which admission rec
 
 PENDING, RUNNING, UNDOING = "Pending", "Running", "Undoing"
 SUCCEEDED, FAILED, CANCELLED = FINAL_PHASES = "Succeeded", "Failed", "Cancelled"
-BACKUP, RESTORE, MOVE, ROLLBACK = "Backup", "Restore", "Move", "Rollback"
+BACKUP, RESTORE, MOVE, ROLLBACK, RELEASE = "Backup", "Restore", "Move", "Rollback", "Release"
+RESULT, NOTE, WARNING, BUILD_LOG, POD_LOG = "result", "note", "warning", "build", "log"  # kinds of output lines
+WORK_FAILED, TIMED_OUT, BAD_OPTION = "WorkFailed", "TimedOut", "BadOption"  # reasons of failures that have a hint
 
 
 class _Parameters(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
@@ -51,7 +53,14 @@ class RollbackParameters(_Parameters, frozen=True):
     token: str = ""
 
 
-# The types that users can request.
+class ReleaseParameters(_Parameters, frozen=True):
+    """``request`` is an encrypted ReleaseRequest, which only the route for releases can produce."""
+
+    request: str
+    image: str
+
+
+# The types that users can request by creating an Operation.
 PARAMETERS: dict[str, type[msgspec.Struct]] = {
     BACKUP: _Parameters,
     RESTORE: RestoreParameters,
@@ -73,12 +82,21 @@ class OperationRequester(msgspec.Struct, frozen=True, omit_defaults=True):
     uid: str = ""
 
 
-class OperationFailure(msgspec.Struct, frozen=True):
-    """The fields of the API's Status for the error that ended an operation."""
+class OperationFailure(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The fields of the API's Status for the error that ended an operation, and the user's next step."""
 
     code: int
     reason: str
     message: str
+    hint: str = ""
+
+
+class OutputLine(msgspec.Struct, frozen=True, array_like=True):
+    """A line for the user who follows an operation. A gap in the numbers means that lines were dropped."""
+
+    number: int
+    kind: str
+    text: str
 
 
 class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -93,6 +111,7 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     progress: str = ""
     bytes: int = 0
     total_bytes: int = 0
+    output: tuple[OutputLine, ...] = ()
     result: Any = None
     error: OperationFailure | None = None
     started_at: dt.datetime | None = None
@@ -145,6 +164,12 @@ class Operation(msgspec.Struct, frozen=True):
     def with_status(self, **changes: Any) -> Operation:
         status = msgspec.json.decode(msgspec.json.encode(msgspec.structs.replace(self.status, **changes)))
         return Operation.of(with_content(self.obj, status=status))
+
+
+def operation_command(verb: str, name: str, namespace: str) -> str:
+    """Return the command that follows or cancels an operation."""
+    group = "rollout" if name.startswith(f"{RELEASE.lower()}-") else "volume"
+    return f"orchestr8 {group} {verb} {name} -n {namespace}"
 
 
 def _convert(value: Any, cls: type[T]) -> T:

@@ -16,6 +16,7 @@ from orchestr8.master.apiserver.aggregation.client import ExtensionClient
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
 from orchestr8.master.apiserver.versions.storage_migration import run_migrations
+from orchestr8.master.app_releases.release import RELEASE_OPERATIONS
 from orchestr8.master.autoscaler.loop import run_autoscaler
 from orchestr8.master.cluster_backups.images import IMAGE_JOBS
 from orchestr8.master.context import MasterContext
@@ -34,7 +35,7 @@ from orchestr8.master.trust.leader import run_rotations
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 
-JOB_SOURCES = (requested_operations(STORAGE_OPERATIONS), *STORAGE_JOBS, IMAGE_JOBS)
+JOB_SOURCES = (requested_operations(STORAGE_OPERATIONS | RELEASE_OPERATIONS), *STORAGE_JOBS, IMAGE_JOBS)
 
 
 def leader_tasks(

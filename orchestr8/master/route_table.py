@@ -6,6 +6,7 @@ import functools
 from collections.abc import Mapping
 
 from orchestr8.master.apiserver.deps import AdminRoute, OwnRoute
+from orchestr8.master.app_releases import route as app_releases
 from orchestr8.master.audit.search import AuditSearch
 from orchestr8.master.dashboard import edit, join_token, live
 from orchestr8.master.dashboard.deploy import route as deploy_plan
@@ -42,6 +43,7 @@ ROUTES: Mapping[str, OwnRoute] = {
     "live": live.answer,
     "edit": edit.answer,
     "deploy-plan": deploy_plan.answer,
+    "app-releases": app_releases.answer,
     "earlier-data": earlier_data.answer,
     "join-token": join_token.answer,
     "sources": sources.answer,

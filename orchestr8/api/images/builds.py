@@ -28,7 +28,7 @@ _SecretId = Annotated[str, msgspec.Meta(pattern=SECRET_ID)]
 class BuildParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A request to build in a pod's sandbox. ``context`` is the digest of a gzipped tar that the node has received.
 
-    ``secrets`` must never be stored or logged.
+    ``secrets`` must never be stored or logged. With ``keep_context``, an interrupted build can be requested again.
     """
 
     pod_uid: str
@@ -38,6 +38,7 @@ class BuildParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     target: _Text = ""
     no_cache: bool = False
     secrets: Annotated[dict[_SecretId, bytes], msgspec.Meta(max_length=limits.RPC_MAX_MAP_ITEMS)] = {}
+    keep_context: bool = False
 
 
 class ImageHealthCheck(msgspec.Struct, frozen=True, kw_only=True):

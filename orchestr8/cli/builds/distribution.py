@@ -21,6 +21,7 @@ _CHUNK_BYTES = 2 << 20
 _MAX_ATTEMPTS = 5
 _FIRST_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.05, 0.5
 _NODE_RETRY_SECONDS = 10.0  # a node retries every three seconds
+_PIPE_LINE_SECONDS = 15.0  # outside a terminal, each update is a new line
 
 ReadPart = Callable[[Part, int, int], bytes]  # takes an offset and a size
 NodeReport = dict[str, Any]
@@ -77,7 +78,8 @@ def wait_for_nodes(
 
     ``before`` holds stale reports from an earlier attempt.
     """
-    started, pause = time.monotonic(), _FIRST_POLL_SECONDS
+    started = shown_at = time.monotonic()
+    pause = _FIRST_POLL_SECONDS
     with output.ProgressLine() as progress:
         while True:
             ready = set(cluster.api.get(f"{IMAGES_PATH}/nodes")["nodes"])
@@ -94,7 +96,9 @@ def wait_for_nodes(
                 waiting = ", ".join(sorted(ready - loaded_on))
                 hint = "the transfer continues in the background: orchestr8 image list"
                 raise Failure(f"timed out waiting for the image on: {waiting}", hint, TIMED_OUT)
-            progress.update(describe_progress(image, ready))
+            if sys.stderr.isatty() or time.monotonic() - shown_at >= _PIPE_LINE_SECONDS:
+                progress.update(describe_progress(image, ready))
+                shown_at = time.monotonic()
             time.sleep(pause)
             pause = min(1.1 * pause, _LONGEST_POLL_SECONDS)
 

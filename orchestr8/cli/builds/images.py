@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime as dt
-import hashlib
 import json
 import time
+from collections.abc import Iterator
 
 import msgspec
 
 from orchestr8 import limits
-from orchestr8.api.images.builds import BUILD_LABEL, BUILT_PREFIX, DETAILS, REQUESTED_AT, BuildResult, ImageDetails
+from orchestr8.api.images.builds import DETAILS, REQUESTED_AT, ImageDetails
 from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.cli.builds import placement
 from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.distribution import IMAGES_PATH, LOADED_IMAGES, node_reports, stored_names, wait_for_nodes
 from orchestr8.cli.builds.local import build_locally
-from orchestr8.cli.builds.on_node import build_on_node
+from orchestr8.cli.builds.on_node import build_on_node, upload_context
 from orchestr8.cli.builds.request import BuildRequest, BuiltImage
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.display import output
@@ -26,10 +27,10 @@ from orchestr8.cli.failures import Failure
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.objects import Object
 from orchestr8.errors import AlreadyExists, BadRequest, Forbidden
+from orchestr8.manifests.app_release import PendingBuild
+from orchestr8.manifests.build_objects import built_image_object, short_digest
 
-__all__ = ["BuildRequest", "BuiltImage", "build_image"]
-
-_DIGEST_CHARS = 16
+__all__ = ["BuildRequest", "BuiltImage", "build_image", "prepare_image"]
 
 
 def build_image(cluster: Cluster, request: BuildRequest, *, dry_run: bool = False) -> BuiltImage:
@@ -37,12 +38,41 @@ def build_image(cluster: Cluster, request: BuildRequest, *, dry_run: bool = Fals
 
     The cluster's current namespace must exist. A dry run only computes the name.
     """
+    with _explaining_errors(request):
+        build = _ImageBuild(cluster, request)
+        return build.preview() if dry_run else build.describe(_wait_until_loaded(cluster, build.find() or build.run()))
+
+
+def prepare_image(cluster: Cluster, request: BuildRequest) -> tuple[BuiltImage, PendingBuild | None]:
+    """Upload the context of a build that a release is to run, unless the cluster has the image.
+
+    A local build runs here, and so does one with secrets, which must not be stored with the release.
+    """
+    with _explaining_errors(request):
+        build = _ImageBuild(cluster, request)
+        if (image := build.find()) is None and not request.local and not request.secrets:
+            return build.upload()
+        return build.describe(image or build.run()), None
+
+
+@contextlib.contextmanager
+def _explaining_errors(request: BuildRequest) -> Iterator[None]:
     try:
-        return _ImageBuild(cluster, request).run(dry_run)
+        yield
     except InvalidImageName as error:
         raise BadRequest(error.message) from error
     except OSError as error:
         raise Failure(f"cannot build {request.directory}: {error}") from error
+
+
+def _wait_until_loaded(cluster: Cluster, image: Object) -> Object:
+    deadline = time.monotonic() + limits.BUILD_SECONDS
+    reports, failed = wait_for_nodes(cluster, image["metadata"]["name"], node_reports(image), deadline)
+    problems = [f"{node} cannot load the image: {why}" for node, why in failed.items()]
+    if problems and not any(each["state"] == "Loaded" for each in reports):
+        raise Failure(problems[0])
+    output.print_warnings(problems)
+    return image
 
 
 class _ImageBuild:
@@ -61,36 +91,61 @@ class _ImageBuild:
         previous = _details(self._earlier[0]).architecture if self._earlier else ""
         self._architecture = request.architecture or placement.choose_architecture(self._nodes, previous)
         self._dockerfile = Dockerfile(self._context.dockerfile, request.args, request.target, self._architecture)
-
-    def run(self, dry_run: bool) -> BuiltImage:
         output.print_warnings(self._context.warnings())
-        name = complete(self._prefix + self._digest_inputs())
-        same = [each for each in self._earlier if _name(each).startswith(name)]
-        image = same[0] if same and not self._request.no_cache and self._is_available(same[0]) else None
-        if same and image is None:
-            name += _unique_suffix()
-        if dry_run:
-            if image is None:
-                return self._built_image(name, self._dockerfile.details())
-            return self._built_image(_name(image), _details(image))
-        if image is None:
-            result, source = self._build()
-            if not name.startswith(built := complete(self._prefix + self._digest_inputs())):  # files have changed
-                name = built + _unique_suffix()
-            image = self._publish(name, result, source)
-        else:
+
+    def preview(self) -> BuiltImage:
+        image = self._reusable_image()
+        return self.describe(image) if image else self._built_image(self._new_name(), self._dockerfile.details())
+
+    def find(self) -> Object | None:
+        """Return the LoadedImage if the cluster already has it."""
+        if (image := self._reusable_image()) is not None:
             echo(f"Image {_name(image)} is up to date", err=True)
-            change = {"metadata": {"annotations": _request_time()}}
-            self._cluster.api.request(
-                "PATCH", f"{LOADED_IMAGES}/{image['metadata']['name']}", change, content_type=MERGE
-            )
-        deadline = time.monotonic() + limits.BUILD_SECONDS
-        reports, failed = wait_for_nodes(self._cluster, image["metadata"]["name"], node_reports(image), deadline)
-        problems = [f"{node} cannot load the image: {why}" for node, why in failed.items()]
-        if problems and not any(each["state"] == "Loaded" for each in reports):
-            raise Failure(problems[0])
-        output.print_warnings(problems)
+            change = {"metadata": {"annotations": {REQUESTED_AT: dt.datetime.now(dt.UTC).isoformat()}}}
+            path = f"{LOADED_IMAGES}/{image['metadata']['name']}"
+            self._cluster.api.request("PATCH", path, change, content_type=MERGE)
+        return image
+
+    def run(self) -> Object:
+        """Build the image, and return its new LoadedImage."""
+        if self._request.local:
+            result, source = build_locally(self._cluster, self._request, self._context, self._architecture)
+        else:
+            node = self._choose_node()
+            result, source = build_on_node(self._cluster, self._request, self._context, node), node["metadata"]["name"]
+        name = self._new_name()
+        image = built_image_object(name, result, source, self._architecture, dt.datetime.now(dt.UTC))
+        try:
+            self._cluster.api.request("POST", LOADED_IMAGES, image)
+        except AlreadyExists:  # a concurrent command built the same directory
+            image = self._cluster.api.get(f"{LOADED_IMAGES}/{image['metadata']['name']}")
+        echo(f"Built {name}", err=True)
+        return image
+
+    def upload(self) -> tuple[BuiltImage, PendingBuild]:
+        """Return what the Dockerfile reveals about the image, and the build that remains to be run."""
+        node = self._choose_node()["metadata"]["name"]
+        params = upload_context(self._cluster, self._request, self._context, node)
+        return self._built_image(self._new_name(), self._dockerfile.details()), PendingBuild(node, params)
+
+    def describe(self, image: Object) -> BuiltImage:
         return self._built_image(_name(image), _details(image))
+
+    def _reusable_image(self) -> Object | None:
+        same = [] if self._request.no_cache else self._with_same_inputs()[1]
+        return same[0] if same and self._is_available(same[0]) else None
+
+    def _new_name(self) -> str:
+        """Return an unused name, because a name never changes its content, or rollbacks would break.
+
+        Call this after the context has been sent, as its files may change until then.
+        """
+        name, same = self._with_same_inputs()
+        return f"{name}-{time.time_ns() // 1_000_000:x}" if same else name
+
+    def _with_same_inputs(self) -> tuple[str, list[Object]]:
+        name = complete(self._prefix + self._digest_inputs())
+        return name, [each for each in self._earlier if _name(each).startswith(name)]
 
     def _built_image(self, name: str, details: ImageDetails) -> BuiltImage:
         # Released workers and masters do not report a health check.
@@ -102,40 +157,17 @@ class _ImageBuild:
         loaded = sorted(each["spec"]["blobs"][0]["digest"] for each in self._loaded if bases & set(stored_names(each)))
         options = [sorted(self._request.args.items()), self._request.target, self._architecture]
         options += sorted(self._request.secrets)  # only the IDs: a digest of a value would let others guess it
-        return _short_digest(json.dumps([self._context.digest(), self._context.dockerfile, loaded, options]))
+        return short_digest(json.dumps([self._context.digest(), self._context.dockerfile, loaded, options]))
 
     def _is_available(self, image: Object) -> bool:
         return any(each["state"] == "Loaded" and each["node"] in self._ready for each in node_reports(image))
 
-    def _build(self) -> tuple[BuildResult, str]:
-        if self._request.local:
-            return build_locally(self._cluster, self._request, self._context, self._architecture)
+    def _choose_node(self) -> Object:
         previous = self._earlier[0]["spec"].get("source", "") if self._earlier else ""
         needs = "use build secrets" if self._request.secrets else ""
         node = placement.choose_node(self._nodes, self._architecture, previous, needs)
         echo(f"Building {self._request.name} on {node['metadata']['name']} ({self._architecture})", err=True)
-        return build_on_node(self._cluster, self._request, self._context, node), node["metadata"]["name"]
-
-    def _publish(self, name: str, result: BuildResult, source: str) -> Object:
-        if result.details.architecture != self._architecture:
-            raise Failure(
-                f"the image was built for {result.details.architecture} instead of {self._architecture}",
-                "check the architecture of the base image, and any --platform in the Dockerfile",
-            )
-        annotations = {DETAILS: msgspec.json.encode(result.details).decode(), **_request_time()}
-        metadata = {
-            "name": BUILT_PREFIX + _short_digest(name),
-            "labels": {BUILD_LABEL: "true"},
-            "annotations": annotations,
-        }
-        spec = {"names": [name], "blobs": msgspec.to_builtins(result.blobs), "source": source}
-        image: Object = {"apiVersion": "orchestr8.io/v1", "kind": "LoadedImage", "metadata": metadata, "spec": spec}
-        try:
-            self._cluster.api.request("POST", LOADED_IMAGES, image)
-        except AlreadyExists:  # a concurrent command built the same directory
-            image = self._cluster.api.get(f"{LOADED_IMAGES}/{metadata['name']}")
-        echo(f"Built {name}", err=True)
-        return image
+        return node
 
 
 def _details(image: Object) -> ImageDetails:
@@ -148,16 +180,3 @@ def _name(image: Object) -> str:
 
 def _annotation(image: Object, key: str) -> str:
     return str(image["metadata"].get("annotations", {}).get(key, ""))
-
-
-def _request_time() -> dict[str, str]:
-    return {REQUESTED_AT: dt.datetime.now(dt.UTC).isoformat()}
-
-
-def _unique_suffix() -> str:
-    """A name never changes its content, or rollbacks would break."""
-    return f"-{time.time_ns() // 1_000_000:x}"
-
-
-def _short_digest(text: str) -> str:
-    return hashlib.sha256(text.encode()).hexdigest()[:_DIGEST_CHARS]

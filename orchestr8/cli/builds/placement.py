@@ -40,11 +40,6 @@ def upgrade_needed(subject: str, action: str = "build images") -> Failure:
     return Failure(f"{subject} a release that cannot {action}", f"run `orchestr8 upgrade`, or {LOCAL_HINT}")
 
 
-def default_limits(node: Object) -> dict[str, str]:
-    """Allow half of the node's memory. Allow all CPUs, because the build's low weight lets other pods go first."""
-    return {"memory": f"{_memory(node) // 2 >> 20}Mi", "cpu": node["status"]["allocatable"]["cpu"]}
-
-
 def _architecture(node: Object) -> str:
     return str(node["metadata"].get("labels", {}).get(ARCHITECTURE_LABEL, "amd64"))
 

@@ -9,8 +9,11 @@ from urllib.parse import quote
 
 import click
 
+from orchestr8.api.operation import BAD_OPTION, TIMED_OUT, WORK_FAILED, operation_command
+from orchestr8.cli import failures
 from orchestr8.cli.cluster import Cluster, split_lines
 from orchestr8.cli.display import output
+from orchestr8.cli.display.operation_output import OutputPrinter
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.verbs.completion import complete_names
@@ -26,6 +29,7 @@ CLAIM_ARGUMENT = click.argument("claim", metavar="CLAIM", shell_complete=complet
 _SILENT_SECONDS = 30.0  # the master sends a line every second
 _RECONNECTS, _RECONNECT_SECONDS = 30, 2.0
 _OUTCOME_UNKNOWN = 8
+_EXIT_CODES = {WORK_FAILED: failures.FAILED, TIMED_OUT: failures.TIMED_OUT, BAD_OPTION: 2}
 
 
 def claim_path(cluster: Cluster, claim: str, verb: str, route: str = VOLUMES_PATH) -> str:
@@ -53,8 +57,10 @@ def run_with_progress(
             click.echo(f"To follow it: {follower.command('follow')}", err=True)
             click.echo(f"To cancel it: {follower.command('cancel')}", err=True)
         raise
-    if "error" in last:
-        raise from_status(last["error"])
+    if error := last.get("error"):
+        if error.get("reason") in _EXIT_CODES:
+            raise Failure(error["message"], last.get("hint", ""), _EXIT_CODES[error["reason"]])
+        raise from_status(error)
     return last["result"]
 
 
@@ -68,9 +74,10 @@ class _Follower:
         self._done = done
         self._is_start = is_start
         self._failures = 0
+        self._printer = OutputPrinter()
 
     def command(self, verb: str) -> str:
-        return f"orchestr8 volume {verb} {self.name} -n {self._namespace}"
+        return operation_command(verb, self.name, self._namespace)
 
     def last_line(self, progress: output.ProgressLine, path: str, body: Any, silent_seconds: float) -> dict[str, Any]:
         while True:
@@ -102,9 +109,11 @@ class _Follower:
                 if self._is_start and not self.name and not message["isNew"]:
                     echo(f"note: following operation {message['operation']}, which is already running", err=True)
                 self.name, self._namespace, self._failures = message["operation"], message["namespace"], 0
+            self._printer.print_lines(message.get("output", ()))
             total = f" of {format_size(message['total'])}" if message.get("total") else ""
-            progress.update(sanitized(message.get("step") or f"{format_size(message['bytes'])}{total} {self._done}"))
-        raise Unavailable(f"{api.server} closed the connection before it finished: see `orchestr8 volume list`")
+            amount = f"{format_size(message['bytes'])}{total} {self._done}" if message["bytes"] or total else "starting"
+            progress.update(sanitized(message.get("step") or amount))
+        raise Unavailable(f"{api.server} closed the connection before it finished: see `orchestr8 get operations`")
 
 
 def operation_path(namespace: str, name: str) -> str:

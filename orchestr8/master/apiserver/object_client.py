@@ -17,7 +17,7 @@ from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import SUGGESTION_PREFIX
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Query, Request, Response
+from orchestr8.master.apiserver.messages import JSON, AnyResponse, HttpError, Query, Request, Response, StreamResponse
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.store.view import View
@@ -110,6 +110,20 @@ class ObjectClient:
         self.warnings = [msgspec.json.decode(each) for each in quoted]
         document: Document = msgspec.json.decode(response.body)
         return document
+
+    async def read_log(self, namespace: str, pod: str, **query: str) -> bytes:
+        """Return a container's log. ``query`` must limit its size. Raises RequestRejected or Unavailable."""
+        target = msgspec.structs.replace(self.target("v1", "Pod", namespace, pod), subresource="log")
+        response, log = await self._send("GET", path_of(target), urlencode(query), b"", JSON), bytearray()
+        if isinstance(response, Response):
+            raise RequestRejected(response)
+
+        async def collect(chunk: bytes) -> None:
+            log.extend(chunk)
+
+        assert isinstance(response, StreamResponse)
+        await response.run(collect)
+        return bytes(log)
 
 
 def path_of(target: ResourceTarget) -> str:

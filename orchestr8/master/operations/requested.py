@@ -11,8 +11,8 @@ never runs again over data that pods have written since.
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import nullcontext, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any, NamedTuple, NoReturn, TypeVar
 
@@ -22,13 +22,16 @@ import trio
 from orchestr8.api.operation import (
     CANCELLED,
     FAILED,
+    NOTE,
     PENDING,
     RUNNING,
     STORED_KIND,
     SUCCEEDED,
     UNDOING,
+    WORK_FAILED,
     Operation,
     OperationFailure,
+    operation_command,
 )
 from orchestr8.error_boundary import raising
 from orchestr8.errors import (
@@ -42,8 +45,10 @@ from orchestr8.errors import (
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import is_sealed, unfinished_requests
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.operations.objects import find_operation, predates_restore, progress_fields, status_step
+from orchestr8.master.operations.output import with_lines
 from orchestr8.master.operations.runner import JobSource, LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event, propose_steps
@@ -60,7 +65,16 @@ _STEP_SECONDS, _BYTES_SECONDS = 1.0, 3.0
 _RETRIES, _RETRIES_ONCE_COMMITTED = 6, 9  # about a minute, and two and a half minutes
 _START_WITHIN = dt.timedelta(hours=1)
 _IN_CLUSTER, _IN_NAMESPACE = TurnLimit("operations", 64), 4
+_QUEUE_POLL_SECONDS = 0.2
 _TASK = "an operation"
+
+
+class OperationFailed(HttpError):
+    """The work of an operation has failed for good. ``hint`` is the user's next step."""
+
+    def __init__(self, message: str, hint: str = "", reason: str = WORK_FAILED) -> None:
+        super().__init__(409, reason, message)
+        self.hint = hint
 
 
 class OperationType(NamedTuple):
@@ -69,13 +83,15 @@ class OperationType(NamedTuple):
     ``perform`` checks the requester's permissions, does or resumes the work, and calls ``succeed``. After a failure,
     ``undo`` runs if the operation has committed, and returns a sentence about the state that it leaves. It may call
     ``succeed`` instead. ``release`` returns the step that frees whatever the operation still holds, without touching
-    data. Only one operation of a namespace can be unfinished for each ``subject``.
+    data. Only one operation of a namespace runs for each ``subject``. Another one fails, or waits if its type
+    ``queues``.
     """
 
     perform: Callable[[OperationRun], Awaitable[None]]
     subject: Callable[[Operation], str]
     undo: Callable[[OperationRun], Awaitable[str]] | None = None
     release: Callable[[View, Operation], TransactionStep | None] = lambda view, operation: None
+    queues: bool = False
 
 
 def requested_operations(types: Mapping[str, OperationType]) -> JobSource:
@@ -102,6 +118,7 @@ class OperationRun:
         self.is_resumed = operation.status.phase != PENDING
         self._job = job
         self._writing = trio.Lock()
+        self._output = operation.status.output
 
     @property
     def requester(self) -> Identity:
@@ -116,6 +133,15 @@ class OperationRun:
 
     def state(self, cls: type[T]) -> T:
         return msgspec.convert(self.operation.status.state, cls)
+
+    def print(self, kind: str, *lines: str) -> None:
+        """Add lines to the output, which the next write stores."""
+        self._output = with_lines(self._output, kind, lines)
+
+    def check_cancelled(self) -> None:
+        """Raise Conflict if the operation was cancelled or has ended. Nothing else interrupts it after the commit."""
+        if (current := self._current(self.deps.store.view())).spec.cancel:
+            raise _cancellation(current)
 
     async def commit(self, state: object, step: Step) -> None:
         """Store what is needed to resume, together with ``step``. Call this before any data changes."""
@@ -148,6 +174,7 @@ class OperationRun:
             return status_step(view, self._current(view), self.deps.clock.now(), **fields)
 
         async with self._writing:
+            fields["output"] = self._output
             await propose_steps(self.deps, change_status, effect)
             self.operation = self.operation.with_status(**fields)
 
@@ -157,7 +184,7 @@ class OperationRun:
             await trio.sleep(_STEP_SECONDS)
             fields = progress_fields(self.progress.line)
             seconds = HEARTBEAT_SECONDS if fields == written else 0 if fields["step"] else _BYTES_SECONDS
-            if trio.current_time() >= written_at + seconds:
+            if trio.current_time() >= written_at + seconds or self._output != self.operation.status.output:
                 with suppress(Orchestr8Error):
                     await self.write(**fields)
                 written, written_at = fields, trio.current_time()
@@ -189,11 +216,44 @@ async def _advance(deps: ApiDeps, types: Mapping[str, OperationType], listed: Op
         job.must_finish = run.is_committed
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run.write_progress)
-            if operation.status.phase != UNDOING:
-                await _perform(run, kind, job)
-            if run.operation.status.phase == UNDOING:
-                await _undo(run, kind)
+            is_queued = kind.queues and not operation.spec.cancel and operation.status.phase != UNDOING
+            async with _queued(run, job) if is_queued else nullcontext():
+                if operation.status.phase != UNDOING:
+                    await _perform(run, kind, job)
+                if run.operation.status.phase == UNDOING:
+                    await _undo(run, kind)
             nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def _queued(run: OperationRun, job: StartedJob) -> AsyncIterator[None]:
+    """Wait for the earlier operations of the same type and target, and for a later one that has committed."""
+    own, announced = run.operation, ""
+
+    def rank(each: Operation) -> tuple[bool, float, str]:
+        return not each.status.committed, each.obj.metadata.created_seconds, each.name
+
+    def find_blocker() -> str:
+        others = unfinished_requests(run.deps.store.view(), own.namespace)
+        same = [each for each in others if (each.spec.type, each.spec.target) == (own.spec.type, own.spec.target)]
+        first = min(same, key=rank, default=own)
+        return "" if first.name == own.name else first.name
+
+    while True:
+        if blocker := find_blocker():
+            if blocker != announced:
+                cancel = operation_command("cancel", blocker, own.namespace)
+                run.print(NOTE, f"Waiting for operation {blocker}. To cancel that one: {cancel}")
+                run.progress.step(f"waiting for operation {blocker}")
+                await run.write(phase=RUNNING)
+                announced = blocker
+            await trio.sleep(_QUEUE_POLL_SECONDS)
+            continue
+        # Creation times are whole seconds, so an operation that has already started may rank behind this one.
+        async with job.turn(TurnLimit((own.namespace, own.spec.type, own.spec.target), 1)):
+            if not find_blocker():
+                yield
+                return
 
 
 async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> None:
@@ -215,13 +275,19 @@ async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> N
         if current is None:
             return
         run.operation = current
-        is_transient = isinstance(error, Unavailable | OutcomeUnknown) and not isinstance(error, OlderWorker)
         retries = _RETRIES_ONCE_COMMITTED if run.is_committed else _RETRIES
-        if is_transient and run.may_retry and not current.spec.cancel and job.failures < retries:
+        if is_transient(error) and run.may_retry and not current.spec.cancel and job.failures < retries:
             await _note_retry(run, error)
             raise
         # This write fails on a deposed leader, which must not undo what its successor is finishing.
         await run.write(phase=UNDOING, error=_failure(error), message=error.message)
+
+
+def is_transient(error: Orchestr8Error) -> bool:
+    """Return whether another attempt may succeed. The API reports its errors to an operation as HttpError."""
+    if isinstance(error, HttpError):
+        return error.status in (429, 503, 504)
+    return isinstance(error, Unavailable | OutcomeUnknown) and not isinstance(error, OlderWorker)
 
 
 async def _undo(run: OperationRun, kind: OperationType) -> None:
@@ -235,7 +301,7 @@ async def _undo(run: OperationRun, kind: OperationType) -> None:
             await _note_retry(run, error)
             raise
     if not run.operation.is_finished:
-        message = f"{failure.message}. {outcome}" if outcome else failure.message
+        message = f"{failure.message.rstrip().rstrip('.')}. {outcome}" if outcome else failure.message
         await run.finish(
             lambda view: kind.release(view, run.operation),
             phase=CANCELLED if run.operation.spec.cancel else FAILED,
@@ -275,6 +341,8 @@ def _refusal(deps: ApiDeps, types: Mapping[str, OperationType], operation: Opera
         return None
     if deps.clock.now().timestamp() - operation.obj.metadata.created_seconds > _START_WITHIN.total_seconds():
         return Conflict("no leader started the operation within an hour: create it again if it is still needed")
+    if types[operation.spec.type].queues:
+        return None
     subject = types[operation.spec.type].subject(operation)
     for other in unfinished_requests(deps.store.view(), operation.namespace):
         if (
@@ -284,7 +352,7 @@ def _refusal(deps: ApiDeps, types: Mapping[str, OperationType], operation: Opera
         ):
             return Conflict(
                 f"{subject} is busy: operation {other.name} has not finished. Wait for it with "
-                f"`orchestr8 volume follow {other.name} -n {other.namespace}`, and try again"
+                f"`{operation_command('follow', other.name, other.namespace)}`, and try again"
             )
     return None
 
@@ -312,4 +380,5 @@ def _cancellation(operation: Operation) -> Conflict:
 
 def _failure(error: Orchestr8Error) -> OperationFailure:
     status = status_of(error)
-    return OperationFailure(status.code or 500, status.reason or "", error.message)
+    hint = error.hint if isinstance(error, OperationFailed) else ""
+    return OperationFailure(status.code or 500, status.reason or "", error.message, hint)

@@ -4,7 +4,8 @@
     POST operations/NS/NAME/cancel   cancel it, and follow it
 
 The responses have the lines of progress.py. Each line of progress also has ``operation`` and ``namespace``, so that the
-client can follow through another master. Requesters may follow and cancel their own operations without further rights.
+client can follow through another master, and may have new lines of ``output``. An error may have a ``hint``. Requesters
+may follow and cancel their own operations without further rights.
 """
 
 from __future__ import annotations
@@ -144,16 +145,20 @@ async def _respond(deps: FeatureDeps, prepare: Callable[[], Awaitable[tuple[Oper
 
 async def _follow(deps: FeatureDeps, operation: Operation, is_new: bool, send: Send) -> dict[str, Any]:
     """Send the progress, and return the last line."""
-    changed_at, sent_at = trio.current_time(), None
+    changed_at, sent_at, next_number = trio.current_time(), None, 0
     while True:
         view, now = deps.store.view(), trio.current_time()
         previous, operation = operation, _current(view, operation)
         status = operation.status
+        if output := [each for each in status.output if each.number >= next_number]:
+            await send(msgspec.json.encode(_progress_line(operation) | {"isNew": is_new, "output": output}) + b"\n")
+            sent_at, next_number = now, output[-1].number + 1
         if status.phase == SUCCEEDED:
             return {"result": status.result}
         if operation.is_finished:
             error = status.error or OperationFailure(409, "Conflict", status.message)
-            return {"error": Status(status="Failure", code=error.code, reason=error.reason, message=error.message)}
+            failure = Status(status="Failure", code=error.code, reason=error.reason, message=error.message)
+            return {"error": failure} | ({"hint": error.hint} if error.hint else {})
         changed_at = changed_at if status == previous.status else now
         if is_new and status.phase == PENDING and now - changed_at >= _START_SECONDS:
             await _withdraw(deps, operation)

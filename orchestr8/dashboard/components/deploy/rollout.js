@@ -1,4 +1,4 @@
-// Applies a deployment plan with the user's permissions, and waits for the result.
+// Starts and follows the release of an image, or applies the plan of a Compose file with the user's permissions.
 
 import { api, path } from "../../lib/ui.js";
 import { conditionOf, podState, selectorOf, workloadState } from "../workload_state.js";
@@ -6,6 +6,9 @@ import { conditionOf, podState, selectorOf, workloadState } from "../workload_st
 const POLL_MS = 700;
 const TIMEOUT_MINUTES = 10;
 const WRITE_ATTEMPTS = 5;
+const RECONNECTS = 30;
+const RECONNECT_MS = 2_000;
+const TRANSIENT = [0, 429, 503, 504];
 const PULL_ERRORS = ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"];
 
 /** @param {ApiObject} object */
@@ -19,12 +22,58 @@ export const workloadsOf = (plan) =>
 
 export class Rollout {
   isApplied = false;
+  operation = "";
 
   /** `report(text, tone)` receives each change of the progress. */
   constructor(namespace, signal, report) {
     this.namespace = namespace;
     this.signal = signal;
     this.report = report;
+  }
+
+  /**
+   * Has the leader release an application (master/app_releases/route.py), and resolves to `{site, warnings}`.
+   * The error of a failed release has a `hint`, and the `log` of the release command or of the crashed pod.
+   */
+  async release(request) {
+    const output = new Map(); // by line number, because a master repeats the lines after a lost connection
+    const texts = (wanted) => [...output.values()].filter(([kind]) => kind === wanted).map(([, text]) => text);
+    const start = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(request) };
+    let last = await this.readRelease(`/orchestr8/v1/app-releases/${this.namespace}`, start, output);
+    for (let failures = 0; !last; failures++) {
+      if (!this.operation || failures >= RECONNECTS) {
+        throw new Error("The connection to the master was lost. If the release has started, it continues.");
+      }
+      this.report("Reconnecting");
+      await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
+      last = await this.readRelease(this.operation, {}, output);
+    }
+    if (last.error) throw Object.assign(new Error(last.error.message), { hint: last.hint ?? "", log: texts("log") });
+    return { site: last.result.site, warnings: texts("warning") };
+  }
+
+  /** Resolves to the last line of the response, or to nothing if the connection is lost. */
+  async readRelease(address, options, output) {
+    try {
+      for await (const line of api.lines(address, { ...options, signal: this.signal })) {
+        const message = JSON.parse(line);
+        if (!message.operation) return message;
+        this.operation = `/orchestr8/v1/operations/${this.namespace}/${message.operation}`;
+        this.isApplied = true;
+        for (const [number, ...rest] of message.output ?? []) output.set(number, rest);
+        const step = message.step ?? "starting";
+        const isFailing = step.includes(" cannot start: ");
+        this.report(isFailing ? step : step[0].toUpperCase() + step.slice(1), isFailing ? "bad" : "busy");
+      }
+    } catch (error) {
+      this.signal.throwIfAborted();
+      if (!this.operation || !TRANSIENT.includes(error.status ?? 0)) throw error;
+    }
+  }
+
+  /** Cancels the release. `release` rejects once the previous version has been restored. */
+  async cancel() {
+    await api.post(`${this.operation}/cancel`, {});
   }
 
   /** Writes the objects, each after its dependencies are met. */
@@ -127,7 +176,7 @@ export class Rollout {
   /** Polls for as long as `findObstacle` resolves to a [text, tone], or the master is unavailable. */
   async waitWhile(findObstacle) {
     const deadline = performance.now() + TIMEOUT_MINUTES * 60_000;
-    const tolerate = (error) => ([0, 429, 503, 504].includes(error.status) ? [error.message] : Promise.reject(error));
+    const tolerate = (error) => (TRANSIENT.includes(error.status) ? [error.message] : Promise.reject(error));
     for (;;) {
       const obstacle = await findObstacle().catch(tolerate);
       this.signal.throwIfAborted();
@@ -179,6 +228,8 @@ function describePod(pod) {
   if (word === "Not ready" && probed) {
     return `nothing listens on port ${ports?.find(({ name }) => name === probed)?.containerPort ?? probed} yet`;
   }
-  const waiting = pod.status?.containerStatuses?.find(({ state }) => state?.waiting?.message)?.state.waiting;
+  const container = pod.status?.containerStatuses?.find(({ state }) => state?.waiting?.message);
+  const waiting = container?.state.waiting;
+  if (waiting?.reason === "CrashLoopBackOff") return `container ${container.name} keeps crashing`;
   return (waiting ?? conditionOf(pod, "PodScheduled"))?.message || word;
 }

@@ -33,6 +33,11 @@ async def snapshot_before_update(deps: FeatureDeps, old: Object, new: Object) ->
         return None
     if notes.images_of(old.spec.template.spec) == notes.images_of(new.spec.template.spec):
         return None
+    return await take_restore_point(deps, old)
+
+
+async def take_restore_point(deps: FeatureDeps, old: notes.Workload) -> list[str] | None:
+    """Snapshot the volumes of the workload's namespace. Return warnings, or None if no volume has snapshots."""
     claims, _ = snapshot_claims(deps.store.view(), old.metadata.namespace)
     if not claims:
         return None

@@ -21,6 +21,7 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.methods.nodes import IMAGE_CHECK, IMAGE_FETCH, IMAGE_LOADED, CheckParams, FetchParams, LoadedParams
 from orchestr8.util.wakeup import Wakeup
+from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.images.loaded_blobs import archive
 from orchestr8.worker.agent.images.manager import ImageManager
@@ -87,16 +88,26 @@ class LoadedImages:
     async def run(self) -> None:
         self._records = load_records(await self._context.host.load(FILE))
         while True:
+            settled = await self._sync_images()
             assigned = {image.metadata.name: image for image in self._context.assignments().loaded_images()}
-            settled = True
-            for image in assigned.values():
-                settled = await self._sync_image(image) and settled
             settled = await self._remove_deleted(assigned) and settled
             await self._remove_orphaned_blobs(assigned)
             with trio.move_on_after(_RESYNC_SECONDS if settled else _RETRY_SECONDS):
                 await self._woken.wait()
 
     # -- loading --------------------------------------------------------------------------------------
+
+    async def _sync_images(self) -> bool:
+        """Load the images, most urgent first. Return whether nothing is left to do."""
+        settled, done, queue = True, set[str](), by_urgency(self._context.assignments())
+        while queue:
+            image = queue.pop(0)
+            done.add(image.metadata.name)
+            is_new = image.metadata.name not in self._checked
+            settled = await self._sync_image(image) and settled
+            if is_new:  # a pod or a newer image may have arrived during the transfer
+                queue = [each for each in by_urgency(self._context.assignments()) if each.metadata.name not in done]
+        return settled
 
     async def _sync_image(self, image: LoadedImage) -> bool:
         """Load the image on this node and report its state. Return whether nothing is left to do."""
@@ -287,6 +298,17 @@ class LoadedImages:
 
     async def _save(self) -> None:
         await self._context.host.save(FILE, msgspec.json.encode(_Saved(images=self._records)))
+
+
+def by_urgency(assignments: Assignments) -> list[LoadedImage]:
+    """Return the images of this node's pods first, and otherwise the newest first, so that old builds delay nothing."""
+    images = assignments.loaded_images()
+    pods = assignments.pods().values() if images else ()
+    names = {each.image or "" for pod in pods for each in (*pod.spec.init_containers, *pod.spec.containers)}
+    used = set(map(normalize, names))
+    return sorted(
+        images, key=lambda each: (used.isdisjoint(each.spec.normalized_names), -each.metadata.created_seconds)
+    )
 
 
 def _common_prefix(first: tuple[str, ...], second: tuple[str, ...]) -> int:

@@ -87,6 +87,7 @@ class BuildService:
 
     async def _serve(self, request: BuildParams, stream: ReplyStream[BuildEvent]) -> None:
         self._contexts.append(request.context)
+        event = None
         try:
             event = BuildEvent(result=await self._build_in_turn(request, stream))
         except Orchestr8Error as error:
@@ -99,13 +100,13 @@ class BuildService:
                 trio.move_on_after(limits.PODMAN_CALL_SECONDS, shield=True),
                 contextlib.suppress(Orchestr8Error, OSError),
             ):
-                await self._release(request)
+                await self._release(request, keep_context=request.keep_context and event is None)
         await stream.send(event)
 
-    async def _release(self, request: BuildParams) -> None:
+    async def _release(self, request: BuildParams, *, keep_context: bool) -> None:
         """Remove the context and let the pod finish, because a client that was killed cannot clean up."""
         in_use = {blob.digest for image in self._context.assignments().loaded_images() for blob in image.spec.blobs}
-        if request.context not in (*self._contexts, *in_use):
+        if not keep_context and request.context not in (*self._contexts, *in_use):
             await self._context.host.blobs.remove(request.context)
         task = self._tasks.get(request.pod_uid)
         if task and _is_build_pod(task.pod) and (state := task.observed.latest(task.pod.spec.containers[0].name)):

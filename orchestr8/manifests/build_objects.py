@@ -1,0 +1,88 @@
+"""The pod and the LoadedImage of a build, for the command line and for the leader. Pure."""
+
+from __future__ import annotations
+
+import datetime as dt
+import hashlib
+from collections.abc import Iterable
+
+import msgspec
+
+from orchestr8 import limits
+from orchestr8.api.images.builds import (
+    BUILD_LABEL,
+    BUILT_PREFIX,
+    DETAILS,
+    LOCAL_HINT,
+    PAUSE_IMAGE,
+    REQUESTED_AT,
+    BuildResult,
+)
+from orchestr8.api.machinery import quantity
+from orchestr8.errors import BadRequest
+from orchestr8.manifests.application import Document
+
+BUILD_POD_HINT = f"To lower its limits, set `max` in a LimitRange, or {LOCAL_HINT}"
+_DIGEST_CHARS = 16
+_SMALL_REQUESTS = {"cpu": "0", "memory": "0"}  # a build must also be possible on a node that is fully reserved
+_RESTRICTED = {
+    "runAsNonRoot": True,
+    "runAsUser": 65534,
+    "allowPrivilegeEscalation": False,
+    "capabilities": {"drop": ["ALL"]},
+    "seccompProfile": {"type": "RuntimeDefault"},
+}
+
+
+def build_pod(node: Document, limit_ranges: Iterable[Document]) -> Document:
+    """Return an idle pod whose network, limits and pull secrets a build uses.
+
+    By default it may use half of the node's memory, and all CPUs, because its low weight lets other pods go first.
+    """
+    allocatable = node["status"]["allocatable"]
+    ceilings = {"memory": f"{quantity.memory_bytes(allocatable['memory']) // 2 >> 20}Mi", "cpu": allocatable["cpu"]}
+    requests = dict(_SMALL_REQUESTS)
+    ranges = (each for item in limit_ranges for each in item["spec"]["limits"])
+    for each in (each for each in ranges if each["type"] in ("Container", "Pod")):
+        ceilings |= each.get("max", {})
+        requests |= each.get("min", {}) | {
+            name: ceilings[name] for name in each.get("maxLimitRequestRatio", {}).keys() & ceilings.keys()
+        }
+    container = {
+        "name": "build",
+        "image": PAUSE_IMAGE,
+        "imagePullPolicy": "Never",
+        "securityContext": _RESTRICTED,
+        "resources": {"limits": ceilings, "requests": requests},
+    }
+    spec = {
+        "nodeName": node["metadata"]["name"],
+        "containers": [container],
+        "restartPolicy": "Never",
+        "automountServiceAccountToken": False,
+        "terminationGracePeriodSeconds": 0,
+        "activeDeadlineSeconds": limits.BUILD_SECONDS,
+    }
+    metadata = {"generateName": "build-", "labels": {BUILD_LABEL: "true"}}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+
+
+def built_image_object(name: str, result: BuildResult, source: str, architecture: str, now: dt.datetime) -> Document:
+    """Return the LoadedImage for a build on the node ``source``. Raises BadRequest for another architecture."""
+    if result.details.architecture != architecture:
+        raise BadRequest(
+            f"the image was built for {result.details.architecture} instead of {architecture}: check the "
+            "architecture of the base image, and any --platform in the Dockerfile"
+        )
+    annotations = {DETAILS: msgspec.json.encode(result.details).decode(), REQUESTED_AT: now.isoformat()}
+    metadata = {"name": built_object_name(name), "labels": {BUILD_LABEL: "true"}, "annotations": annotations}
+    spec = {"names": [name], "blobs": msgspec.to_builtins(result.blobs), "source": source}
+    return {"apiVersion": "orchestr8.io/v1", "kind": "LoadedImage", "metadata": metadata, "spec": spec}
+
+
+def built_object_name(image: str) -> str:
+    return BUILT_PREFIX + short_digest(image)
+
+
+def short_digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:_DIGEST_CHARS]

@@ -1,0 +1,301 @@
+"""The procedure of a release: build, snapshot, release command, rollout, check, and then the followers.
+
+The operation commits once its image exists and the API has accepted every object in a dry run. From then on each step
+is recorded (state.py), and a failure is undone (undo.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec.structs import replace
+
+from orchestr8.api.images.builds import ImageDetails
+from orchestr8.api.operation import BAD_OPTION, NOTE, RELEASE, RESULT
+from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.errors import AlreadyExists, Conflict, Invalid
+from orchestr8.manifests.app_release import (
+    ReleaseResult,
+    data_warnings,
+    deployment_in,
+    release_command_of,
+    release_objects,
+)
+from orchestr8.manifests.application import APPLICATION_LABEL, Document, normalize_host
+from orchestr8.manifests.application_update import ingress_hosts, main_container, object_names, writable_volumes
+from orchestr8.master.apiserver.object_client import RequestRejected
+from orchestr8.master.app_releases import command, followers, rollout
+from orchestr8.master.app_releases.build import build_image
+from orchestr8.master.app_releases.pods import find_loaded_image, pods_of
+from orchestr8.master.app_releases.session import WRITE_ATTEMPTS, ReleaseSession
+from orchestr8.master.app_releases.site import ReleaseSite
+from orchestr8.master.app_releases.state import ReleaseStage, ReleaseState, load_state, store_state
+from orchestr8.master.app_releases.undo import undo_release
+from orchestr8.master.operations.requested import OperationFailed, OperationRun, OperationType
+from orchestr8.master.storage.rollback.automatic import take_restore_point
+
+_SERVING_KINDS = ("Deployment", "Service", "Ingress")  # the other objects must exist for the release command
+
+
+class _Release:
+    def __init__(self, run: OperationRun) -> None:
+        self._session = session = ReleaseSession(run)
+        self._run, self._request, self._name = run, session.request, session.name
+        self._names = object_names(session.name)
+        self._site: ReleaseSite | None = None
+        self._host = ""
+        self._state: ReleaseState
+
+    async def perform(self) -> None:
+        session, is_new_site = self._session, await self._prepare_site()
+        if self._run.is_committed:
+            self._state = load_state(session)
+            self._use_image(self._state.image, self._state.details)
+        else:
+            await self._begin(is_new_site)
+        if self._state.has_restore_point:
+            session.skip_automatic_snapshots()
+        steps = {
+            ReleaseStage.SNAPSHOTTED: self._snapshot,
+            ReleaseStage.COMMAND_STARTED: self._start_command,
+            ReleaseStage.COMMAND_SUCCEEDED: self._finish_command,
+            ReleaseStage.WRITTEN: self._write_application,
+            ReleaseStage.CHECKED: self._roll_out_and_check,
+        }
+        try:
+            for stage, step in steps.items():
+                if self._state.stage < stage:
+                    self._run.check_cancelled()
+                    await step()
+                    await self._save(stage=stage)
+            await self._update_followers()
+        except rollout.TemplateReplaced:
+            await self._save(previous=[])  # an undo would discard the other client's change
+            raise
+        state = self._state
+        await self._run.succeed(
+            ReleaseResult(image=state.image, host=self._host, site=state.site, is_new_site=state.is_new_site)
+        )
+
+    async def _prepare_site(self) -> bool:
+        """Enable Ingress first, so that the proxies start during the build. Return whether the host name is new."""
+        ingress = await self._session.find("Ingress", self._name)
+        is_own = ingress is not None and ingress["metadata"].get("labels", {}).get(APPLICATION_LABEL) == self._name
+        self._host = normalize_host(self._request.application.host) or next(
+            iter(ingress_hosts(ingress if is_own else None)), ""
+        )
+        if not self._host:
+            return False
+        self._site = ReleaseSite(self._session, self._host)
+        return not (await self._site.prepare())["issuer"]
+
+    async def _begin(self, is_new_site: bool) -> None:
+        """Build the image, validate the plan, and commit."""
+        session, image, details = self._session, self._request.application.image, self._request.details
+        if self._request.build is not None:
+            image, built = await build_image(session, self._request.build)
+            # A worker of an earlier release does not report the health check.
+            details = replace(built, health_check=built.health_check or (details.health_check if details else None))
+        self._use_image(image, details)
+        live = await self._read()
+        objects, before = self._plan(live), live.get("Deployment")
+        checked = [each if each == live.get(each["kind"]) else await self._validate(each) for each in objects]
+        deployment = deployment_in(checked)
+        changes_pods = before is None or before["spec"]["template"] != deployment["spec"]["template"]
+        release_command = release_command_of(deployment)
+        runs_command = bool(release_command) and (changes_pods or release_command != release_command_of(before))
+        if release_command and not runs_command:
+            self._run.print(NOTE, "Nothing has changed, so the release command is not run again.")
+        recreates = before is not None and deployment["spec"]["strategy"]["type"] == "Recreate"
+        stops_pods = (
+            runs_command
+            and recreates
+            and before is not None
+            and bool(writable_volumes(before["spec"]["template"]["spec"]))
+        )
+        if runs_command and not stops_pods:  # otherwise the old pod still counts against the quota
+            await command.start_command(session, deployment, dry_run=True)
+        session.warn(*data_warnings(deployment, live, details))
+        if changes_pods:
+            running = self._stored_deployment() if recreates else None
+            nodes = {each.spec.node_name or "" for each in (pods_of(session.view, running) if running else ())}
+            await rollout.wait_for_image(session, image, nodes)
+        was_available = before is not None and bool(before.get("status", {}).get("availableReplicas"))
+        self._state = ReleaseState(
+            image=image,
+            details=details,
+            previous=[live[each["kind"]] for each in objects if each["kind"] in live],
+            changes_pods=changes_pods,
+            runs_command=runs_command,
+            stops_pods=stops_pods,
+            was_available=was_available,
+            is_new_site=is_new_site or not was_available,
+        )
+        await store_state(session, self._state)
+
+    async def _snapshot(self) -> None:
+        """Take the restore point before the release command. Without one, the change of the image takes it."""
+        session = self._session
+        if not self._state.runs_command:
+            return
+        if self._state.stops_pods:
+            await session.change("Deployment", self._name, lambda live: live | {"spec": live["spec"] | {"replicas": 0}})
+            session.start_timeout()
+            await rollout.wait_until_stopped(session)
+        if (running := self._stored_deployment()) is not None:
+            self._run.progress.step("taking a snapshot")
+            if (warnings := await take_restore_point(session.deps, running)) is not None:
+                session.warn(*warnings)
+                session.skip_automatic_snapshots()
+                self._state = replace(self._state, has_restore_point=True)
+
+    async def _start_command(self) -> None:
+        if self._state.runs_command:
+            await self._write_objects(serving=False)
+            await command.start_command(self._session, deployment_in(self._plan(await self._read())))
+
+    async def _finish_command(self) -> None:
+        if self._state.runs_command:
+            self._session.start_timeout()
+            await command.wait_for_command(self._session)
+
+    async def _write_application(self) -> None:
+        if self._state.runs_command:
+            await command.stop_command(self._session)
+        else:
+            await self._write_objects(serving=False)
+        if not self._state.changes_pods:
+            await rollout.retry_failed_pods(self._session)
+        await self._write_objects(serving=True)
+
+    async def _roll_out_and_check(self) -> None:
+        session, name, state = self._session, self._name, self._state
+        session.start_timeout()
+        await self._written_deployment()
+        deployment = await rollout.wait_for_rollout(session, name)
+        if not (replicas := deployment.spec.replicas):
+            start = f"orchestr8 scale deploy/{name} -n {session.namespace} --replicas 1"
+            self._run.print(RESULT, f"{name} has no replicas. To start it: {start}")
+            return
+        self._run.print(RESULT, f"deployment {name} rolled out: {replicas} of {replicas} available")
+        if state.changes_pods and state.was_available:
+            await rollout.wait_for_service_rules(session)
+        containers = deployment.spec.template.spec.containers
+        container = next((each for each in containers if each.name == name), containers[0])
+        if self._site is None:
+            text = "It has no Service. If it listens on a port, add --port."
+            if container.ports:
+                address = f"{name}.{session.namespace}:{container.ports[0].container_port}"
+                text = f"Pods can reach it at {address}. To serve HTTPS, add --host."
+            self._run.print(RESULT, text)
+            return
+        report, server_error = await self._site.wait_until_served()
+        probe = container.readiness_probe
+        if server_error and state.changes_pods and (probe is None or probe.tcp_socket is not None):
+            hint = "fix the application, or name a page that shows its health with --health-path"
+            raise OperationFailed(f"{name} has started, but {server_error}", hint)
+        session.warn(*filter(None, [server_error]))
+        self._state = replace(state, site=report)
+
+    async def _update_followers(self) -> None:
+        """Update the followers last, so that they keep the previous version if the application's new one fails."""
+        session, state = self._session, self._state
+        deployment = await self._written_deployment()
+        changes = followers.updated_followers(await followers.other_workloads(session), deployment)
+        if new := [live for live, _ in changes if state.find_previous(live["kind"], live["metadata"]["name"]) is None]:
+            await self._save(previous=[*state.previous, *new])
+        for live, _ in changes:
+
+            def update(current: Document) -> Document:
+                return next((each for _, each in followers.updated_followers([current], deployment)), current)
+
+            await session.change(live["kind"], live["metadata"]["name"], update)
+            self._print_change(live, "configured")
+        session.start_timeout()
+        for each in self._state.previous:
+            is_running = each["kind"] == "Deployment" and each.get("status", {}).get("availableReplicas")
+            if is_running and each["metadata"]["name"] != self._name and not each["spec"].get("paused"):
+                await rollout.wait_for_rollout(session, each["metadata"]["name"])
+        before = state.find_previous("Deployment", self._name)
+        old_image, image = main_container(before)["image"] if before else "", main_container(deployment)["image"]
+        session.warn(
+            *followers.stale_image_warnings(await followers.other_workloads(session), session, image, old_image)
+        )
+
+    # -- objects --
+
+    def _use_image(self, image: str, details: ImageDetails | None) -> None:
+        application = self._request.application
+        is_loaded = application.is_image_loaded or find_loaded_image(self._session.view, image) is not None
+        application = replace(application, image=image, is_image_loaded=is_loaded)
+        self._request = replace(self._request, application=application, details=details)
+
+    async def _written_deployment(self) -> Document:
+        deployment = await self._session.find("Deployment", self._name)
+        if deployment is None or deployment["spec"]["template"] != self._state.template:
+            raise rollout.TemplateReplaced(self._name)
+        return deployment
+
+    async def _read(self) -> dict[str, Document]:
+        found = {kind: await self._session.find(kind, name) for kind, name in self._names.items()}
+        return {kind: each for kind, each in found.items() if each is not None}
+
+    def _plan(self, live: Mapping[str, Document]) -> list[Document]:
+        try:
+            return release_objects(self._request, live)
+        except AlreadyExists as error:
+            raise Conflict(error.message) from error  # the hint for AlreadyExists would suggest overwriting the object
+        except Invalid as error:  # the route has validated everything but the port
+            ports = ", ".join(map(str, self._request.details.ports if self._request.details else ()))
+            reason = f"the image exposes several ports ({ports})" if ports else "the port is unknown"
+            raise OperationFailed(reason, "specify the application's HTTP port with --port", BAD_OPTION) from error
+
+    async def _validate(self, document: Document) -> Document:
+        """Return the object with its defaults. Its status may change meanwhile, so the version is not checked."""
+        if "resourceVersion" not in (metadata := document["metadata"]):
+            return await self._session.write(document, dry_run=True)
+        latest = document | {"metadata": {key: value for key, value in metadata.items() if key != "resourceVersion"}}
+        target = self._session.target(document["kind"], metadata["name"])
+        return await self._session.client.request("PUT", target, latest, dryRun="All")
+
+    async def _write_objects(self, *, serving: bool) -> None:
+        """Write one part of the plan. A concurrent change causes a new plan."""
+        done: set[str] = set()
+        for remaining in reversed(range(WRITE_ATTEMPTS)):
+            live = await self._read()
+            objects = self._plan(live)
+            before = self._state.find_previous("Deployment", self._name)
+            if self._state.stops_pods and before is not None and self._request.application.replicas is None:
+                deployment_in(objects)["spec"]["replicas"] = before["spec"]["replicas"]
+            try:
+                for each in objects:
+                    if (kind := each["kind"]) not in done and (kind in _SERVING_KINDS) == serving:
+                        written = each if each == live.get(kind) else await self._session.write(each)
+                        verb = "created" if kind not in live else "unchanged" if written == live[kind] else "configured"
+                        self._print_change(each, verb)
+                        done.add(kind)
+                        if kind == "Deployment":
+                            self._state = replace(self._state, template=written["spec"]["template"])
+                return
+            except RequestRejected as error:
+                if error.status != 409 or not remaining:
+                    raise
+
+    def _print_change(self, document: Document, verb: str) -> None:
+        kind = ".".join(filter(None, (document["kind"].lower(), document["apiVersion"].rpartition("/")[0])))
+        self._run.print(RESULT, f"{kind}/{document['metadata']['name']} {verb}")
+
+    def _stored_deployment(self) -> Deployment | None:
+        return self._session.view.get(Deployment, self._session.namespace, self._name)
+
+    async def _save(self, **changes: Any) -> None:
+        self._state = replace(self._state, **changes)
+        await store_state(self._session, self._state)
+
+
+async def _perform(run: OperationRun) -> None:
+    await _Release(run).perform()
+
+
+RELEASE_OPERATIONS = {RELEASE: OperationType(_perform, lambda each: each.spec.target, undo_release, queues=True)}

@@ -1,0 +1,48 @@
+"""Serve /orchestr8/v1/app-releases, through which `deploy` and the dashboard release an application.
+
+    GET  app-releases/NAMESPACE                     {}, so that a client can find a master that has this route
+    POST app-releases/NAMESPACE   ReleaseRequest    start the operation and follow it (master/operations/route.py)
+
+The operation needs no further permission here, because each of its requests is authorized as the caller.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from orchestr8.api.access.rules import Attributes
+from orchestr8.api.operation import RELEASE, ReleaseParameters
+from orchestr8.api.validation import syntax
+from orchestr8.errors import BadRequest, NotFound
+from orchestr8.manifests.app_release import ReleaseRequest
+from orchestr8.manifests.application import check_application
+from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.messages import AnyResponse, json_response
+from orchestr8.master.apiserver.own_routes import Call
+from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.app_releases.build import check_may_build
+from orchestr8.master.operations.concealment import conceal
+from orchestr8.master.operations.route import operation_spec, start_operation
+
+
+async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
+    if call.request.method not in ("GET", "POST") or len(call.rest) != 1 or syntax.label(call.rest[0]):
+        raise NotFound(NO_SUCH_RESOURCE)
+    (namespace,) = call.rest
+    call.require_any("create", "update")
+    if call.request.method == "GET":
+        return json_response({})
+    request = call.request.json(ReleaseRequest)
+    request = replace(request, application=replace(request.application, namespace=namespace))
+    name = request.application.name
+    if not call.may(Attributes("update", "apps", "deployments", namespace=namespace, name=name)):
+        call.require(Attributes("create", "apps", "deployments", namespace=namespace))
+    check_application(replace(request.application, port=request.application.port or 1))  # the image may have the port
+    await deps.store.read_barrier()
+    view = deps.store.view()
+    if request.build is not None:
+        check_may_build(call.identity, view)
+        if request.build.params.secrets:
+            raise BadRequest("build secrets are never stored: build the image first, and release its name")
+    parameters = ReleaseParameters(conceal(view, request, deps.names.uid()), request.application.image)
+    return start_operation(deps, call, namespace, operation_spec(RELEASE, f"deployment/{name}", parameters))

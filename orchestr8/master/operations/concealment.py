@@ -1,0 +1,38 @@
+"""Encrypt the parts of an operation that its viewers must not read, under the recovery key."""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import io
+from typing import TypeVar
+
+import msgspec
+
+from orchestr8.backup import encryption
+from orchestr8.backup.recovery_keys import shared_key
+from orchestr8.errors import Unavailable
+from orchestr8.store.view import View
+
+T = TypeVar("T")
+_NAME = "the content of the operation"
+
+
+def conceal(view: View, value: object, nonce: str) -> str:
+    """Return the encrypted value. ``nonce`` must be unique, and hides whether two values are equal."""
+    key, plain = _key(view), msgspec.json.encode(value)
+    salt = hmac.digest(key, nonce.encode() + plain, "sha256")
+    return base64.b64encode(b"".join(encryption.seal(key, salt, salt, [plain]))).decode()
+
+
+def reveal(view: View, text: str, cls: type[T]) -> T:
+    """Return the value that ``conceal`` encrypted. Raises CorruptState."""
+    file = io.BytesIO(base64.b64decode(text))
+    salt = encryption.header(file, _NAME)
+    return msgspec.json.decode(b"".join(encryption.unseal(_key(view), salt, file, _NAME)), type=cls)
+
+
+def _key(view: View) -> bytes:
+    if (key := shared_key(view)) is None:
+        raise Unavailable("the masters have not shared the recovery key yet: try again in a moment")
+    return hmac.digest(key.secret, b"orchestr8 operation", "sha256")
