@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 from urllib.parse import quote
 
 import msgspec
 
 from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.deployment.site import site_summary, warn_about_closed_ports
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import UNREACHABLE, Failure
-from orchestr8.cli.volumes.common import run_with_progress
+from orchestr8.cli.volumes.common import operation_path, run_with_progress
 from orchestr8.errors import Forbidden, NotFound
 from orchestr8.manifests.app_release import CHANGE_CAUSE_CHARS, ReleaseRequest, ReleaseResult
-from orchestr8.util.programs import ProgramFailed, run_program
+from orchestr8.util.programs import run_program
 from orchestr8.util.terminal_text import sanitized
 
 _PATH = "/orchestr8/v1/app-releases"
@@ -40,9 +43,22 @@ def find_releasing_master(cluster: Cluster) -> None:
     )
 
 
-def run_release(cluster: Cluster, request: ReleaseRequest) -> ReleaseResult:
-    path = f"{_PATH}/{quote(cluster.namespace)}"
-    return msgspec.convert(run_with_progress(cluster, path, msgspec.to_builtins(request), ""), ReleaseResult)
+def run_release(cluster: Cluster, request: ReleaseRequest) -> None:
+    result = run_with_progress(cluster, f"{_PATH}/{quote(cluster.namespace)}", msgspec.to_builtins(request), "")
+    _print_site(cluster, msgspec.convert(result, ReleaseResult))
+
+
+def follow_release(cluster: Cluster, name: str) -> None:
+    result = run_with_progress(cluster, operation_path(cluster.namespace, name), None, "copied")
+    echo(f"operation {name} succeeded")
+    with contextlib.suppress(msgspec.ValidationError):  # an operation of another type
+        _print_site(cluster, msgspec.convert(result, ReleaseResult))
+
+
+def _print_site(cluster: Cluster, result: ReleaseResult) -> None:
+    if result.site is not None:
+        warn_about_closed_ports(result.site)
+        echo(site_summary(result.site, result.host, cluster.namespace, is_new=result.is_new_site))
 
 
 def describe_commit(directory: Path) -> str:
@@ -55,6 +71,6 @@ def describe_commit(directory: Path) -> str:
     try:
         commit = " ".join(sanitized(git("log", "-1", "--no-show-signature", "--format=%h %s")).split())
         remark = _UNCOMMITTED if git("status", "--porcelain", "--", ".") else ""
-    except (OSError, ProgramFailed):
+    except OSError:
         return ""
     return commit[: CHANGE_CAUSE_CHARS - len(remark)] + remark

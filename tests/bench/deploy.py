@@ -1,4 +1,4 @@
-"""Benchmark of a redeploy after a one-line change, against `podman build` plus `podman run` on the same host.
+"""Benchmark of a first deploy and of a redeploy after a one-line change against `podman build` plus `podman run`.
 
     python -m tests.bench.deploy [--rounds 7] [--base-mb 150]
 
@@ -88,7 +88,9 @@ def main() -> None:
         name: {"first": each[0], "redeploys": each[1:], "median": medians[name]} for name, each in seconds.items()
     }
     extra = round(medians["orchestr8"] - medians["podman"], 2)
-    print(json.dumps({**report, "extra_seconds": extra, "target_seconds": TARGET_SECONDS}, indent=2))
+    first_extra = round(seconds["orchestr8"][0] - seconds["podman"][0], 2)
+    summary = {"extra_seconds": extra, "first_extra_seconds": first_extra, "target_seconds": TARGET_SECONDS}
+    print(json.dumps(report | summary, indent=2))
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ import click
 
 from orchestr8.api.workloads.revision_list import Revision, revision_by_number, rollback_patch
 from orchestr8.cli import revision_picker
+from orchestr8.cli.app_releases import follow_release
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
@@ -20,6 +21,7 @@ from orchestr8.cli.objects.selection import SelectionOptions, require_objects, w
 from orchestr8.cli.restore_points import print_restore_points
 from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
+from orchestr8.cli.volumes.operations import OPERATION_ARGUMENT, cancel_operation
 from orchestr8.cli.volumes.rollback import roll_back_with_data
 from orchestr8.errors import BadRequest, NotFound
 
@@ -158,6 +160,28 @@ def pause(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) 
 def resume(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) -> None:
     """Resume a paused rollout."""
     _patch(cluster, what, selection, {"spec": {"paused": None}}, "resumed", ("Deployment",))
+
+
+@rollout.command()
+@OPERATION_ARGUMENT
+@with_cluster
+def follow(cluster: Cluster, name: str) -> None:
+    """Wait for a release that `deploy` has started.
+
+    `orchestr8 get operations` lists the names. If the release fails, so does this command.
+    """
+    follow_release(cluster, name)
+
+
+@rollout.command()
+@OPERATION_ARGUMENT
+@with_cluster
+def cancel(cluster: Cluster, name: str) -> None:
+    """Cancel a release that `deploy` has started.
+
+    The command waits until the previous version serves again.
+    """
+    cancel_operation(cluster, name)
 
 
 def undo_rollouts(

@@ -10,11 +10,11 @@ from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.common import operation_path, run_with_progress
 from orchestr8.errors import Conflict
 
-_operation_argument = click.argument("name", metavar="OPERATION", shell_complete=complete_names("operations"))
+OPERATION_ARGUMENT = click.argument("name", metavar="OPERATION", shell_complete=complete_names("operations"))
 
 
 @click.command()
-@_operation_argument
+@OPERATION_ARGUMENT
 @with_cluster
 def follow(cluster: Cluster, name: str) -> None:
     """Wait for a backup, restore, move or rollback.
@@ -26,7 +26,7 @@ def follow(cluster: Cluster, name: str) -> None:
 
 
 @click.command()
-@_operation_argument
+@OPERATION_ARGUMENT
 @with_cluster
 def cancel(cluster: Cluster, name: str) -> None:
     """Cancel a backup, restore, move or rollback.
@@ -34,6 +34,10 @@ def cancel(cluster: Cluster, name: str) -> None:
     The command waits until the operation is undone. One that is already switching to the new data finishes instead, and
     the command then fails.
     """
+    cancel_operation(cluster, name)
+
+
+def cancel_operation(cluster: Cluster, name: str) -> None:
     try:
         run_with_progress(cluster, f"{operation_path(cluster.namespace, name)}/cancel", {}, "copied")
     except Conflict as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import hashlib
 import io
 import json
@@ -59,6 +60,7 @@ class Nodes:
         self.cut_after = 0
         self.stall_after, self.is_stalled = 0, False
         self.gone: list[str] = []
+        self.images: list[str] = []  # in the order of their first reports
 
     def service(self) -> RpcService:
         return untyped_service({"image.loaded": self._loaded, "image.check": self._check}, {"image.fetch": self._fetch})
@@ -81,6 +83,7 @@ class Nodes:
     async def _loaded(self, peer: RpcPeer, params: Any) -> dict[str, Any]:
         on = msgspec.convert(params["on"], LoadedOn)
         self.reported.append(on)
+        self.images = list(dict.fromkeys([*self.images, params["image"]]))
         image = self._w.cluster.objects[("LoadedImage", "", params["image"])]
         self._w.cluster.put(msgspec.structs.replace(image, status=LoadedImageStatus(nodes=(on,))))
         return {}
@@ -94,6 +97,18 @@ def with_nodes(w: World) -> Nodes:
     for master in w.masters.values():
         master.service.include(nodes.service())
     return nodes
+
+
+async def test_new_node_loads_the_images_of_its_pods_first_and_then_the_newest(autojump_clock: MockClock) -> None:
+    async with world(agent=False) as w:
+        nodes = with_nodes(w)
+        for day in (1, 2, 3, 4):
+            metadata = ObjectMeta(name=f"image-{day}", creation_timestamp=dt.datetime(2025, 1, day, tzinfo=dt.UTC))
+            w.cluster.put(msgspec.structs.replace(loaded(names=(f"localhost/shop:{day}",)), metadata=metadata))
+        w.cluster.put(pod("shop", containers=(Container(name="shop", image="localhost/shop:2"),)))
+        await w.start_agent()
+        await w.cluster.until(lambda: len(nodes.images) == 4)
+        assert nodes.images == ["image-2", "image-4", "image-3", "image-1"]
 
 
 async def test_each_blob_is_fetched_once_and_the_image_is_loaded(autojump_clock: MockClock) -> None:

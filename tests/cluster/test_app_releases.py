@@ -1,0 +1,167 @@
+"""Tests of the operation behind `deploy`: the release command, the undo, followers, and the loss of its runners."""
+
+from __future__ import annotations
+
+import itertools
+import re
+import signal
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+
+from tests.cluster.api import until
+from tests.cluster.cluster import ORCHESTR8, Cluster
+from tests.cluster.lab.registry import WEB
+from tests.cluster.space import Object, Space, space
+
+_IMAGES = "/apis/orchestr8.io/v1/loadedimages?labelSelector=orchestr8.io/build"
+_NUMBERS = itertools.count()
+_DOCKERFILE = f"""\
+FROM {WEB}
+COPY version /site/index.html
+STEPS
+EXPOSE 8080
+CMD trap exit TERM; httpd -f -p 8080 -h /site & wait
+"""
+
+
+class Shop:
+    """The application "shop", which serves its version."""
+
+    def __init__(self, cluster: Cluster, namespace: Space) -> None:
+        self.cluster, self.space = cluster, namespace
+        self.source = cluster.lab.directory / namespace.name / "shop"
+        self.source.mkdir(parents=True)
+
+    def write(self, version: str, steps: str = "") -> None:
+        (self.source / "Dockerfile").write_text(_DOCKERFILE.replace("STEPS", steps))
+        (self.source / "version").write_text(version)
+
+    def commit(self, message: str) -> str:
+        git = ["git", "-C", str(self.source), "-c", "user.name=Jo", "-c", "user.email=jo@example.org"]
+        for arguments in (["init", "-q"], ["add", "."], ["commit", "-q", "--allow-empty", "-m", message]):
+            subprocess.run([*git, *arguments], check=True)
+        return subprocess.check_output([*git, "log", "-1", "--format=%h %s"], text=True).strip()
+
+    def start(self, *arguments: str) -> subprocess.Popen[str]:
+        command = ["env", f"KUBECONFIG={self.cluster.kubeconfig}", ORCHESTR8, *arguments, "-n", self.space.name]
+        return self.cluster.lab.popen_outside(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+    def cli(self, *arguments: str, code: int = 0) -> str:
+        return finish(self.start(*arguments), code)
+
+    def deploy(self, *options: str, code: int = 0) -> str:
+        return self.cli("deploy", str(self.source), *options, code=code)
+
+    def served(self, path: str = "") -> str:
+        return self.cluster.cli("get", "--raw", self.space.path("Service", "shop:main", f"proxy/{path}")).strip()
+
+    def pod_uids(self) -> set[str]:
+        pods = (each["metadata"] for each in self.space.objects("Pod"))
+        own = (each for each in pods if "orchestr8.io/application" in each.get("labels", {}))
+        return {each["uid"] for each in own if "deletionTimestamp" not in each}
+
+    def running_command(self) -> list[Object]:
+        pods = self.space.objects("Pod")
+        return [each for each in pods if "-release-" in each["metadata"]["name"] and each["status"]["phase"] == "Running"]
+
+
+def finish(process: subprocess.Popen[str], code: int) -> str:
+    output = process.communicate(timeout=300)[0]
+    assert process.returncode == code, output
+    return output
+
+
+def read_until(process: subprocess.Popen[str], text: str) -> None:
+    assert process.stdout is not None
+    seen = []
+    for line in process.stdout:
+        seen.append(line)
+        if text in line:
+            return
+    raise AssertionError("".join(seen))
+
+
+@pytest.fixture
+def shop(cluster: Cluster) -> Iterator[Shop]:
+    with space(cluster.api, f"app-releases-{next(_NUMBERS)}") as namespace:
+        yield Shop(cluster, namespace)
+        cluster.repair()
+    for image in cluster.api.items(_IMAGES):
+        cluster.cli("image", "remove", image["metadata"]["name"])
+
+
+def test_release_command_followers_and_commits(shop: Shop) -> None:
+    def image_of(kind: str, name: str) -> str:
+        spec = shop.space.get(kind, name)["spec"]
+        return str(spec.get("jobTemplate", {"spec": spec})["spec"]["template"]["spec"]["containers"][0]["image"])
+
+    shop.write("v1")
+    first = shop.commit("Open the shop")
+    command = 'echo "migrating to $(cat /site/index.html) in $MODE"; test $MODE != broken'
+    assert "| migrating to v1 in red" in shop.deploy("-e", "MODE=red", "--release-command", command)
+    v1, pods = image_of("Deployment", "shop"), shop.pod_uids()
+    shop.cli("create", "cronjob", "report", "--from", "deploy/shop", "--schedule", "@yearly")
+    shop.cli("create", "cronjob", "legacy", "--image", v1, "--schedule", "@yearly")
+
+    shop.write("v2")
+    failed = shop.deploy("-e", "MODE=broken", code=1)
+    assert "| migrating to v2 in broken" in failed and "exited with code 1. The previous version is still" in failed
+    assert (shop.served(), shop.pod_uids(), image_of("CronJob", "report")) == ("v1", pods, v1)
+
+    second = shop.commit("Add a basket")
+    output = shop.deploy()
+    assert output.count("| migrating to v2 in red") == 1 and "cronjob/legacy still uses an earlier image" in output
+    assert shop.served() == "v2" and image_of("CronJob", "report") == image_of("Deployment", "shop") != v1
+    history = shop.cli("rollout", "history", "deploy/shop")
+    assert first in history and second in history
+
+    # The context includes .git, so only the result of the build shows that the image is the same.
+    pods, third = shop.pod_uids(), shop.commit("Change nothing")
+    assert "migrating" not in shop.deploy() and shop.pod_uids() == pods
+    until("the revision has the commit", lambda: third in shop.cli("rollout", "history", "deploy/shop"), holds=bool)
+    assert "migrating" not in shop.deploy("--release-command", "", "-e", "MODE=broken")
+
+
+def test_application_with_a_volume_is_snapshotted_first_and_serves_again_after_a_failure(shop: Shop) -> None:
+    shop.write("v1")
+    migrate = "cat /site/index.html >>/site/data/log"
+    shop.deploy("--volume", "/site/data:64Mi", "--storage-class", "disk", "--release-command", migrate)
+    shop.write("v2", "HEALTHCHECK --interval=1s --retries=1 CMD echo the database is missing; false")
+    failed = shop.deploy(code=1)
+    assert "the database is missing" in failed and "The previous version is running again" in failed
+    assert (shop.served(), shop.served("data/log")) == ("v1", "v1v2")
+    shop.cli("rollback", "deploy/shop", "--with-data", "--yes")
+    shop.cli("rollout", "status", "deploy/shop")
+    assert (shop.served(), shop.served("data/log")) == ("v1", "v1")
+
+
+@pytest.mark.three_masters
+def test_release_survives_its_client_and_its_leader_and_the_next_one_waits(cluster: Cluster, shop: Shop) -> None:
+    def kill_leader() -> None:
+        cluster.kill(leader := cluster.leader(), "master")
+        cluster.start_master(leader)
+        cluster.wait_masters()
+
+    shop.write("v1", "RUN echo compiling; sleep 4")
+    command = "echo migrating; until [ -e /go ]; do sleep 0.1; done"
+    client = shop.start("deploy", str(shop.source), "--release-command", command)
+    read_until(client, "compiling")
+    client.send_signal(signal.SIGINT)
+    (operation,) = re.findall(r"To follow it: orchestr8 rollout follow (\S+)", finish(client, 130))
+    kill_leader()
+    (pod,) = until("the command runs", shop.running_command, holds=bool, seconds=120)
+    kill_leader()
+
+    waiting = shop.start("deploy", "--image", WEB, "--name", "shop")
+    read_until(waiting, f"Waiting for operation {operation}")
+    waiting.send_signal(signal.SIGINT)
+    (later,) = re.findall(r"To cancel it: orchestr8 rollout cancel (\S+)", finish(waiting, 130))
+    assert "was cancelled" in shop.cli("rollout", "cancel", later)
+
+    assert [each["metadata"]["uid"] for each in shop.running_command()] == [pod["metadata"]["uid"]]
+    assert not shop.space.objects("Deployment")
+    cluster.cli("exec", "-n", shop.space.name, pod["metadata"]["name"], "--", "touch", "/go", check=False)
+    assert shop.cli("rollout", "follow", operation).count("| migrating") == 1
+    assert shop.served() == "v1"

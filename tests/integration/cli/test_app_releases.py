@@ -1,0 +1,75 @@
+"""Tests of a release's permissions and of what it reveals, against a real master without nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from types import SimpleNamespace
+
+import pytest
+
+from orchestr8.cli.app_releases import find_releasing_master
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.failures import Failure
+from orchestr8.errors import Forbidden, NotFound
+from tests.cluster.api import until
+from tests.cluster.dashboard.lone_master import lone_master
+from tests.support.cli.fixtures import Cli
+
+ROUTE = "/orchestr8/v1/app-releases"
+
+
+@pytest.fixture(scope="module")
+def admin() -> Iterator[Cli]:
+    with lone_master() as master:
+        master.api("member")
+        cli = Cli(None, master.directory / "admin", master.directory)
+        until("operations are served", lambda: cli("get operations").exit_code, holds=lambda code: code == 0)
+        yield cli
+
+
+def release(cli: Cli, namespace: str, application: dict[str, object], **more: object) -> str:
+    """Send a request that skips the checks of the command line, and return the response."""
+    request = {"application": {"name": "web", "image": "web:1", **application}, **more}
+    api = Cluster([cli.kubeconfig], None, None).api
+    try:
+        return b"".join(api.stream(f"{ROUTE}/{namespace}", method="POST", body=request)).decode()
+    except Forbidden as error:
+        return error.message
+
+
+def test_release_has_only_the_rights_and_quota_of_its_requester(admin: Cli) -> None:
+    member = Cli(None, admin.home / "member", admin.home)
+    build = {"node": "w1", "params": {"podUid": "", "context": "sha256:0", "dockerfile": "FROM a"}}
+    assert "cannot create resource" in release(member, "default", {})
+    assert "only cluster administrators may build" in release(member, "shop", {}, build=build)
+    assert "ask an administrator to run" in release(member, "shop", {"port": 80, "host": "web.example.org"})
+    admin.ok("create quota small -n shop --hard services=0")
+    assert "exceeded quota" in release(member, "shop", {"port": 80})
+    assert not admin.ok("get deploy,svc -n shop -o name")
+    assert "deployment.apps/web created" in release(member, "shop", {"replicas": 1}, timeoutSeconds=0)
+
+
+def test_operation_does_not_reveal_the_request(admin: Cli) -> None:
+    release(admin, "default", {"secretEnv": {"PASSWORD": "hunter2"}}, timeoutSeconds=0)
+    stored = admin.ok("get operations -n default -o json")
+    assert '"deployment/web"' in stored and "hunter2" not in stored and "PASSWORD" not in stored
+
+
+@pytest.mark.parametrize("refusal", [NotFound("the server could not find it"), Forbidden(f'cannot get path "{ROUTE}/a"')])
+def test_masters_of_an_earlier_release_are_skipped(refusal: Exception) -> None:
+    def connect(*servers: str) -> SimpleNamespace:
+        def get(path: str) -> None:
+            if api.server != "new":
+                raise refusal
+
+        def next_server() -> None:
+            api.server = servers[(servers.index(api.server) + 1) % len(servers)]
+
+        api = SimpleNamespace(server=servers[0], get=get, next_server=next_server)
+        return SimpleNamespace(api=api, namespace="a")
+
+    find_releasing_master(mixed := connect("old", "new"))
+    assert mixed.api.server == "new"
+    with pytest.raises(Failure, match="nothing was deployed") as raised:
+        find_releasing_master(connect("old", "older"))
+    assert "orchestr8 upgrade" in raised.value.hint
