@@ -14,11 +14,19 @@ import msgspec
 
 from orchestr8.api.images.builds import BuildParams, ImageDetails
 from orchestr8.api.well_known import CHANGE_CAUSE
-from orchestr8.manifests.application import Application, Document
-from orchestr8.manifests.application_update import CLAIM, desired_objects, main_container
+from orchestr8.manifests.application import Application, Document, set_annotation
+from orchestr8.manifests.application_facts import ApplicationFacts
+from orchestr8.manifests.application_update import (
+    CLAIM,
+    change_warnings,
+    desired_objects,
+    ingress_hosts,
+    main_container,
+)
 
 RELEASE_COMMAND = "orchestr8.io/release-command"  # on a Deployment: the command that each release runs
 CHANGE_CAUSE_CHARS = 200
+PORT_HINT = "specify the application's HTTP port with --port"
 _PLAIN_COMMAND = re.compile(r"(?!(?:cd|eval|exec|exit|export|set|source|\.)(?: |$))[\w./-]+(?: [\w./:@,+=-]+)*")
 
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z", max_length=4_096)]
@@ -56,23 +64,22 @@ class ReleaseResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     is_new_site: bool = False
 
 
-def release_objects(request: ReleaseRequest, live: Mapping[str, Document]) -> list[Document]:
+def release_objects(request: ReleaseRequest, live: Mapping[str, Document], facts: ApplicationFacts) -> list[Document]:
     """Return the objects to create or replace, given the existing ones by kind. Raises as ``desired_objects`` does."""
-    objects = desired_objects(request.application, live, request.details.ports if request.details else ())
+    objects = desired_objects(request.application, live, request.details.ports if request.details else (), facts)
     deployment, before = deployment_in(objects), live.get("Deployment")
     # These annotations are not part of the template, so changing them restarts nothing.
-    annotations = deployment["metadata"].setdefault("annotations", {})
-    if request.release_command:
-        annotations[RELEASE_COMMAND] = request.release_command
-    elif request.release_command is not None:
-        annotations.pop(RELEASE_COMMAND, None)
-    if request.change_cause:
-        annotations[CHANGE_CAUSE] = request.change_cause
-    elif before is not None and main_container(before)["image"] != request.application.image:
-        annotations.pop(CHANGE_CAUSE, None)  # it describes the previous image
-    if not annotations:
-        del deployment["metadata"]["annotations"]
+    if request.release_command is not None:
+        set_annotation(deployment, RELEASE_COMMAND, request.release_command)
+    if request.change_cause or (before and main_container(before)["image"] != main_container(deployment)["image"]):
+        set_annotation(deployment, CHANGE_CAUSE, request.change_cause)
     return objects
+
+
+def port_problem(request: ReleaseRequest) -> str:
+    """Explain why the plan is invalid although the options are valid: the image does not reveal its port."""
+    ports = ", ".join(map(str, request.details.ports if request.details else ()))
+    return f"the image exposes several ports ({ports})" if ports else "the port is unknown"
 
 
 def deployment_in(objects: list[Document]) -> Document:
@@ -101,12 +108,13 @@ def command_pod(deployment: Document, name: str) -> Document:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
-def data_warnings(deployment: Document, live: Mapping[str, Document], details: ImageDetails | None) -> list[str]:
-    """Return warnings about data that the planned Deployment does not keep, and about an outage."""
+def plan_warnings(request: ReleaseRequest, deployment: Document, live: Mapping[str, Document]) -> list[str]:
+    """Return warnings about data that the planned Deployment does not keep, ignored variables and an outage."""
     mounts = [each["mountPath"].rstrip("/") + "/" for each in main_container(deployment).get("volumeMounts", ())]
+    name = "NAME:" if mounts else ""
     warnings = [
-        f"the image's VOLUME {path} is emptied at each update. To keep its data, add --volume {path}"
-        for path in (details.volumes if details else ())
+        f"the image's VOLUME {path} is emptied at each update. To keep its data, add --volume {name}{path}"
+        for path in (request.details.volumes if request.details else ())
         if not f"{path}/".startswith(tuple(mounts))
     ]
     if CLAIM in live and not mounts:
@@ -117,4 +125,4 @@ def data_warnings(deployment: Document, live: Mapping[str, Document], details: I
         and spec["template"] != live.get("Deployment", deployment)["spec"]["template"]
     ):
         warnings.append("expect a short outage: the old pod stops first, so that two pods never share a volume")
-    return warnings
+    return warnings + change_warnings(request.application, deployment, ingress_hosts(live.get("Ingress")))

@@ -64,7 +64,9 @@ class Shop:
 
     def running_command(self) -> list[Object]:
         pods = self.space.objects("Pod")
-        return [each for each in pods if "-release-" in each["metadata"]["name"] and each["status"]["phase"] == "Running"]
+        return [
+            each for each in pods if "-release-" in each["metadata"]["name"] and each["status"]["phase"] == "Running"
+        ]
 
 
 def finish(process: subprocess.Popen[str], code: int) -> str:

@@ -7,8 +7,9 @@ import http.client
 import socket
 import ssl
 import time
+from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import NamedTuple
+from itertools import compress, starmap
 from urllib.parse import quote, urlsplit
 
 from orchestr8.api.well_known import PROXY_LABEL
@@ -18,27 +19,14 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import DENIED, FAILED, TIMED_OUT, Failure
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.client.resources import with_query
-from orchestr8.errors import Conflict, Forbidden, NotFound, OlderMasters, Orchestr8Error
+from orchestr8.errors import Forbidden, NotFound, OlderMasters, Orchestr8Error
+from orchestr8.manifests import site_check
 from orchestr8.manifests.application import Document, host_problem, normalize_host
+from orchestr8.manifests.site_check import UNREACHABLE, ProxyResult, SiteObstacle
 
-_ENABLE = """orchestr8 patch clustersettings cluster --type merge -p '{"spec":{"ingress":{"enabled":true}}}'"""
 _POLL_SECONDS = 0.2
 _CONNECT_SECONDS = 2.0
-_RESPONSE_SECONDS = 15.0
-_PERSISTENT_SECONDS = 30.0  # enough for a proxy to reload, and for a node to update its Service rules
-_PROXY_ERRORS = (502, 503, 504)
-_ADDRESSES_SHOWN = 3
 _PROBE_PATH = "/.well-known/orchestr8-probe"
-_REFUSES = "does not accept HTTPS connections"
-_UNREACHABLE = "is unreachable"
-
-
-class _Obstacle(NamedTuple):
-    """A reason why the host is not served yet. The wait fails once it has lasted for ``patience_seconds``."""
-
-    text: str
-    hint: str = ""
-    patience_seconds: float = float("inf")
 
 
 class HttpsSite:
@@ -51,6 +39,7 @@ class HttpsSite:
         self._old_failures: list[Document] = []
         self._is_new = True
         self._unreachable: set[str] = set()
+        self._results: dict[str, ProxyResult] = {}
 
     def report(self) -> Document:
         """Return the master's IngressHostReport."""
@@ -63,10 +52,7 @@ class HttpsSite:
     def check(self, ingress: str) -> None:
         """Raise an error if the Ingress could not serve this host. Nothing is changed."""
         report = self.report()
-        if report["taken"]:
-            raise Conflict(f"{self.host} belongs to another namespace or to a Gateway: choose another host name")
-        if report["problems"] and ingress not in report["problems"]:
-            raise Conflict(f"Ingress {min(report['problems'])} already serves {self.host}: choose another host name")
+        site_check.check_host_is_free(report, self.host, ingress)
         if not report["enabled"]:
             self._enable_ingress(dry_run=True)
         self._is_new = not report["issuer"]
@@ -75,16 +61,15 @@ class HttpsSite:
     def enable_ingress(self) -> None:
         if not self.report()["enabled"]:
             self._enable_ingress(dry_run=False)
-            echo("Enabled Ingress: the nodes now accept HTTP and HTTPS requests.", err=True)
+            echo(site_check.INGRESS_ENABLED, err=True)
 
     def _enable_ingress(self, *, dry_run: bool) -> None:
         path = self._cluster.path(ResourceRef(self._cluster.find("clustersettings"), "cluster"))
-        path, patch = with_query(path, {"dryRun": "All" if dry_run else ""}), {"spec": {"ingress": {"enabled": True}}}
+        path = with_query(path, {"dryRun": "All" if dry_run else ""})
         try:
-            self._cluster.api.request("PATCH", path, patch, content_type=MERGE)
+            self._cluster.api.request("PATCH", path, site_check.ENABLE_INGRESS, content_type=MERGE)
         except Forbidden:
-            message = "Ingress is disabled, and you do not have permission to enable it"
-            raise Failure(message, f"ask an administrator to run: {_ENABLE}", DENIED) from None
+            raise Failure(site_check.ingress_is_disabled().message, exit_code=DENIED) from None
 
     def wait_until_served(self, ingress: str, deadline: float) -> None:
         """Wait until the application responds through every proxy, and print its URL. Raises Failure."""
@@ -101,82 +86,78 @@ class HttpsSite:
                 progress.update(obstacle.text)
                 time.sleep(_POLL_SECONDS)
         output.print_warnings(report["problems"][ingress])
-        if self._unreachable:
-            addresses = ", ".join(sorted(self._unreachable))
-            output.print_warnings([f"this computer cannot reach {addresses}, so the site was not tested there"])
-        echo(self._summary(report))
+        output.print_warnings(filter(None, [site_check.server_error(report, self._results)]))
+        _warn_about_unreachable(self._unreachable)
+        echo(site_summary(report, self.host, self._cluster.namespace, is_new=self._is_new))
 
-    def _find_obstacle(self, report: Document, ingress: str) -> _Obstacle | None:
-        if report["taken"] or ingress not in report["problems"]:
-            return _Obstacle("the built-in proxy has not accepted the Ingress", "", _PERSISTENT_SECONDS)
+    def _find_obstacle(self, report: Document, ingress: str) -> SiteObstacle | None:
+        if obstacle := site_check.acceptance_obstacle(report, ingress):
+            return obstacle
         if not report["addresses"]:
-            return self._proxy_obstacle()
-        problems = "; ".join(report["problems"][ingress])
+            return site_check.proxy_obstacle(self._proxy_problems())
         if not report["issuer"]:
-            return self._certificate_obstacle(report, ingress)
+            failures = self._certificate_failures(ingress)
+            return site_check.certificate_obstacle(report, self.host, ingress, failures, self._old_failures)
         addresses = [each for each in report["addresses"] if each not in self._unreachable]
         with ThreadPoolExecutor(len(report["addresses"])) as pool:
-            results = dict(zip(addresses, pool.map(lambda each: _request(each, report), addresses), strict=True))
-        self._unreachable.update(address for address, result in results.items() if result == _UNREACHABLE)
-        for address, result in results.items():
-            if result == _REFUSES:
-                hint = "stop any other program on that node's ports 80 and 443. For details: orchestr8 status"
-                return _Obstacle(f"the proxy on {address} {result}", hint, _PERSISTENT_SECONDS)
-            if result not in ("", _UNREACHABLE):
-                return _Obstacle(problems or f"the proxy on {address} {result}", "", _PERSISTENT_SECONDS)
-        return None
+            self._results = dict(zip(addresses, pool.map(lambda each: _request(each, report), addresses), strict=True))
+        self._unreachable.update(address for address, result in self._results.items() if result == UNREACHABLE)
+        return site_check.response_obstacle(report, ingress, self._results)
 
-    def _proxy_obstacle(self) -> _Obstacle:
+    def _proxy_problems(self) -> Iterator[tuple[str, str]]:
         cluster = self._cluster
         with contextlib.suppress(Orchestr8Error):  # only administrators can see the proxies
             for pod in cluster.list(cluster.find("pods"), "kube-system", labelSelector=f"{PROXY_LABEL}=proxy"):
                 name = pod["metadata"]["name"]
                 if problem := cluster.api.get(f"/orchestr8/v1/why/kube-system/{name}").get("problem"):
-                    hint = f"check that ports 80 and 443 are free: orchestr8 logs -n kube-system {name}"
-                    return _Obstacle(f"no proxy is ready yet: {problem['cause']}", hint, 2 * _PERSISTENT_SECONDS)
-        return _Obstacle("no proxy is ready yet", "orchestr8 status", 4 * _PERSISTENT_SECONDS)
-
-    def _certificate_obstacle(self, report: Document, ingress: str) -> _Obstacle:
-        if failures := self._certificate_failures(ingress):
-            hint = f"point {self.host} at {_some_addresses(report)} and open port 80; the order is retried by itself"
-            if report.get("dns01"):  # absent on older masters
-                hint = "orchestr8 certificate dns check"
-            patience_seconds = _PERSISTENT_SECONDS if failures == self._old_failures else 0
-            text = f"no certificate for {failures[-1]['message']}"
-            return _Obstacle(text, hint if report["acme"] else "", patience_seconds)
-        text = "; ".join(each for each in report["problems"][ingress] if not each.endswith("does not exist"))
-        return _Obstacle(text, "", _PERSISTENT_SECONDS) if text else _Obstacle("there is no certificate yet")
+                    yield name, problem["cause"]
 
     def _certificate_failures(self, ingress: str) -> list[Document]:
-        selector = f"involvedObject.kind=Ingress,involvedObject.name={ingress},reason=CertificateFailed"
+        selector = f"involvedObject.kind=Ingress,involvedObject.name={ingress},reason={site_check.CERTIFICATE_FAILED}"
         try:
             events = self._cluster.list(self._cluster.find("events"), self._cluster.namespace, fieldSelector=selector)
-            own = [each for each in events if self.host in each["message"].partition(": ")[0].split(", ")]
+            return site_check.certificate_failures(events, self.host)
         except Forbidden:
             return []
-        return sorted(own, key=lambda each: each.get("lastTimestamp") or "")
 
-    def _summary(self, report: Document) -> str:
-        lines = [""]
-        if report["issuer"] == "cluster" and report["acme"]:
-            lines.append("ACME has not issued a certificate yet.")
-        if report["ca"]:
-            lines += [
-                "The certificate comes from a CA of the cluster. To trust it, save the CA and",
-                "import the file into your browser, or pass it to curl with --cacert:",
-                f"  {ca_command(report, self._cluster.namespace)} > ca.crt",
-            ]
-        if self._is_new and (report["issuer"] != "acme" or report.get("dns01")):
-            lines.append(f"Point {self.host} at {_some_addresses(report)} in DNS or /etc/hosts.")
-        return "\n".join([*lines, *([""] if lines[-1] else []), report["url"]])
+
+def site_summary(report: Document, host: str, namespace: str, *, is_new: bool) -> str:
+    """Return the URL. For a new site, first say what the user must do before a browser can open it."""
+    lines = [""]
+    if report["issuer"] == "cluster" and report["acme"]:
+        lines.append("ACME has not issued a certificate yet.")
+    if is_new and report["ca"]:
+        lines += [
+            "The certificate comes from a CA of the cluster. To trust it, save the CA and",
+            "import the file into your browser, or pass it to curl with --cacert:",
+            f"  {ca_command(report, namespace)} > ca.crt",
+        ]
+    if is_new and (report["issuer"] != "acme" or report.get("dns01")):
+        lines.append(f"Point {host} at {site_check.some_addresses(report)} in DNS or /etc/hosts.")
+    return "\n".join([*lines, *([""] if lines[-1] else []), report["url"]])
+
+
+def warn_about_closed_ports(report: Document) -> None:
+    """Warn if this computer cannot connect to a proxy that the leader has checked, as behind a firewall."""
+
+    def is_closed(address: str) -> bool:
+        connection = _connect(address, report)
+        if isinstance(connection, socket.socket):
+            connection.close()
+        return isinstance(connection, str)
+
+    with ThreadPoolExecutor(len(report["addresses"]) or 1) as pool:
+        _warn_about_unreachable(list(compress(report["addresses"], pool.map(is_closed, report["addresses"]))))
+
+
+def _warn_about_unreachable(addresses: Collection[str]) -> None:
+    if addresses:
+        listed = ", ".join(sorted(addresses))
+        output.print_warnings([f"this computer cannot reach {listed}, so the site was not tested from here"])
 
 
 def ca_command(report: Document, namespace: str) -> str:
     return f"orchestr8 certificate ingress-ca {' '.join(report['caHosts'])} -n {namespace}"
-
-
-def _some_addresses(report: Document) -> str:
-    return " or ".join(report["addresses"][:_ADDRESSES_SHOWN])
 
 
 def site_problem(report: Document) -> str:
@@ -187,31 +168,36 @@ def site_problem(report: Document) -> str:
     if not report["addresses"]:
         return "no proxy is ready yet"
     results = ((each, _request(each, report, _PROBE_PATH)) for each in report["addresses"] if report["issuer"])
-    return next((f"the proxy on {each} {result}" for each, result in results if result not in ("", _UNREACHABLE)), "")
+    return next(filter(None, starmap(site_check.proxy_problem, results)), "")
 
 
-def _request(address: str, report: Document, path: str = "/") -> str:
-    """Request the site from one proxy, without DNS. Return what is wrong, or "" if the application responded."""
-    url = urlsplit(report["url"])
+def _connect(address: str, report: Document) -> socket.socket | str:
+    port = urlsplit(report["url"]).port or http.client.HTTPS_PORT
     try:
-        plain = socket.create_connection((address, url.port or http.client.HTTPS_PORT), _CONNECT_SECONDS)
+        return socket.create_connection((address, port), _CONNECT_SECONDS)
     except ConnectionRefusedError:
-        return _REFUSES
+        return site_check.REFUSES
     except OSError:
-        return _UNREACHABLE
+        return UNREACHABLE
+
+
+def _request(address: str, report: Document, path: str = "/") -> ProxyResult:
+    """Request the site from one proxy, without DNS."""
+    url = urlsplit(report["url"])
+    if isinstance(plain := _connect(address, report), str):
+        return plain
     # This computer may not trust the issuer, so the certificate is compared with the expected one instead.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    plain.settimeout(_RESPONSE_SECONDS)
-    problem = "has not loaded the certificate yet"
+    plain.settimeout(site_check.RESPONSE_SECONDS)
+    problem = site_check.OLD_CERTIFICATE
     with plain, contextlib.closing(http.client.HTTPConnection(url.netloc)) as connection:
         try:
             connection.sock = secure = context.wrap_socket(plain, server_hostname=url.hostname)
             if secure.getpeercert(binary_form=True) != ssl.PEM_cert_to_DER_cert(report["certificate"]):
                 return problem
-            problem = "gets no response from the application"
+            problem = site_check.NO_RESPONSE
             connection.request("GET", path, headers={"User-Agent": "orchestr8"})
-            status = connection.getresponse().status
+            return connection.getresponse().status
         except (OSError, http.client.HTTPException) as error:
-            return "" if "CERTIFICATE_REQUIRED" in str(error) else problem  # the site demands client certificates
-    return f"responds with {status}: check that the port speaks plain HTTP" if status in _PROXY_ERRORS else ""
+            return site_check.NEEDS_CLIENT_CERTIFICATE if "CERTIFICATE_REQUIRED" in str(error) else problem

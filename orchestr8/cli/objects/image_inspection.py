@@ -73,12 +73,9 @@ def list_nodes(cluster: Cluster) -> Nodes | None:
 
 
 class ImageInspector:
-    """Runs inspection pods with the given labels in the cluster's current namespace. ``spec`` adds to their spec."""
+    """Runs inspection pods with the given labels in the cluster's current namespace."""
 
-    def __init__(
-        self, cluster: Cluster, nodes: Nodes | None, labels: dict[str, str], deadline: float, spec: Object | None = None
-    ) -> None:
-        self._spec = spec or {}
+    def __init__(self, cluster: Cluster, nodes: Nodes | None, labels: dict[str, str], deadline: float) -> None:
         self._cluster, self._nodes, self._labels, self._deadline = cluster, nodes, labels, deadline
         self._pods = cluster.find("pods")
 
@@ -100,7 +97,7 @@ class ImageInspector:
     def _create(self, place: Place, requests: list[InspectionRequest]) -> str:
         """Return the name of the new pod, or "" if the user may not create it."""
         seconds = int(max(self._deadline - time.monotonic(), 0) + _START_SECONDS)
-        spec = {"activeDeadlineSeconds": seconds, **self._spec, **self._placement(place)}
+        spec = {"activeDeadlineSeconds": seconds, **self._placement(place)}
         for body in inspection_pods([(each.image, each.policy) for each in requests], self._labels, spec, place.mode):
             with contextlib.suppress(Forbidden):
                 created = self._cluster.api.request("POST", self._pods.path(self._cluster.namespace), body)

@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from orchestr8.api.images.names import InvalidImageName, parse
+from orchestr8.cli.app_releases import describe_commit
 from orchestr8.cli.builds.images import BuildRequest
 from orchestr8.cli.builds.secrets import read_build_secrets
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
@@ -22,10 +23,20 @@ from orchestr8.cli.objects.env_files import read_env_files
 from orchestr8.cli.objects.new_objects import container_name_for
 from orchestr8.compose.files import COMPOSE_FILE_NAMES
 from orchestr8.compose.objects import object_name
+from orchestr8.manifests.app_release import ReleaseRequest
 from orchestr8.manifests.application import Application, ApplicationOrigin, ApplicationVolume
 
 _BUILD_OPTIONS = ("build_arg", "build_secret", "target")
-_CONTAINER_OPTIONS = ("env", "env_from", "volume", "storage_class", "replicas", "health_path", *_BUILD_OPTIONS)
+_CONTAINER_OPTIONS = (
+    "env",
+    "env_from",
+    "volume",
+    "storage_class",
+    "replicas",
+    "health_path",
+    "release_command",
+    *_BUILD_OPTIONS,
+)
 
 
 @click.command(
@@ -34,6 +45,7 @@ Examples:
   orchestr8 deploy . --host shop.example.org  # Build it and serve HTTPS
   orchestr8 deploy .                          # Roll out a new version
   orchestr8 deploy . --env-file .env --volume /data:10Gi
+  orchestr8 deploy . --release-command 'python manage.py migrate'
   orchestr8 deploy . --dry-run -o yaml        # Only print the objects
   orchestr8 deploy --image redis:7 --port 6379
 """
@@ -67,6 +79,9 @@ Examples:
     "--replicas", type=click.IntRange(1), metavar="N", help="Number of pods; default: 1, or the current number."
 )
 @click.option("--health-path", metavar="URLPATH", help="A pod is ready when this responds; default: HEALTHCHECK.")
+@click.option(
+    "--release-command", metavar="COMMAND", help="Run this in the new image before its pods start; '' removes it."
+)
 @click.option("--image", metavar="IMAGE", help="Deploy this image instead of building a directory.")
 @click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
 @click.option("--build-arg", multiple=True, metavar="NAME=VALUE", help="Set an ARG of the Dockerfile.")
@@ -93,7 +108,7 @@ def deploy(cluster: Cluster, directory: Path | None, sender: ChangeSender, timeo
     --name, --namespace and the build options.
     """
     wait_seconds, image = duration_seconds(timeout), options["image"]
-    for name in (name for name, value in options.items() if value == ""):
+    for name in (name for name, value in options.items() if value == "" and name != "release_command"):
         raise click.UsageError(f"{_flag(name)} must not be empty")
     if options["file"]:
         _refuse(options, ("image", "dockerfile"), "a Compose file")
@@ -129,7 +144,13 @@ def deploy(cluster: Cluster, directory: Path | None, sender: ChangeSender, timeo
         is_name_implied=not options["name"],
     )
     source = _build_request(app.name, directory, options) if directory else None
-    deploy_application(cluster, sender, app, source, wait_seconds, options["deleted_data"])
+    request = ReleaseRequest(
+        application=app,
+        release_command=options["release_command"] and options["release_command"].strip(),
+        change_cause=describe_commit(directory) if directory else "",
+        timeout_seconds=wait_seconds,
+    )
+    deploy_application(cluster, sender, request, source, options["deleted_data"])
 
 
 def _image_origin(image: str) -> ApplicationOrigin:

@@ -21,6 +21,7 @@ from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.operations.requested import OperationFailed
 
 _PULL_ERRORS = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+_CANNOT_INSPECT = "this needs an upgraded node that is up, and permission to create pods"
 _START_SECONDS = 30.0  # how long a pod may take to reach a node
 
 
@@ -32,7 +33,7 @@ async def read_facts(
         found = [await session.find(kind, name) for kind, name in sources_to_read(app, live)]
         pods = await session.list_objects("Pod", labelSelector=f"{APPLICATION_LABEL}={app.name}") if live else []
     except RequestRejected as error:
-        if error.status != 403:
+        if error.status != 403 or app.env_file is not None or app.secret_env:
             raise
         return ApplicationFacts(image=image, random=random)
     return ApplicationFacts(image=image, sources=tuple(filter(None, found)), pods=tuple(pods), random=random)
@@ -43,24 +44,30 @@ async def find_image_facts(session: ReleaseSession, app: Application, live: Docu
     loaded = find_loaded_image(session.view, app.image)
     if loaded is not None and (details := loaded.metadata.annotations.get(DETAILS)):  # a build, whose name is unique
         is_same = live is not None and application_image.has_image(live, app.image)
-        return None if is_same else ImageFacts(health_check=msgspec.json.decode(details, type=ImageDetails).health_check)
+        return (
+            None if is_same else ImageFacts(health_check=msgspec.json.decode(details, type=ImageDetails).health_check)
+        )
     nodes = [each for each in session.view.list(Node) if each.is_ready]
     if not any(DOCKER_FEATURE in each.status.declared_features for each in nodes):
+        session.warn(f"cannot read the digest and HEALTHCHECK of {app.image}: {_CANNOT_INSPECT}")
         return None
     session.start_timeout(_START_SECONDS)
-    errors = []
+    errors: list[str] = []
     for policy in application_image.pull_policies(app, live):
         result = await _inspect(session, app.image, policy, live)
         if isinstance(result, ImageReport):
+            session.warn(*(f"using a node's copy of {app.image}, which may be old: {each}" for each in errors))
             return application_image.image_facts(result, policy)
         if result is None:
-            session.warn(f"no node could inspect {app.image}, so a moved tag or a HEALTHCHECK may go unnoticed")
+            session.warn(f"cannot read the digest and HEALTHCHECK of {app.image}: {_CANNOT_INSPECT}")
             return None
         errors.append(result)
-    hint = "check the image's name, and that the nodes can reach its registry"
+    hint = "check the image's name, the pull secrets, and spec.registries in `orchestr8 edit clustersettings cluster`"
     if "HTTP response to HTTPS" in errors[0]:
-        hint = "for a registry without TLS, set `insecure` under spec.registries: orchestr8 edit clustersettings cluster"
-    raise OperationFailed(f"{app.name} cannot start: failed to pull the image {app.image}: {errors[0]}", hint)
+        hint = (
+            "for a registry without TLS, set `insecure` under spec.registries: orchestr8 edit clustersettings cluster"
+        )
+    raise OperationFailed(f"cannot get the image {app.image}: {errors[0]}", hint)
 
 
 async def _inspect(session: ReleaseSession, image: str, policy: str, live: Document | None) -> ImageReport | str | None:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.manifests.application import Document
+from orchestr8.manifests.application_followers import FOLLOWER_KINDS, FOLLOWS, updated_follower
 from orchestr8.master.app_releases.session import ReleaseSession
 
 _KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob")
@@ -21,9 +22,13 @@ async def other_workloads(session: ReleaseSession) -> list[Document]:
     return [each for each in found if (each["kind"], each["metadata"]["name"]) != ("Deployment", session.name)]
 
 
-def updated_followers(workloads: Sequence[Document], deployment: Document) -> list[tuple[Document, Document]]:
-    """Return each follower that must change, as it is and as it should be."""
-    return []
+def follows(workload: Document, name: str) -> bool:
+    return workload["kind"] in FOLLOWER_KINDS and workload["metadata"].get("labels", {}).get(FOLLOWS) == name
+
+
+def outdated_followers(workloads: Sequence[Document], deployment: Document) -> list[Document]:
+    own = (each for each in workloads if follows(each, deployment["metadata"]["name"]))
+    return [each for each in own if updated_follower(each, deployment) != each]
 
 
 def stale_image_warnings(workloads: Sequence[Document], session: ReleaseSession, image: str, old: str) -> list[str]:

@@ -12,11 +12,13 @@ import trio
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import FAILED, LOADED, LoadedImage
 from orchestr8.api.images.names import normalize
 from orchestr8.api.operation import TIMED_OUT, WORK_FAILED
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.manifests.application_health import has_failed_health_check
 from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.controllers.workloads.revisions import current_replica_set
 from orchestr8.master.operations.requested import OperationFailed
@@ -75,8 +77,9 @@ def is_backing_off(view: View, pod: Pod, now: dt.datetime) -> bool:
 class StartWatch:
     """Follows pods that should start. ``subject`` names them in messages, and ``hint`` is the default next step."""
 
-    def __init__(self, session: ReleaseSession, subject: str, hint: str) -> None:
+    def __init__(self, session: ReleaseSession, subject: str, hint: str, deployment: Deployment | None = None) -> None:
         self._session, self._subject, self._hint = session, subject, hint
+        self._deployment = codec.to_builtins(deployment) if deployment is not None else None
         self._may_read = session.may(Attributes("list", "", "pods", namespace=session.namespace))
         self._started = self._checked_at = self._since = trio.current_time()
         self._crashed_at: float | None = None
@@ -142,9 +145,12 @@ class StartWatch:
         return self._failed_health_check(pod) or pod_problem(view, pod, self._session.deps.clock.now())
 
     def _failed_health_check(self, pod: Pod) -> Problem | None:
-        """Report a container that was killed for its probe, which would otherwise look like a crash."""
-        events = events_about(self._session.view, pod.metadata.uid)
-        if not any(each.reason == "Killing" and "probe" in (each.message or "") for each in events):
+        """Report a container that has used up its HEALTHCHECK's retries, or that was killed for a probe."""
+        events, now = events_about(self._session.view, pod.metadata.uid), self._session.deps.clock.now()
+        is_unhealthy = self._deployment and has_failed_health_check(self._deployment, [codec.to_builtins(pod)], now)
+        if not is_unhealthy and not any(
+            each.reason == "Killing" and "probe" in (each.message or "") for each in events
+        ):
             return None
         failures = [each for each in events if each.reason == _UNHEALTHY]
         last = max(failures, key=lambda each: int(each.metadata.resource_version or 0), default=None)

@@ -6,7 +6,9 @@ is recorded (state.py), and a failure is undone (undo.py).
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from msgspec.structs import replace
@@ -14,19 +16,25 @@ from msgspec.structs import replace
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.api.operation import BAD_OPTION, NOTE, RELEASE, RESULT
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.errors import AlreadyExists, Conflict, Invalid
+from orchestr8.errors import AlreadyExists, Conflict, Invalid, NotFound
 from orchestr8.manifests.app_release import (
+    PORT_HINT,
     ReleaseResult,
-    data_warnings,
     deployment_in,
+    plan_warnings,
+    port_problem,
     release_command_of,
     release_objects,
 )
 from orchestr8.manifests.application import APPLICATION_LABEL, Document, normalize_host
+from orchestr8.manifests.application_facts import ImageFacts
+from orchestr8.manifests.application_followers import updated_follower
 from orchestr8.manifests.application_update import ingress_hosts, main_container, object_names, writable_volumes
+from orchestr8.manifests.application_variables import new_secrets
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.app_releases import command, followers, rollout
 from orchestr8.master.app_releases.build import build_image
+from orchestr8.master.app_releases.facts import find_image_facts, read_facts
 from orchestr8.master.app_releases.pods import find_loaded_image, pods_of
 from orchestr8.master.app_releases.session import WRITE_ATTEMPTS, ReleaseSession
 from orchestr8.master.app_releases.site import ReleaseSite
@@ -42,9 +50,11 @@ class _Release:
     def __init__(self, run: OperationRun) -> None:
         self._session = session = ReleaseSession(run)
         self._run, self._request, self._name = run, session.request, session.name
-        self._names = object_names(session.name)
+        self._names = object_names(session.name, session.request.application.volume)
         self._site: ReleaseSite | None = None
         self._host = ""
+        self._image_facts: ImageFacts | None = None
+        self._random = secrets.token_hex(32)
         self._state: ReleaseState
 
     async def perform(self) -> None:
@@ -52,6 +62,7 @@ class _Release:
         if self._run.is_committed:
             self._state = load_state(session)
             self._use_image(self._state.image, self._state.details)
+            self._image_facts, self._random = self._state.image_facts, self._state.random
         else:
             await self._begin(is_new_site)
         if self._state.has_restore_point:
@@ -98,8 +109,13 @@ class _Release:
             # A worker of an earlier release does not report the health check.
             details = replace(built, health_check=built.health_check or (details.health_check if details else None))
         self._use_image(image, details)
+        if details is not None:
+            self._image_facts = ImageFacts(health_check=details.health_check)
+        else:
+            before = await session.find("Deployment", self._name)
+            self._image_facts = await find_image_facts(session, self._request.application, before)
         live = await self._read()
-        objects, before = self._plan(live), live.get("Deployment")
+        objects, before = await self._plan(live), live.get("Deployment")
         checked = [each if each == live.get(each["kind"]) else await self._validate(each) for each in objects]
         deployment = deployment_in(checked)
         changes_pods = before is None or before["spec"]["template"] != deployment["spec"]["template"]
@@ -116,16 +132,19 @@ class _Release:
         )
         if runs_command and not stops_pods:  # otherwise the old pod still counts against the quota
             await command.start_command(session, deployment, dry_run=True)
-        session.warn(*data_warnings(deployment, live, details))
+        session.warn(*plan_warnings(self._request, deployment, live))
         if changes_pods:
             running = self._stored_deployment() if recreates else None
             nodes = {each.spec.node_name or "" for each in (pods_of(session.view, running) if running else ())}
             await rollout.wait_for_image(session, image, nodes)
+        outdated = followers.outdated_followers(await followers.other_workloads(session), deployment)
         was_available = before is not None and bool(before.get("status", {}).get("availableReplicas"))
         self._state = ReleaseState(
             image=image,
             details=details,
-            previous=[live[each["kind"]] for each in objects if each["kind"] in live],
+            image_facts=self._image_facts,
+            random=self._random,
+            previous=[*(live[each["kind"]] for each in objects if each["kind"] in live), *outdated],
             changes_pods=changes_pods,
             runs_command=runs_command,
             stops_pods=stops_pods,
@@ -153,7 +172,7 @@ class _Release:
     async def _start_command(self) -> None:
         if self._state.runs_command:
             await self._write_objects(serving=False)
-            await command.start_command(self._session, deployment_in(self._plan(await self._read())))
+            await command.start_command(self._session, deployment_in(await self._plan(await self._read())))
 
     async def _finish_command(self) -> None:
         if self._state.runs_command:
@@ -199,23 +218,17 @@ class _Release:
         self._state = replace(state, site=report)
 
     async def _update_followers(self) -> None:
-        """Update the followers last, so that they keep the previous version if the application's new one fails."""
+        """Make sure that the followers have the new version. A controller may have updated them already."""
         session, state = self._session, self._state
         deployment = await self._written_deployment()
-        changes = followers.updated_followers(await followers.other_workloads(session), deployment)
-        if new := [live for live, _ in changes if state.find_previous(live["kind"], live["metadata"]["name"]) is None]:
-            await self._save(previous=[*state.previous, *new])
-        for live, _ in changes:
-
-            def update(current: Document) -> Document:
-                return next((each for _, each in followers.updated_followers([current], deployment)), current)
-
-            await session.change(live["kind"], live["metadata"]["name"], update)
-            self._print_change(live, "configured")
+        for each in followers.outdated_followers(await followers.other_workloads(session), deployment):
+            await session.change(
+                each["kind"], each["metadata"]["name"], partial(updated_follower, deployment=deployment)
+            )
         session.start_timeout()
-        for each in self._state.previous:
-            is_running = each["kind"] == "Deployment" and each.get("status", {}).get("availableReplicas")
-            if is_running and each["metadata"]["name"] != self._name and not each["spec"].get("paused"):
+        for each in (each for each in state.previous if followers.follows(each, self._name)):
+            self._print_change(each, "configured")
+            if each.get("status", {}).get("availableReplicas") and not each["spec"].get("paused"):
                 await rollout.wait_for_rollout(session, each["metadata"]["name"])
         before = state.find_previous("Deployment", self._name)
         old_image, image = main_container(before)["image"] if before else "", main_container(deployment)["image"]
@@ -241,15 +254,21 @@ class _Release:
         found = {kind: await self._session.find(kind, name) for kind, name in self._names.items()}
         return {kind: each for kind, each in found.items() if each is not None}
 
-    def _plan(self, live: Mapping[str, Document]) -> list[Document]:
+    async def _plan(self, live: Mapping[str, Document]) -> list[Document]:
+        """Return the new Secrets, followed by the objects to create or replace."""
+        app, before = self._request.application, live.get("Deployment")
+        facts = await read_facts(self._session, app, before, self._image_facts, self._random)
+        for name in app.env_secrets if facts.sources is not None else ():
+            if facts.source("Secret", name) is None:
+                raise NotFound(f"secret {name} does not exist in namespace {app.namespace}")
+        if facts.sources is None and not self._run.is_committed:
+            self._session.warn("you may not read the application's Secrets, so a changed value does not restart it")
         try:
-            return release_objects(self._request, live)
+            return [*new_secrets(app, before, facts), *release_objects(self._request, live, facts)]
         except AlreadyExists as error:
             raise Conflict(error.message) from error  # the hint for AlreadyExists would suggest overwriting the object
         except Invalid as error:  # the route has validated everything but the port
-            ports = ", ".join(map(str, self._request.details.ports if self._request.details else ()))
-            reason = f"the image exposes several ports ({ports})" if ports else "the port is unknown"
-            raise OperationFailed(reason, "specify the application's HTTP port with --port", BAD_OPTION) from error
+            raise OperationFailed(port_problem(self._request), PORT_HINT, BAD_OPTION) from error
 
     async def _validate(self, document: Document) -> Document:
         """Return the object with its defaults. Its status may change meanwhile, so the version is not checked."""
@@ -261,26 +280,35 @@ class _Release:
 
     async def _write_objects(self, *, serving: bool) -> None:
         """Write one part of the plan. A concurrent change causes a new plan."""
-        done: set[str] = set()
+        done: set[tuple[str, str]] = set()
         for remaining in reversed(range(WRITE_ATTEMPTS)):
             live = await self._read()
-            objects = self._plan(live)
+            objects = await self._plan(live)
             before = self._state.find_previous("Deployment", self._name)
             if self._state.stops_pods and before is not None and self._request.application.replicas is None:
                 deployment_in(objects)["spec"]["replicas"] = before["spec"]["replicas"]
             try:
                 for each in objects:
-                    if (kind := each["kind"]) not in done and (kind in _SERVING_KINDS) == serving:
-                        written = each if each == live.get(kind) else await self._session.write(each)
+                    kind, name = each["kind"], each["metadata"]["name"]
+                    if (kind, name) not in done and (kind in _SERVING_KINDS) == serving:
+                        written = each if each == live.get(kind) else await self._write(each)
                         verb = "created" if kind not in live else "unchanged" if written == live[kind] else "configured"
                         self._print_change(each, verb)
-                        done.add(kind)
+                        done.add((kind, name))
                         if kind == "Deployment":
                             self._state = replace(self._state, template=written["spec"]["template"])
                 return
             except RequestRejected as error:
                 if error.status != 409 or not remaining:
                     raise
+
+    async def _write(self, document: Document) -> Document:
+        try:
+            return await self._session.write(document)
+        except RequestRejected as error:
+            if document["kind"] == "Secret" and error.reason == "AlreadyExists":  # an earlier attempt has created it
+                return document
+            raise
 
     def _print_change(self, document: Document, verb: str) -> None:
         kind = ".".join(filter(None, (document["kind"].lower(), document["apiVersion"].rpartition("/")[0])))

@@ -86,7 +86,7 @@ async def wait_for_rollout(session: ReleaseSession, name: str) -> Deployment:
     """Wait until only pods of the present template receive requests. Old pods may still be terminating."""
     await session.deps.store.read_barrier()
     first, started = session.view.get(Deployment, session.namespace, name), trio.current_time()
-    watch = StartWatch(session, name, f"orchestr8 why deploy/{name} -n {session.namespace}")
+    watch = StartWatch(session, name, f"orchestr8 why deploy/{name} -n {session.namespace}", first)
     while True:
         deployment = session.view.get(Deployment, session.namespace, name)
         if first is None or deployment is None or deployment.spec.template != first.spec.template:

@@ -21,7 +21,7 @@ from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.app_releases.build import check_may_build
-from orchestr8.master.operations.concealment import conceal
+from orchestr8.master.operations.concealment import conceal, wait_for_key
 from orchestr8.master.operations.route import operation_spec, start_operation
 
 
@@ -39,6 +39,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
         call.require(Attributes("create", "apps", "deployments", namespace=namespace))
     check_application(replace(request.application, port=request.application.port or 1))  # the image may have the port
     await deps.store.read_barrier()
+    await wait_for_key(deps.store)
     view = deps.store.view()
     if request.build is not None:
         check_may_build(call.identity, view)

@@ -8,6 +8,7 @@ import msgspec
 
 from orchestr8.api.images.builds import ImageDetails
 from orchestr8.manifests.application import Document
+from orchestr8.manifests.application_facts import ImageFacts
 from orchestr8.master.app_releases.session import ReleaseSession
 from orchestr8.master.operations.concealment import conceal, reveal
 
@@ -24,7 +25,7 @@ class ReleaseStage(enum.IntEnum):
 
 
 class ReleaseState(msgspec.Struct, frozen=True, kw_only=True):
-    """It is stored encrypted, because ``previous`` may hold a Secret.
+    """It is stored encrypted, because ``random`` becomes a key.
 
     - ``previous``: the objects that the release updates, as they were before.
     - ``stops_pods``: the old pod stops before the release command, which needs its volume.
@@ -35,6 +36,8 @@ class ReleaseState(msgspec.Struct, frozen=True, kw_only=True):
     stage: ReleaseStage = ReleaseStage.PLANNED
     image: str
     details: ImageDetails | None
+    image_facts: ImageFacts | None
+    random: str
     previous: list[Document]
     changes_pods: bool
     runs_command: bool

@@ -8,14 +8,24 @@ import io
 from typing import TypeVar
 
 import msgspec
+import trio
 
 from orchestr8.backup import encryption
 from orchestr8.backup.recovery_keys import shared_key
 from orchestr8.errors import Unavailable
+from orchestr8.master.apiserver.deps import ApiStore
 from orchestr8.store.view import View
 
 T = TypeVar("T")
+_KEY_SECONDS, _POLL_SECONDS = 10.0, 0.1
 _NAME = "the content of the operation"
+
+
+async def wait_for_key(store: ApiStore) -> None:
+    """Wait a moment if the cluster has only just been created."""
+    with trio.move_on_after(_KEY_SECONDS):
+        while shared_key(store.view()) is None:  # noqa: ASYNC110 - it lasts for a cluster's first seconds
+            await trio.sleep(_POLL_SECONDS)
 
 
 def conceal(view: View, value: object, nonce: str) -> str:

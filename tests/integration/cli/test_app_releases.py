@@ -35,6 +35,8 @@ def release(cli: Cli, namespace: str, application: dict[str, object], **more: ob
         return b"".join(api.stream(f"{ROUTE}/{namespace}", method="POST", body=request)).decode()
     except Forbidden as error:
         return error.message
+    finally:
+        api.close()
 
 
 def test_release_has_only_the_rights_and_quota_of_its_requester(admin: Cli) -> None:
@@ -55,7 +57,9 @@ def test_operation_does_not_reveal_the_request(admin: Cli) -> None:
     assert '"deployment/web"' in stored and "hunter2" not in stored and "PASSWORD" not in stored
 
 
-@pytest.mark.parametrize("refusal", [NotFound("the server could not find it"), Forbidden(f'cannot get path "{ROUTE}/a"')])
+@pytest.mark.parametrize(
+    "refusal", [NotFound("the server could not find it"), Forbidden(f'cannot get path "{ROUTE}/a"')]
+)
 def test_masters_of_an_earlier_release_are_skipped(refusal: Exception) -> None:
     def connect(*servers: str) -> SimpleNamespace:
         def get(path: str) -> None:

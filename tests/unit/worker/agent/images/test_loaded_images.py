@@ -27,7 +27,7 @@ from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.container import Container
 from orchestr8.errors import Unavailable
 from orchestr8.rpc.service import MessageStream, RpcPeer, RpcService
-from orchestr8.worker.agent.images.loaded_images import LoadedImages
+from orchestr8.worker.agent.images.loaded_images import LoadedImages, count_base_layers
 from orchestr8.worker.runtime.image_store import DiskUse
 from tests.support.agent.world import World, pod, world
 from tests.support.errors import Bug
@@ -97,6 +97,13 @@ def with_nodes(w: World) -> Nodes:
     for master in w.masters.values():
         master.service.include(nodes.service())
     return nodes
+
+
+def test_base_layers_are_those_before_the_last_from() -> None:
+    base = [{}, {"comment": "FROM docker.io/debian"}, {"empty_layer": True}]
+    own = [{"comment": "FROM docker.io/python"}, {"comment": "FROM 28490726aeaa"}]
+    assert count_base_layers(json.dumps({"history": [*base, *own]}).encode()) == 2
+    assert count_base_layers(json.dumps({"history": [{}, {}]}).encode()) == count_base_layers(b"{") == 0
 
 
 async def test_new_node_loads_the_images_of_its_pods_first_and_then_the_newest(autojump_clock: MockClock) -> None:
