@@ -172,3 +172,19 @@ def test_deployed_volume_has_snapshots_and_grows_as_it_fills(lab: Lab) -> None:
     until("the pod has the data", lambda: shell.run(read).stdout, holds=lambda text: text == "hi\n")
     until("the claim shows its new size", capacity_mib, holds=lambda size: size > 900)
     shell("orchestr8 backup target remove; orchestr8 delete deploy/notes pvc/notes-data")
+
+
+def test_version_that_responds_with_500_is_undone_or_reported(lab: Lab) -> None:
+    shell, host = Shell(lab, "store"), "store.example.org"
+    shell.write_application("v1")
+    trust = shell.trust_as_printed(shell(f"orchestr8 deploy . --host {host}"))
+    (shell.directory / "serve").write_text(SERVE.replace("200 OK", "500 Broken"))
+    failed = shell.run("orchestr8 deploy . -e COLOR=typo")
+    assert failed.returncode == 1 and "responds with 500. The previous version is still running" in failed.stderr
+    assert ask(shell.host.ip, host, trust=trust) == (200, "v1 ")
+
+    (shell.directory / "Dockerfile").write_text(f"{DOCKERFILE}HEALTHCHECK CMD true\n")
+    healthy = shell.run("orchestr8 deploy .")
+    assert healthy.returncode == 0 and f"warning: https://{host}/ responds with 500" in healthy.stderr
+    assert "ca.crt" not in healthy.stdout
+    shell("orchestr8 delete deploy,service,ingress store")
