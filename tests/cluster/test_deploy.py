@@ -160,7 +160,7 @@ def test_deployed_volume_has_snapshots_and_grows_as_it_fills(lab: Lab) -> None:
     until("an event says so", lambda: shell("orchestr8 get events"), holds=lambda text: "VolumeGrowing" in text)
     assert "persistentvolumeclaim/notes-data unchanged" in shell(deploy)
 
-    shell(f"mkdir backups; orchestr8 backup target set file://{shell.directory}/backups")
+    shell(f"orchestr8 backup target set file://{Shell(lab, 'notes-backups').directory}")
     shell("orchestr8 volume backup notes-data")
     (backup,) = json.loads(shell("orchestr8 volume backups notes-data -o json"))["backups"]
     assert not backup["isLiveCopy"]
