@@ -58,6 +58,7 @@ HTTP_LONG_LIST_OBJECTS = 500  # longer lists wait in the queue for bulk requests
 HTTP_STREAMS_PER_USER = 100  # watches, logs and connections to pods that each user is guaranteed on one master
 HTTP_STREAMS_PER_NODE = 200
 HTTP_STREAMS_FREE = 2_000  # across all users; below this total, a user may exceed the per-user share
+HTTP_STOP_GRACE_SECONDS = 1  # a stopping master still accepts a request on a connection that was active this recently
 HTTP_CLOSE_SECONDS = 2  # how long the server waits for a connection to close
 HTTP_SOCKET_MESSAGE_BYTES = 1 * MIB
 FIELD_ERRORS = 100  # errors reported per body; the rest appear once these are fixed

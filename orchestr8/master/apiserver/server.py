@@ -188,7 +188,9 @@ class HttpServer:
                 await connection.reject(
                     TooManyRequests("this master has reached its connection limit: try another master")
                 )
-            elif not self._stopping.is_set():
+            else:
+                if self._stopping.is_set():  # it was set during the handshake
+                    connection.stop()
                 await connection.serve()
         except ClientGone:
             pass  # the client has disconnected

@@ -90,27 +90,37 @@ class HttpConnection:
         self._reserved_bytes = 0
         self._scope = trio.CancelScope()
         self._idle_at = math.inf
-        self._is_idle = self._is_stopping = False
+        self._idle_since: float | None = None
+        self._is_stopping = False
 
     async def serve(self) -> None:
         """Serve requests until either side closes the connection, the idle timeout expires, or ``stop`` is called."""
         with self._scope:
-            while self._has_buffered_request or not self._is_stopping:
-                data = b""
-                if not self._has_buffered_request:
-                    self._reset_idle_timeout()
-                    self._is_idle = True
-                    data = await self._client.receive()
-                    self._is_idle = False
+            while True:
+                data = b"" if self._has_buffered_request else await self._wait_for_request()
                 self._reset_idle_timeout()
                 if not await self._exchange(data):
                     return
 
     def stop(self) -> None:
-        """Close the connection after the current request."""
+        """Close the connection after the current request.
+
+        A connection that was just opened or used may still start one. Its request is probably on the way, and the
+        client could not tell whether a write that got no response was applied.
+        """
         self._is_stopping = True
-        if self._is_idle:
-            self._scope.cancel()
+        if self._idle_since is not None:
+            self._scope.deadline = self._idle_since + limits.HTTP_STOP_GRACE_SECONDS
+            self._idle_at = math.inf
+
+    async def _wait_for_request(self) -> bytes:
+        self._reset_idle_timeout()
+        self._idle_since = trio.current_time()
+        if self._is_stopping:
+            self.stop()
+        data = await self._client.receive()
+        self._idle_since = None
+        return data
 
     async def _exchange(self, data: bytes) -> bool:
         """Serve one request, which starts with ``data`` or h11's buffer. Return False to close the connection."""
@@ -133,7 +143,7 @@ class HttpConnection:
             ):
                 self._mark_authenticated(request)
             if repeated_request is not None:
-                if isinstance(response, Response) and (encoded := encode_head(response)):
+                if isinstance(response, Response) and not self._is_stopping and (encoded := encode_head(response)):
                     await self._client.send_response(encoded, response.body)
                     return True
                 self._http.receive_data(data)
@@ -156,21 +166,18 @@ class HttpConnection:
                 response = msgspec.structs.replace(response, run=_send_empty_body)
             await self._write_stream(response)
         elif isinstance(response, Response):
-            await self._write(response)
+            await self._write(response, close=self._is_stopping)
         if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:
             return False
         self._http.start_next_cycle()
         self._request_head = None  # otherwise an error response after a HEAD request would lack its body
         self._has_buffered_request = bool(self._http.trailing_data[0])
-        return True
+        return self._has_buffered_request or isinstance(response, Response) or not self._is_stopping
 
     async def reject(self, error: Orchestr8Error) -> None:
         """Send an error Status as the response. The caller must then close the connection."""
         if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
-            response = error_response(error)
-            await self._write(
-                Response(response.status, response.body, headers=(*response.headers, ("connection", "close")))
-            )
+            await self._write(error_response(error), close=True)
             if self._http.their_state is h11.SEND_BODY:
                 await self._drain()
 
@@ -253,11 +260,12 @@ class HttpConnection:
 
     # -- writing --------------------------------------------------------------------------------------
 
-    async def _write(self, response: Response) -> None:
+    async def _write(self, response: Response, *, close: bool = False) -> None:
         headers = (
             ("content-type", response.content_type),
             ("content-length", str(len(response.body))),
             *response.headers,
+            *([("connection", "close")] if close else ()),
         )
         parts = [self._http.send(response_head(response.status, headers))]
         if response.body and (self._request_head is None or self._request_head.method != b"HEAD"):

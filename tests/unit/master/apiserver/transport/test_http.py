@@ -263,7 +263,7 @@ async def test_request_can_be_pipelined_behind_a_stream() -> None:
         assert b"200 OK" in await client.rest()
 
 
-async def test_shutdown_finishes_streams_and_closes_idle_connections() -> None:
+async def test_shutdown_finishes_streams_and_closes_idle_connections(autojump_clock: object) -> None:
     server = Server()
     async with connected(server) as watching, connected(server) as idle:
         await watching.send(b"GET /endless HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -280,6 +280,33 @@ async def test_shutdown_lets_an_in_flight_request_finish() -> None:
         await client.send(b"GET /wait HTTP/1.1\r\nHost: a\r\n\r\n")
         await trio.testing.wait_all_tasks_blocked()
         server.stop()
+        server.release.set()
+        assert b"200 OK" in await client.rest()
+
+
+async def test_shutdown_serves_one_more_request_on_new_and_recently_used_connections(autojump_clock: object) -> None:
+    server = Server()
+    async with connected(server) as stale:
+        await trio.sleep(limits.HTTP_STOP_GRACE_SECONDS)
+        async with connected(server) as new, connected(server) as used:
+            await used.ask("POST", "/write", b"x")
+            await trio.testing.wait_all_tasks_blocked()
+            server.stop()
+            stopped_at = trio.current_time()
+            assert await stale.rest() == b"" and trio.current_time() == stopped_at
+            async with connected(server) as late:
+                await trio.sleep(limits.HTTP_STOP_GRACE_SECONDS / 2)
+                for client in (new, used, late):
+                    assert (await client.ask("POST", "/write", b"x"))[0] == 200
+                    assert (client.headers["connection"], await client.rest()) == ("close", b"")
+
+
+async def test_request_that_starts_during_shutdown_may_outlast_the_grace_period(autojump_clock: object) -> None:
+    server = Server()
+    server.stop()
+    async with connected(server) as client:
+        await client.send(b"GET /wait HTTP/1.1\r\nHost: a\r\n\r\n")
+        await trio.sleep(2 * limits.HTTP_STOP_GRACE_SECONDS)
         server.release.set()
         assert b"200 OK" in await client.rest()
 
