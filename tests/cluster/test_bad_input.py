@@ -40,7 +40,7 @@ def stranger(idle_cluster: None, cluster: Cluster) -> Iterator[Stranger]:
     """
     before = settled(cluster)
     yield Stranger(cluster)
-    assert settled(cluster) == before
+    assert_unchanged(cluster, before)
     assert all(process.poll() is None for process in cluster.processes.values())
     for master in cluster.masters:
         connection, metrics = cluster.api.open_stream(master.ip, "/metrics")
@@ -64,6 +64,13 @@ def settled(cluster: Cluster, quiet_seconds: float = 0.2) -> list[int]:
 
     until("the revision stops changing", is_stable, holds=bool, step=0.1, seconds=90)
     return revisions
+
+
+def assert_unchanged(cluster: Cluster, before: list[int]) -> None:
+    """Assert that the only writes since ``before`` are events about nodes, such as a nearly full disk."""
+    written = set(range(before[0] + 1, settled(cluster)[0] + 1))
+    events = cluster.api.items("/api/v1/events?fieldSelector=involvedObject.kind=Node")
+    assert written <= {int(each["metadata"]["resourceVersion"]) for each in events}
 
 
 def logged(cluster: Cluster, host: Host, *words: str) -> None:
@@ -182,7 +189,7 @@ def test_used_token_is_rejected(cluster: Cluster) -> None:
         code, stderr = join(host, f"{where}:{RPC_PORT}", token, "intruder")
         assert code == 5 and "unknown or used token: create a new one with `orchestr8 token create`" in stderr
         assert host.run(["ls", "/root/intruder"], check=False).returncode != 0
-    assert settled(cluster) == before
+    assert_unchanged(cluster, before)
 
 
 @pytest.mark.three_masters
@@ -205,7 +212,7 @@ def test_expired_foreign_or_wrong_role_token_is_rejected(cluster: Cluster) -> No
         name = "m2" if options else "intruder"
         code, stderr = join(host, address, token, name, *options)
         assert code != 0 and why in stderr, f"{token} {options}: {code} {stderr}"
-    assert settled(cluster) == before
+    assert_unchanged(cluster, before)
     for token in (good, old.text()):
         cluster.api.request("DELETE", f"{secrets}/{join_tokens.object_name(join_tokens.parse(token).id)}")
 
