@@ -5,7 +5,10 @@ from __future__ import annotations
 import json
 import math
 import re
+import subprocess
+import sys
 
+import msgspec
 import pytest
 import trio
 import yaml
@@ -15,13 +18,13 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.custom.object import with_content
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.operation import STORED_KIND, Operation, OperationRequester, OperationSpec
-from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.manifests.export import is_created_by_cluster
 from orchestr8.master.operations import controller
 from orchestr8.master.state.batches import put
 from orchestr8.store.command import Txn
 from tests import ROOT
+from tests.cluster.faults import previous
 from tests.support.history.cluster import BOB, MERGE, VIEWER
 from tests.support.problems.operator import Operator
 from tests.support.volumes.operated import API_CONTROLLERS, CLAIM, OPERATIONS, ROLLBACK, OperatedApp
@@ -200,15 +203,52 @@ async def test_restored_state_does_not_replay_an_operation(world, autojump_clock
     assert (world.data[:1], world.is_locked) == (newer, False)
 
 
+@pytest.fixture(scope="module")
+def locked_by_release(tmp_path_factory):
+    """Return a function that returns a volume's annotations after the release 961f5a10 has locked it."""
+    directory = tmp_path_factory.mktemp("release")
+    previous.extract_source(directory, previous.ARCHIVE.with_name("961f5a10.tar.xz"))
+    script = """if True:
+        import datetime, json, sys, types, msgspec
+        from orchestr8.api.storage.volume import PersistentVolume
+        from orchestr8.master.state.data_rollback import unfinished_rollback
+        from orchestr8.master.volumes import lock_steps
+        from orchestr8.master.volumes.rollback import steps
+        volume, (mark, now) = msgspec.json.decode(sys.stdin.read(), type=PersistentVolume), sys.argv[1:]
+        view = types.SimpleNamespace(get=lambda *key: volume)
+        lock_steps.put_step = steps.put_step = lambda volumes: print(json.dumps(volumes[0].metadata.annotations))
+        if record := unfinished_rollback(volume):
+            steps.take_over_step(view, [volume], mark, record)
+        else:
+            lock_steps.hold_step(view, [volume], mark, datetime.datetime.fromisoformat(now))
+    """
+
+    def run(world, mark):
+        command = [sys.executable, "-c", script, mark, world.deps.clock.now().isoformat()]
+        return json.loads(subprocess.check_output(command, input=msgspec.json.encode(world.volume), cwd=directory))
+
+    return run
+
+
+async def test_restore_that_release_961f5a10_left_locked_is_undone(world, autojump_clock, locked_by_release):
+    before = world.data
+    world.annotate(world.volume, locked_by_release(world, "restore-x7k2p"))
+    assert world.is_locked
+    await world.until(lambda: not world.is_locked and world.images)
+    assert world.data[0] == before[0]
+    assert "result" in await world.post(f"{CLAIM}/restore", LATEST)
+
+
 @pytest.mark.parametrize("is_template_set", [False, True])
-async def test_rollback_that_release_961f5a10_left_locked_is_settled(world, autojump_clock, is_template_set):
+async def test_rollback_that_release_961f5a10_left_locked_is_settled(
+    world, autojump_clock, locked_by_release, is_template_set
+):
     await world.migrate()
     migrated = world.data
     await world.request("POST", OPERATIONS, manifest("Rollback", "deployment/app"))
     await stop_leader_after_commit(world)
     world.remove(STORED_KIND, "default", "mine")
-    lock = {storage.BUSY: "9999-01-01T00:00:00+00:00 rollback-of-deployment/app-x7k2p"}
-    world.annotate(world.volume, world.volume.metadata.annotations | lock)
+    world.annotate(world.volume, locked_by_release(world, "rollback-of-deployment/app-x7k2p"))
     world.nodes.data["w1", world.volume.metadata.name] = ("half rolled back",)
     if is_template_set:
         patch = {"spec": {"template": {"spec": {"containers": [{"name": "web", "image": "app:1"}]}}}}
