@@ -51,7 +51,12 @@ def echo(text: str = "", *, err: bool = False, label: str = "") -> None:
 def confirm(question: str, *, default: bool = False, err: bool = False) -> None:
     """Ask a yes-or-no question, wrapped on a terminal. Raises click.Abort unless the answer is yes."""
     width = terminal_width(err=err)
-    click.confirm(wrap(question, width - len(" [y/N]: yes")) if width else question, default, abort=True, err=err)
+    try:
+        click.confirm(wrap(question, width - len(" [y/N]: yes")) if width else question, default, abort=True, err=err)
+    except click.Abort:
+        if not sys.stdin.isatty():
+            echo("\nnot confirmed: without a terminal, add --yes", err=True)
+        raise
 
 
 def wrap(text: str, width: int, *, label: str = "") -> str:

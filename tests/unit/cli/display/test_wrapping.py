@@ -4,9 +4,10 @@ import subprocess
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from orchestr8.cli.display import output
-from orchestr8.cli.display.wrapping import echo, wrap
+from orchestr8.cli.display.wrapping import confirm, echo, wrap
 from orchestr8.cli.failures import Failure, show_error
 from tests.support.cli.terminal import on_screen
 
@@ -86,3 +87,8 @@ def test_moved_column_with_one_value_is_printed_once(monkeypatch):
 def test_usage_error_is_wrapped(monkeypatch):
     shown = on_screen(lambda: show_error(click.UsageError(PROSE)), monkeypatch)
     assert " ".join(shown).split() == ["Error:", *PROSE.split()]
+
+
+def test_question_without_a_terminal_names_the_option_that_answers_it():
+    result = CliRunner().invoke(click.command()(lambda: confirm("Continue?")), input="")
+    assert result.exit_code != 0 and "without a terminal, add --yes" in result.stderr
