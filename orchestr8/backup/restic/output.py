@@ -9,13 +9,14 @@ from collections.abc import Iterable
 import msgspec
 
 from orchestr8.api.storage.file_notes import FileNotes
-from orchestr8.backup.restic.address import CA_CERTIFICATE
+from orchestr8.backup.restic.address import ACCESS_KEY, CA_CERTIFICATE, SECRET_KEY
 from orchestr8.errors import BadRequest, says_disk_is_full
 
 _LINES_KEPT = 4
 _LINE_CHARS_MAX = 300
 _EXIT_INCOMPLETE, _EXIT_NO_REPOSITORY, _EXIT_LOCKED, _EXIT_WRONG_PASSWORD = 3, 10, 11, 12
 # The errors that cost a restore only a device file or attributes. A pod chooses the path, so both ends are anchored.
+_REJECTED_KEYS = re.compile("Access Denied|Access Key Id|[Ii]nvalid signature|signature we calculated|No such key: ")
 _REFUSED = "operation not permitted|permission denied|operation not supported|invalid argument"
 _OMISSIONS = {
     "device or special file": re.compile(rf"mknod .*: ({_REFUSED})", re.DOTALL),
@@ -158,4 +159,6 @@ class Diagnostics:
             )
         if "unable to start the sftp session" in self.details:  # restic often exits before it passes on ssh's reason
             advice = ". Check that the server is up, accepts the Secret's ssh-privatekey and matches its known_hosts"
+        if _REJECTED_KEYS.search(self.details):
+            advice = f". Check {ACCESS_KEY} and {SECRET_KEY}, and that this key may use the bucket"
         return ResticFailed(f"restic {command} failed: {self.details}{advice}")

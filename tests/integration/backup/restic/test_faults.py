@@ -220,3 +220,14 @@ async def test_restic_dies_with_the_worker(tmp_path: Path) -> None:
             worker.kill()
             await worker.wait()
         await until(lambda: not restic_pids(tmp_path))
+
+
+@pytest.mark.parametrize("wrong", ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"])
+async def test_rejected_keys_are_named_as_the_cause(tmp_path: Path, garage: Garage, wrong: str) -> None:
+    credentials = garage.credentials | {wrong: garage.credentials[wrong][:-4] + "0000"}
+    wire = Tripwire(garage)
+    async with wire.running():
+        node = BackupNode(tmp_path, Repository(address=wire.address, path="v", password="p4", credentials=credentials))
+        await node.files()
+        with pytest.raises(ResticFailed, match="Check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"):
+            await node.back_up()
