@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 import msgspec
 import trio
 
+from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.images.loaded_image import FAILED, FETCHING, LOADED, ImageBlob, LoadedImage, LoadedOn
 from orchestr8.api.images.names import normalize
 from orchestr8.error_boundary import raising
@@ -21,6 +22,7 @@ from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.methods.nodes import IMAGE_CHECK, IMAGE_FETCH, IMAGE_LOADED, CheckParams, FetchParams, LoadedParams
 from orchestr8.util.wakeup import Wakeup
+from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.images.loaded_blobs import archive
 from orchestr8.worker.agent.images.manager import ImageManager
@@ -47,6 +49,15 @@ class LoadedRecord(msgspec.Struct, frozen=True, kw_only=True):
 class _Saved(msgspec.Struct, frozen=True, kw_only=True):
     format: int = 1
     images: Mapping[str, LoadedRecord] = {}
+
+
+class _HistoryStep(msgspec.Struct):
+    comment: str = ""
+    empty_layer: bool = False
+
+
+class _ImageHistory(msgspec.Struct):
+    history: list[_HistoryStep] | None = None
 
 
 class LoadedImages:
@@ -87,16 +98,26 @@ class LoadedImages:
     async def run(self) -> None:
         self._records = load_records(await self._context.host.load(FILE))
         while True:
+            settled = await self._sync_images()
             assigned = {image.metadata.name: image for image in self._context.assignments().loaded_images()}
-            settled = True
-            for image in assigned.values():
-                settled = await self._sync_image(image) and settled
             settled = await self._remove_deleted(assigned) and settled
             await self._remove_orphaned_blobs(assigned)
             with trio.move_on_after(_RESYNC_SECONDS if settled else _RETRY_SECONDS):
                 await self._woken.wait()
 
     # -- loading --------------------------------------------------------------------------------------
+
+    async def _sync_images(self) -> bool:
+        """Load the images, most urgent first. Return whether nothing is left to do."""
+        settled, done, queue = True, set[str](), by_urgency(self._context.assignments())
+        while queue:
+            image = queue.pop(0)
+            done.add(image.metadata.name)
+            is_new = image.metadata.name not in self._checked
+            settled = await self._sync_image(image) and settled
+            if is_new:  # a pod or a newer image may have arrived during the transfer
+                queue = [each for each in by_urgency(self._context.assignments()) if each.metadata.name not in done]
+        return settled
 
     async def _sync_image(self, image: LoadedImage) -> bool:
         """Load the image on this node and report its state. Return whether nothing is left to do."""
@@ -138,10 +159,12 @@ class LoadedImages:
                 await self._report(image, FETCHING)
 
     async def _unpack(self, image: LoadedImage) -> None:
-        """Load the image into the runtime, which does not read the layers that it shares with an earlier image."""
+        """Load the image into the runtime, which does not read the layers of an earlier image or of a base image."""
         store, blobs = self._context.runtime.images, self._context.host.blobs
         layers = tuple(blob.digest for blob in image.spec.blobs[2:])
         shared = max((_common_prefix(layers, each.digests[2:]) for each in self._records.values()), default=0)
+        if BUILD_LABEL in image.metadata.labels and image.spec.source == self._context.settings.node_name:
+            shared = max(shared, count_base_layers(await blobs.read(image.spec.blobs[1].digest, 0)))
         if omitted := set(layers[:shared]) - set(layers[shared:]):
             with contextlib.suppress(ImagePullFailed):  # the earlier image may have been removed by hand
                 await store.load(archive(image, blobs, omitted))
@@ -287,6 +310,29 @@ class LoadedImages:
 
     async def _save(self) -> None:
         await self._context.host.save(FILE, msgspec.json.encode(_Saved(images=self._records)))
+
+
+def by_urgency(assignments: Assignments) -> list[LoadedImage]:
+    """Return the images of this node's pods first, and otherwise the newest first, so that old builds delay nothing."""
+    images = assignments.loaded_images()
+    pods = assignments.pods().values() if images else ()
+    names = {each.image or "" for pod in pods for each in (*pod.spec.init_containers, *pod.spec.containers)}
+    used = set(map(normalize, names))
+    return sorted(
+        images, key=lambda each: (used.isdisjoint(each.spec.normalized_names), -each.metadata.created_seconds)
+    )
+
+
+def count_base_layers(configuration: bytes) -> int:
+    """Return how many layers of a built image are those of its base. Podman names the base in the step after it."""
+    try:
+        history = msgspec.json.decode(configuration, type=_ImageHistory).history or []
+    except msgspec.DecodeError:
+        return 0
+    # The other steps name the ID of the preceding one, which has no slash.
+    starts = (index for index, step in enumerate(history) if step.comment.startswith("FROM ") and "/" in step.comment)
+    first_own = max(starts, default=0)
+    return sum(not step.empty_layer for step in history[:first_own])
 
 
 def _common_prefix(first: tuple[str, ...], second: tuple[str, ...]) -> int:
