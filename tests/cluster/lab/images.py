@@ -79,6 +79,7 @@ def build(
     cmd: Sequence[str] = (),
     env: Sequence[str] = ("PATH=/bin",),
     volumes: Sequence[str] = (),
+    health_check: Mapping[str, object] | None = None,
 ) -> Image:
     """Build an image from ``files`` (path -> (content, mode)) and ``links`` (path -> target).
 
@@ -86,7 +87,8 @@ def build(
     """
     layer_tar = _tar(files, _applet_links() if links is None else links)
     layer = gzip.compress(layer_tar, compresslevel=1, mtime=0)
-    declared = {"Volumes": {path: {} for path in volumes}} if volumes else {}
+    declared: dict[str, object] = {"Volumes": {path: {} for path in volumes}} if volumes else {}
+    declared |= {"Healthcheck": health_check} if health_check else {}
     config = _json(
         {
             "architecture": {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine()),

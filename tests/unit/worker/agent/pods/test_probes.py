@@ -133,6 +133,19 @@ async def test_undeclared_probe_port_is_reported_once_and_kills_nothing(autojump
     ]
 
 
+async def test_startup_probe_reports_each_new_reason_and_fails_only_after_a_minute(autojump_clock: MockClock) -> None:
+    wanted = container(startup_probe=Probe(period_seconds=1, failure_threshold=600))
+    reported: list[str] = []
+
+    async def attempt(probe: Probe) -> None:
+        raise ProbeFailed("500" if reported else "refused")
+
+    with trio.move_on_after(100):
+        await run_probes(wanted, ProbeState(container_id="1"), attempt, print, lambda _, text: reported.append(text))
+    waiting = "Startup probe has not passed yet"
+    assert reported == [f"{waiting}: refused", f"{waiting}: 500", "Startup probe failed: 500"]
+
+
 async def test_a_closed_port_is_a_failed_probe(host: LinuxHost) -> None:
     async with answering(b"") as port:
         await host.tcp_connect("127.0.0.1", port)

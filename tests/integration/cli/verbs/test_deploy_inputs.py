@@ -1,0 +1,78 @@
+"""Tests of the files and advice of `deploy` and the commands for Secrets, against a real master without nodes."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.api import until
+from tests.cluster.dashboard.lone_master import lone_master
+from tests.support.cli.fixtures import Cli
+
+
+@pytest.fixture(scope="module")
+def cli() -> Iterator[Cli]:
+    with lone_master() as master:
+        cli = Cli(None, master.directory / "admin", master.directory)
+        until("the API has its Service", lambda: cli("get service kubernetes").exit_code, holds=lambda code: code == 0)
+        cli.ok("create secret generic app --from-literal KEPT=1 --from-literal OLD=1")
+        yield cli
+
+
+@pytest.mark.parametrize(
+    ("text", "value", "exit_code"),
+    [
+        ('A="Corner shop"\n', "Corner shop", 0),
+        ("export A=example\n", "example", 1),
+        ('\ufeffA="first line\r\nsecond line"\r\n', "first line\nsecond line", 1),
+    ],
+)
+def test_dotenv_file_is_read_as_in_compose_and_the_literal_reader_says_so(
+    cli: Cli, tmp_path: Path, text: str, value: str, exit_code: int
+) -> None:
+    (file := tmp_path / ".env").write_bytes(text.encode())
+    literal = cli(f"create secret generic other --from-env-file {file} --dry-run")
+    assert literal.exit_code == exit_code and "deploy --env-file" in literal.output
+    cli.ok(f"set secret app OLD- --env-file {file}")
+    data = json.loads(cli.ok("get secret app -o json"))["data"]
+    assert {key: base64.b64decode(each).decode() for key, each in data.items()} == {"KEPT": "1", "A": value}
+    preview = cli.ok(f"deploy --image web --env-file {file} --dry-run -o yaml")
+    assert "web-env-" in preview and data["A"] not in preview
+
+
+def test_advice_for_a_missing_secret_works_in_a_new_namespace(cli: Cli) -> None:
+    deploy = "deploy --image web --env-from db -n staging --dry-run"
+    commands = re.findall(r"orchestr8 (create [^&\n]*)", cli(deploy).output)
+    assert len(commands) == 2
+    for command in (*commands, deploy):
+        cli.ok(command.strip())
+
+
+def test_compose_files_and_profiles_are_chosen_and_an_override_is_announced(cli: Cli, tmp_path: Path) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: web}, mail: {image: mail, profiles: [full]}}")
+    (tmp_path / "compose.override.yaml").write_text("services: {debug: {image: debug}}")
+    (tmp_path / "prod.yaml").write_text("services: {cache: {image: cache}}")
+
+    def deployed(options: str) -> tuple[list[str], bool]:
+        output = cli(f"deploy {options} --name shop --dry-run -o name").output
+        return sorted(set(re.findall(r"deployment\.apps/(\w+)", output))), "compose.override.yaml" in output
+
+    assert deployed(str(tmp_path)) == (["debug", "web"], True)
+    assert deployed(f"{tmp_path} -f compose.yaml -f prod.yaml") == (["cache", "web"], False)
+    assert deployed(f"-f {tmp_path}/compose.yaml --profile full") == (["mail", "web"], False)
+
+
+def test_compose_project_does_not_replace_one_from_another_directory(cli: Cli, tmp_path: Path) -> None:
+    for name in ("shop", "blog"):
+        (tmp_path / name / "site").mkdir(parents=True)
+        (tmp_path / name / "site/compose.yaml").write_text(f"services: {{web: {{image: {name}}}}}")
+    cli(f"deploy {tmp_path}/shop/site --timeout 0s")
+    refused = cli(f"deploy {tmp_path}/blog/site --timeout 0s")
+    assert refused.exit_code == 4 and "shop/site" in refused.output and "--name" in refused.output
+    assert cli.ok("get deploy/web -n site -o jsonpath={..image}").strip() == "shop"
+    cli.ok(f"deploy {tmp_path}/shop/site --dry-run")
