@@ -22,7 +22,7 @@ from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8
 from tests.cluster.conftest import MakeLab
 from tests.cluster.ingress.asking import Asking, ask
-from tests.cluster.lab import Lab, images
+from tests.cluster.lab import Lab, images, registry
 from tests.cluster.lab.inside import entered
 from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
 from tests.cluster.lab.registry import BUSYBOX
@@ -100,6 +100,7 @@ def one_host(session_lab_of: MakeLab) -> Iterator[Host]:
         log, host = lab.directory / "up.log", Host(lab)
         with log.open("wb") as file:
             lab["h1"].popen([ORCHESTR8, "up"], stdout=file, stderr=file)
+        registry.start(lab)
         until("`up` is ready", log.read_text, holds=lambda text: "orchestr8 is ready" in text, seconds=120)
         settings = json.dumps({"spec": {"registries": [{"prefix": REGISTRY, "insecure": True}]}})
         host(f"orchestr8 patch clustersettings cluster --type merge -p '{settings}'")
