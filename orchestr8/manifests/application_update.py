@@ -108,7 +108,7 @@ def _apply_facts(
     completed = copy.deepcopy(desired)
     application_image.pin_image(completed, live if is_same_image else None, facts.image)
     if facts.image is not None or not is_same_image:
-        application_health.use_health_check(completed, facts.image and facts.image.health_check)
+        application_health.use_health_check(completed, facts.image.health_check if facts.image else None)
     application_health.use_host_name(completed, hosts)
     application_variables.record_values(app, completed, live, facts)
     # An earlier release recorded none of this. Adding it would restart pods that are up to date, so it waits for the

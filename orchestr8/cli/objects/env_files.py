@@ -19,9 +19,12 @@ def read_env_files(paths: Iterable[str]) -> dict[str, str]:
         unset: set[str] = set()
         try:
             text = text_files.decode(read_bytes(path))
-            variables |= parse_env_file(text, {**variables, **os.environ}, unset)
+            found = parse_env_file(text, {**variables, **os.environ}, unset)
         except ValueError as error:
             raise BadRequest(f"{path}: {error}") from error
+        variables |= found
+        if not found:
+            output.print_warnings([f"{path} has no variables"])
         if unset:  # the name is not shown, because it may be the rest of a password
             advice = "For a literal $, put the value in single quotes"
             output.print_warnings([f"{path} uses $NAME for a variable that is not set, which gives no text. {advice}"])

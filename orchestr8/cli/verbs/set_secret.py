@@ -42,7 +42,7 @@ def secret(
     if not (words or env_file) or any("=" not in each[1:] and not each.endswith("-") for each in words):
         raise BadRequest("specify each change as KEY=VALUE or KEY-, or use --env-file")  # a word may be a value
     change, item = parse_changes(words, "key"), ResourceRef(cluster.find("secrets"), name.removeprefix("secret/"))
-    values = read_env_files(env_file) | change.assigned
+    values = {**read_env_files(env_file), **change.assigned}
     wanted = {key: base64.b64encode(os.fsencode(value)).decode() for key, value in values.items()}
     document = cluster.get(item)
     current = document.get("data") or {}

@@ -43,7 +43,7 @@ from orchestr8.worker.runtime.base import (
     RuntimeFailed,
     Sandbox,
 )
-from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, PullProgress
+from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, ImageStore, PullProgress
 
 PROGRESS_SECONDS = 2.0  # minimum interval between progress updates in the pod status
 _HEALTH_CHECK_BYTES = 8192
@@ -210,12 +210,14 @@ class ImageStep:
     def __init__(
         self,
         images: ImageManager,
+        store: ImageStore,
         assignments: Callable[[], Assignments],
         clock: Clock,
         record_event: RecordPodEvent,
         show: ShowProgress,
     ) -> None:
         self._images = images
+        self._store = store
         self._assignments = assignments
         self._clock = clock
         self._record_event = record_event
@@ -244,7 +246,7 @@ class ImageStep:
             if (image := await self._images.find(step.image)) is not None:
                 digests = (each.partition("@")[2] for each in image.names)
                 ids = tuple(dict.fromkeys(filter(None, (image.id, image.digest, *digests))))
-                check = await self._context.runtime.images.health_check(image)
+                check = await self._store.health_check(image)
                 is_ambiguous = step.policy == "Always" and len(ids) > 2  # as for an image with several architectures
                 digest = await self._registry_digest(pod, step.image) if is_ambiguous else ""
                 report = inspection.ImageReport(
@@ -266,7 +268,7 @@ class ImageStep:
         for name, login, _ in () if reference.digest else sources:
             with contextlib.suppress(ImagePullFailed):
                 tag = f"{name}:{reference.tag}"
-                return await self._context.runtime.images.tag_digest(tag, registries.trust(settings), login)
+                return await self._store.tag_digest(tag, registries.trust(settings), login)
         return ""
 
     async def _is_present(self, image: str) -> bool:

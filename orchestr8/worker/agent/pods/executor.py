@@ -64,7 +64,9 @@ class StepExecutor:
         self._pod = PodSteps(context, node, uid, self.record_event)
         self._creation = CreateStep(context, node, self.record_event)
         self._containers = ContainerSteps(context.host, context.runtime, context.clock, self.record_event)
-        self._images = ImageStep(node.images, context.assignments, context.clock, self.record_event, show)
+        self._images = ImageStep(
+            node.images, context.runtime.images, context.assignments, context.clock, self.record_event, show
+        )
 
     async def execute(self, step: decision.PodStep, pod: Pod, observed: ObservedPod) -> ObservedChange:
         try:
