@@ -122,7 +122,7 @@ _DEPLOY: Shape = {
     "rollback_config": _ROLLBACK,
 }
 # These keys are checked only when building, because a project may also use images that were built elsewhere.
-UNSUPPORTED_BUILD_KEYS = ("additional_contexts", "dockerfile_inline", "entitlements", "privileged", "secrets", "ssh")
+UNSUPPORTED_BUILD_KEYS = ("additional_contexts", "dockerfile_inline", "entitlements", "privileged", "ssh")
 BUILD_HINTS = (
     *("cache_from", "cache_to", "extra_hosts", "isolation", "labels", "network", "no_cache_filter", "platforms"),
     *("provenance", "sbom", "shm_size", "tags", "ulimits"),
@@ -132,6 +132,7 @@ _BUILD: Shape = {
     **dict.fromkeys(("no_cache", "pull"), flag),
     **dict.fromkeys((*UNSUPPORTED_BUILD_KEYS, *BUILD_HINTS), bool),
     "args": _PAIRS,
+    "secrets": _file_references(SECRETS_DIR),
 }
 SERVICE: Shape = {
     # process

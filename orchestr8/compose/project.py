@@ -41,6 +41,7 @@ class Project:
     secrets: Mapping[str, Model]
     configs: Mapping[str, Model]
     unset_variables: tuple[str, ...]
+    all_secrets: Mapping[str, Model]  # including those that only builds use
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +73,7 @@ def load_files(files: ProjectFiles, profiles: Sequence[str] = (), chosen: Sequen
     except KeyProblem as error:
         raise ManifestError(files.where, str(error)) from error
     unset = tuple(sorted(files.unset))
+    used["all_secrets"] = model.get("secrets", {})
     return Project(files.name, files.scope.directory, files.where, services, everything, **used, unset_variables=unset)
 
 

@@ -19,6 +19,7 @@ REQUESTED_AT = "orchestr8.io/build-requested-at"  # when a command last asked fo
 PAUSE_IMAGE = "localhost/orchestr8-pause:1"  # every node creates this image for its infra containers
 SECRET_ID = r"\A[A-Za-z0-9_.][A-Za-z0-9_.-]{0,127}\Z"
 DEFAULT_SHELL = ("/bin/sh", "-c")
+LOCAL_DOCKER_HINT = "add --local to build with Docker on this machine"
 LOCAL_HINT = "add --local to build with Docker or Podman on this machine"
 
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z", max_length=limits.DOCKERFILE_BYTES)]
@@ -103,7 +104,13 @@ class HealthConfig(msgspec.Struct, frozen=True, rename="pascal"):
         )
 
 
-class _RunConfig(msgspec.Struct, rename="pascal"):
+class ImageRunConfig(msgspec.Struct, rename="pascal"):
+    """The settings in an image's configuration that a build reads."""
+
+    env: tuple[str, ...] | None = None
+    working_dir: str = ""
+    user: str = ""
+    on_build: tuple[str, ...] | None = None
     healthcheck: HealthConfig | None = None
     shell: tuple[str, ...] | None = None
     exposed_ports: dict[str, object] | None = None
@@ -112,13 +119,18 @@ class _RunConfig(msgspec.Struct, rename="pascal"):
 
 class _ImageConfig(msgspec.Struct):
     architecture: str
-    config: _RunConfig | None = None
+    config: ImageRunConfig | None = None
+
+
+def read_run_config(configuration: bytes) -> ImageRunConfig:
+    """Raises msgspec.DecodeError."""
+    return msgspec.json.decode(configuration, type=_ImageConfig).config or ImageRunConfig()
 
 
 def read_details(configuration: bytes) -> ImageDetails:
     """Parse an image's configuration blob. Raises msgspec.DecodeError."""
     image = msgspec.json.decode(configuration, type=_ImageConfig)
-    config = image.config or _RunConfig()
+    config = image.config or ImageRunConfig()
     ports, volumes = tcp_ports(list(config.exposed_ports or ())), tuple(sorted(config.volumes or ()))
     health_check = config.healthcheck.resolve(config.shell) if config.healthcheck else None
     return ImageDetails(architecture=image.architecture, ports=ports, volumes=volumes, health_check=health_check)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import os
 import re
 from collections.abc import Mapping
 from pathlib import Path
@@ -10,6 +11,7 @@ from pathlib import Path
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
 from orchestr8.cli.builds.images import build_image
 from orchestr8.cli.builds.request import BuildRequest, BuiltImage
+from orchestr8.cli.builds.secrets import check_secrets, read_secret_file
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects
 from orchestr8.compose.files import VARIABLES
@@ -75,6 +77,18 @@ def _pinned_architecture(pod_spec: Object) -> str:
     return str(next(pinned, pod_spec.get("nodeSelector", {}).get(ARCHITECTURE_LABEL, "")))
 
 
+def _read_secret(project: Project, name: str, where: str) -> bytes:
+    if (definition := project.all_secrets.get(name)) is None:
+        raise BadRequest(f"{where}: {name!r} is not in the top-level secrets")
+    if "file" in definition:
+        return read_secret_file(name, definition["file"])
+    if not (variable := definition.get("environment")):
+        raise BadRequest(f"secrets.{name}: a build secret needs `file` or `environment`")
+    if variable not in definition[VARIABLES]:
+        raise BadRequest(f"secrets.{name}: the variable {variable} is not set")
+    return os.fsencode(definition[VARIABLES][variable])
+
+
 def _build_request(project: Project, name: str, local: bool, no_cache: bool) -> BuildRequest:
     service = project.all_services[name]
     build, where = service["build"], f"services.{name}.build"
@@ -95,6 +109,12 @@ def _build_request(project: Project, name: str, local: bool, no_cache: bool) -> 
         directory=directory,
         dockerfile=Path(build["dockerfile"]) if build.get("dockerfile") else None,
         args={key: value for key, value in args.items() if value is not None},
+        secrets=check_secrets(
+            {
+                each.get("target") or each["source"]: _read_secret(project, each["source"], f"{where}.secrets")
+                for each in build.get("secrets", ())
+            }
+        ),
         target=build.get("target", ""),
         architecture=_ARCHITECTURES.get(architecture, architecture),
         local=local,

@@ -8,7 +8,6 @@ import hashlib
 import os
 import re
 import shutil
-import stat
 import tarfile
 import tempfile
 from collections.abc import Callable, Iterator
@@ -16,7 +15,8 @@ from pathlib import Path
 from typing import IO
 
 from orchestr8 import limits
-from orchestr8.cli.builds.ignore_rules import IgnoreRules
+from orchestr8.api.images.dockerfile.ignore_rules import IgnoreRules
+from orchestr8.api.images.dockerfile.workspace import describe_file
 from orchestr8.cli.failures import Failure
 from orchestr8.errors import BadRequest
 from orchestr8.util import text_files
@@ -115,7 +115,7 @@ class BuildContext:
             is_excluded = self._rules.excludes(name)
             if is_excluded and not self._rules.may_restore_below(name):
                 continue
-            if not (entry := _describe_file(self.directory / name, name)):
+            if not (entry := describe_file(self.directory / name, name)):
                 continue
             if name.count("/") >= limits.BUILD_CONTEXT_DEPTH:
                 raise Failure(
@@ -148,26 +148,6 @@ class BuildContext:
             f"cannot build {self.directory}: it exceeds the limit of {limit}",
             f"add what the build does not need to {self._ignore_name}; the largest is {sizes.most_common(1)[0][0]}",
         )
-
-
-def _describe_file(path: Path, name: str) -> tarfile.TarInfo | None:
-    """Return the tar header of a file, or None for a socket, pipe, device or file that has vanished."""
-    entry = tarfile.TarInfo(name)
-    try:
-        status = path.lstat()
-        entry.linkname = str(path.readlink()) if stat.S_ISLNK(status.st_mode) else ""
-    except _VANISHED:
-        return None
-    entry.mode = stat.S_IMODE(status.st_mode)
-    if stat.S_ISREG(status.st_mode):
-        entry.size, entry.mtime = status.st_size, status.st_mtime
-    elif stat.S_ISDIR(status.st_mode):
-        entry.type = tarfile.DIRTYPE
-    elif stat.S_ISLNK(status.st_mode):
-        entry.type = tarfile.SYMTYPE
-    else:
-        return None
-    return entry
 
 
 def _copy_file(path: Path, entry: tarfile.TarInfo, target: IO[bytes]) -> bytes | None:

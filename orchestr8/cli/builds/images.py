@@ -11,12 +11,11 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api.images.builds import BUILD_LABEL, BUILT_PREFIX, DETAILS, REQUESTED_AT, BuildResult, ImageDetails
-from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.cli.builds import placement
 from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.distribution import IMAGES_PATH, LOADED_IMAGES, node_reports, stored_names, wait_for_nodes
-from orchestr8.cli.builds.local import build_locally
+from orchestr8.cli.builds.local import build_locally, read_dockerfile
 from orchestr8.cli.builds.on_node import build_on_node
 from orchestr8.cli.builds.request import BuildRequest, BuiltImage
 from orchestr8.cli.cluster import Cluster
@@ -60,7 +59,7 @@ class _ImageBuild:
         self._earlier = sorted(built, key=lambda each: _annotation(each, REQUESTED_AT), reverse=True)
         previous = _details(self._earlier[0]).architecture if self._earlier else ""
         self._architecture = request.architecture or placement.choose_architecture(self._nodes, previous)
-        self._dockerfile = Dockerfile(self._context.dockerfile, request.args, request.target, self._architecture)
+        self._dockerfile = read_dockerfile(request, self._context, self._architecture)
 
     def run(self, dry_run: bool) -> BuiltImage:
         output.print_warnings(self._context.warnings())
@@ -111,7 +110,8 @@ class _ImageBuild:
         if self._request.local:
             return build_locally(self._cluster, self._request, self._context, self._architecture)
         previous = self._earlier[0]["spec"].get("source", "") if self._earlier else ""
-        needs = "use build secrets" if self._request.secrets else ""
+        rewrite = self._dockerfile.required_rewrite()
+        needs = "use build secrets" if self._request.secrets else rewrite and f"build {rewrite}"
         node = placement.choose_node(self._nodes, self._architecture, previous, needs)
         echo(f"Building {self._request.name} on {node['metadata']['name']} ({self._architecture})", err=True)
         return build_on_node(self._cluster, self._request, self._context, node), node["metadata"]["name"]

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import hashlib
 import os
 import shlex
+import tarfile
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -18,6 +20,9 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.images.dockerfile import Dockerfile
+from orchestr8.api.images.dockerfile.build_log import BuildLog
+from orchestr8.api.images.dockerfile.workspace import BuildWorkspace
+from orchestr8.errors import BadRequest
 from orchestr8.logs import get_logger
 from orchestr8.worker.runtime import translate
 from orchestr8.worker.runtime.base import (
@@ -90,6 +95,13 @@ class BuildJob:
         """Return the directory in which the cache keeps an image's manifest and configuration."""
         return self.cache / "store/overlay-images" / image_id
 
+    def cached_configuration(self, image_id: str) -> bytes:
+        """Return the configuration of an image in the cache. Blocking. Raises OSError and RuntimeFailed."""
+        for file in self.cached_image(image_id).iterdir():
+            if hashlib.sha256(data := file.read_bytes()).hexdigest() == image_id:
+                return data
+        raise RuntimeFailed(f"podman did not store the configuration of image {image_id[:12]}")
+
 
 class PodmanBuilder:
     """Runs one build at a time."""
@@ -101,12 +113,14 @@ class PodmanBuilder:
         self._process = process
 
     async def build(self, job: BuildJob, on_output: Callable[[bytes], Awaitable[None]]) -> int:
-        """Run the build and return its exit code. Cancelling kills it. Raises OSError and runtime errors."""
-        job.dockerfile.check_syntax(job.podman_version)
+        """Run the build and return its exit code. Cancelling kills it.
+
+        Raises BadRequest for an instruction that failed, OSError and runtime errors.
+        """
         for image_id in set(job.bases.values()):
             if not await trio.Path(job.cached_image(image_id)).exists():
                 await self._export_image(image_id, job.workspace / f"{image_id}.tar")
-        await trio.to_thread.run_sync(_prepare_workspace, job, self._process)
+        log = await trio.to_thread.run_sync(_prepare_workspace, job, self._process)
         body = self._container_body(job) | translate.in_group(await self._groups.parent(None), of_one_pod=False)
         # A named pipe applies backpressure to a noisy build, which would otherwise fill a log file.
         async with trio.lowlevel.FdStream(os.open(job.workspace / "output", os.O_RDONLY | os.O_NONBLOCK)) as output:
@@ -117,14 +131,21 @@ class PodmanBuilder:
                 with trio.move_on_after(limits.IMAGE_UNPACK_SECONDS):
                     await trio.lowlevel.wait_readable(output.fileno())  # a read returns EOF until the writer opens it
                 async for data in output:
-                    await on_output(bytes(data))
+                    if shown := log.feed(bytes(data)):
+                        await on_output(shown)
             finally:
                 with trio.CancelScope(shield=True):
                     try:
                         await self.remove_container()
                     except (RuntimeFailed, RuntimeUnavailable) as error:
                         get_logger().warning("the builder will be removed with its pod", why=error.message)
-        return int(await trio.Path(job.workspace / "status").read_text() or KILLED)
+        code = int(await trio.Path(job.workspace / "status").read_text() or KILLED)
+        rest, failure = log.finish(has_failed=code != 0)
+        if rest:
+            await on_output(rest)
+        if failure and code != KILLED:
+            raise BadRequest(failure)
+        return code
 
     async def remove_container(self) -> None:
         """Kill and remove the builder, including one that an earlier worker process started."""
@@ -167,7 +188,7 @@ class PodmanBuilder:
         return translate.container_body(job.sandbox, spec, self._process) | own
 
 
-def _prepare_workspace(job: BuildJob, process: ProcessLimits) -> None:
+def _prepare_workspace(job: BuildJob, process: ProcessLimits) -> BuildLog:
     root = job.workspace / "root"
     for directory in (
         job.cache / "tmp",
@@ -178,27 +199,33 @@ def _prepare_workspace(job: BuildJob, process: ProcessLimits) -> None:
         (root / name).symlink_to(f"usr/{name}")
     for name, text in _ROOT_FILES.items():
         (root / name).write_text(text)
-    (job.workspace / "Dockerfile").write_text(job.dockerfile.with_local_names(), encoding="utf-8")
-    for name, value in job.secrets.items():
-        (job.workspace / f"secret-{name}.value").write_bytes(value)
     os.mkfifo(job.workspace / "output")
     (job.workspace / "status").touch()
-    (job.workspace / "ignore").write_text("# The client has already applied the ignore file.\n")
-    (job.workspace / "build.sh").write_text(_build_script(job, process), encoding="utf-8")
+    workspace = BuildWorkspace(job.workspace, Path("/work"))
+    bases = {name: _read_base(job, image_id) for name, image_id in job.bases.items()}
+    plan = job.dockerfile.rewrite(workspace.list_context(), bases, job.podman_version)
+    script = _build_script(job, process, workspace.write(plan, job.secrets, "crun"))
+    (job.workspace / "build.sh").write_text(script, encoding="utf-8")
+    return BuildLog(plan, job.secrets.values())
 
 
-def _build_script(job: BuildJob, process: ProcessLimits) -> str:
+def _read_base(job: BuildJob, image_id: str) -> bytes:
+    """Return the configuration of a base image that has been exported or is in the cache."""
+    if not (path := job.workspace / f"{image_id}.tar").exists():
+        return job.cached_configuration(image_id)
+    with contextlib.suppress(tarfile.TarError, KeyError), tarfile.open(path) as archive:
+        if file := archive.extractfile(f"{image_id}.json"):
+            return file.read()
+    raise RuntimeFailed(f"podman did not export the configuration of image {image_id[:12]}")
+
+
+def _build_script(job: BuildJob, process: ProcessLimits, commands: list[list[str]]) -> str:
     build = [
-        *("podman", "--runtime-flag=cgroup-manager=disabled", "build", "--format=docker", "--layers", "--force-rm"),
+        *("podman", "--runtime-flag=cgroup-manager=disabled", *commands[-1], "--isolation=oci", "--iidfile=id"),
         "--network=host",  # the builder's own network, which is the pod's
         "--volume=/sys/fs/cgroup:/sys/fs/cgroup:ro",  # Buildah's own mount would let a step change its limits
-        *("--isolation=oci", "--pull=never", "--ignorefile=/work/ignore", "--iidfile=id", "--file=/work/Dockerfile"),
         *(f"--ulimit={name}={value}:{value}" for name, value in process.rlimits.items()),
-        *(f"--build-arg={name}={value}" for name, value in job.dockerfile.args.items()),
-        *(f"--secret=id={name},src=/work/secret-{name}.value" for name in job.secrets),
-        *([f"--target={job.dockerfile.target}"] if job.dockerfile.target else []),
-        *(["--no-cache"] if job.no_cache or not job.dockerfile.is_cacheable(job.podman_version) else []),
-        "/work/context",
+        *(["--no-cache"] if job.no_cache else []),
     ]
     lines = [
         "set -e",
@@ -208,7 +235,7 @@ def _build_script(job: BuildJob, process: ProcessLimits) -> str:
         "rm -rf /cache/tmp/buildah[0-9]*",
         f": >/cache/{_DIRTY}",
         *(f"podman load -q -i {each.name} >/dev/null" for each in job.workspace.glob("*.tar")),
-        *(shlex.join(["podman", "tag", image_id, name]) for name, image_id in job.bases.items()),
+        *(f"podman {shlex.join(each)} >/dev/null" for each in commands[:-1]),
         shlex.join(build),
         'podman save -q --format=oci-dir --uncompressed -o image "$(cut -d: -f2 id)"',
         f"rm /cache/{_DIRTY}",

@@ -38,7 +38,7 @@ class Shop:
     def write(self, text: str, **build: Any) -> None:
         (self.source / build.get("dockerfile", "Dockerfile")).write_text(text)
         service = {"build": {"context": "source", **build}, "stop_grace_period": "0s"}
-        self._file.write_text(json.dumps({"services": {"web": service}}))
+        self._file.write_text(json.dumps({"services": {"web": service}, "secrets": {"key": {"file": "key"}}}))
 
     def start(self, *flags: str) -> subprocess.Popen[str]:
         options: dict[str, Any] = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
@@ -155,9 +155,35 @@ def test_interrupted_builds_leave_nothing_running_and_keep_the_cache(cluster: Cl
         until("the node has cleaned up", lambda at=node, argv=leftovers: at.run(argv).stdout, holds="caches\n".__eq__)
 
 
+def test_node_gives_dockers_result_and_keeps_no_secret(cluster: Cluster, shop: Shop) -> None:
+    steps = """\
+WORKDIR /app
+COPY --link deps.lock .
+VOLUME /data
+RUN --mount=type=secret,id=token,required --mount=source=deps.lock,target=deps.lock <<END
+cat /run/secrets/token
+mkdir /data && wc -c </run/secrets/token >/data/size && mv /data/size .
+END
+"""
+    shop.write(f"FROM {WEB}\n{steps}", secrets=[{"source": "key", "target": "token"}])
+    (shop.source / "deps.lock").write_text("left-pad\n")
+    shop.source.with_name("key").write_text("hunter2\n")
+    output = shop.up("--build")
+    assert "STEP 5 (line 5): RUN" in output and "\n****\n" in output and "hunter2" not in output
+    assert shop.run("cat deps.lock size") == "left-pad\n8\n"
+    search = (
+        "grep -rlsE 'hunter2|aHVudGVyMg|left-pad' /var/lib/orchestr8 /var/lib/containers/storage/orchestr8-build-cache"
+    )
+    for host in (cluster.lab[builder_of(output)], *cluster.masters):
+        found = host.run(["sh", "-c", f"{search} | xargs -r grep -ohaE 'hunter2|aHVudGVyMg|left-pad' | sort -u"]).stdout
+        assert found == ("" if host in cluster.masters else "left-pad\n")
+
+
 def test_unsupported_syntax_suggests_a_local_build(cluster: Cluster, shop: Shop) -> None:
-    shop.write(f"FROM {WEB}\nCOPY --link . /app\n")
-    assert re.search(r"line 2: .* does not support COPY --link.* --local", shop.up("--build", code=1))
+    shop.write(f"FROM {WEB}\nRUN --security=insecure true\n")
+    for flags in ((), ("--dry-run",)):
+        output = shop.up("--build", *flags, code=1)
+        assert re.search(r"line 2: .* RUN --security=insecure.*--local", output, re.DOTALL) and "Building" not in output
     shop.write(f"FROM {WEB}\nCOPY . /app\n")
     (shop.source / ".containerignore").write_text("Dockerfile")
     no_docker = {"DOCKER_HOST": f"unix://{shop.source}/missing.sock"}

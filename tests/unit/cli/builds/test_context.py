@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from orchestr8 import limits
+from orchestr8.api.images.dockerfile.ignore_rules import IgnoreRules
 from orchestr8.cli.builds.context import BuildContext
-from orchestr8.cli.builds.ignore_rules import IgnoreRules
 from orchestr8.cli.failures import Failure
 from orchestr8.errors import BadRequest
 from orchestr8.util.trees import temporary_directory

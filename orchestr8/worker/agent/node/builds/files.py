@@ -20,7 +20,6 @@ from orchestr8.errors import BadRequest
 from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.trees import disk_bytes, remove_tree
 from orchestr8.worker.agent.host.blobs import BLOB_DIRECTORY, DirectoryBlobStore
-from orchestr8.worker.runtime.base import RuntimeFailed
 from orchestr8.worker.runtime.builder import BUILD_CACHES, BuildJob
 
 _DELETED = ".deleted"
@@ -62,10 +61,12 @@ class BuildFiles:
         blobs = (self._write_blob(msgspec.json.encode(manifest)), config_blob, *layers)
         for blob in blobs:
             self._blobs.adopt(blob.digest, self._exported_blob(blob.digest))
-        return BuildResult(blobs=blobs, details=read_details(configuration))
+        return BuildResult(blobs=blobs, details=job.dockerfile.complete(read_details(configuration)))
 
     def remove_workspace(self) -> None:
         remove_tree(self.workspace)
+        for secrets in self._caches.glob("*/store/overlay-containers/*/userdata/secrets"):  # of a killed builder
+            remove_tree(secrets)
 
     def prune(self, keep_bytes: int) -> int:
         """Remove stale caches, and the least recently used ones above ``keep_bytes``. Return the bytes freed."""
@@ -89,10 +90,7 @@ class BuildFiles:
     def _docker_configuration(self, job: BuildJob) -> bytes:
         """Return the configuration as it was built. The export converts it, which drops HEALTHCHECK and SHELL."""
         image_id = (self.workspace / "id").read_text().strip().removeprefix("sha256:")
-        for file in job.cached_image(image_id).iterdir():
-            if hashlib.sha256(data := file.read_bytes()).hexdigest() == image_id:
-                return data
-        raise RuntimeFailed(f"podman did not store the configuration of image {image_id[:12]}")
+        return job.cached_configuration(image_id)
 
     def _exported_blob(self, digest: str) -> Path:
         return self._exported / self._blobs.path(digest).name
