@@ -11,9 +11,9 @@ from tests.cluster.space import Space
 
 
 @pytest.mark.usefixtures("registry")
-def test_deploy_pulls_again_once_the_registry_is_insecure(cluster: Cluster, space: Space, settings: Settings) -> None:
+def test_deploy_pulls_again_once_the_registry_is_insecure(cluster: Cluster, here: Space, settings: Settings) -> None:
     def deploy() -> str:
-        options = f"--image {PLAIN}/public/busybox:latest -n {space.name} --release-command 'exit 3'"
+        options = f"--image {PLAIN}/public/busybox:latest -n {here.name} --release-command 'exit 3'"
         return cluster.lab.outside(["sh", "-c", f"! KUBECONFIG={cluster.kubeconfig} {ORCHESTR8} deploy {options} 2>&1"])
 
     assert "for a registry without TLS, set `insecure`" in deploy()

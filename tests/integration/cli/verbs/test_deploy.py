@@ -83,6 +83,7 @@ def test_editor_is_told_who_can_enable_ingress(admin: Cli) -> None:
 
 def test_redeploy_keeps_edits_and_takes_nothing_over(admin: Cli) -> None:
     fails(admin, f"deploy --image web:1 --port 80 --host web.example.org -e A=1 {NO_WAIT}", TIMED_OUT)
+    until("Ingresses are served", lambda: admin("get ingressclass orchestr8").exit_code, holds=lambda code: code == 0)
     admin.ok("scale deploy/web --replicas 3")
     admin.ok("set env deploy/web B=2")
     fails(admin, f"deploy --image web:2 {NO_WAIT}", TIMED_OUT)
