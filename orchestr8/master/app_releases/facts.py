@@ -22,6 +22,7 @@ from orchestr8.master.operations.requested import OperationFailed
 
 _PULL_ERRORS = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 _CANNOT_INSPECT = "this needs an upgraded node that is up, and permission to create pods"
+_PLAIN_HTTP = ("HTTP response to HTTPS", "does not look like a TLS handshake")
 _START_SECONDS = 30.0  # how long a pod may take to reach a node
 
 
@@ -63,7 +64,7 @@ async def find_image_facts(session: ReleaseSession, app: Application, live: Docu
             return None
         errors.append(result)
     hint = "check the image's name, the pull secrets, and spec.registries in `orchestr8 edit clustersettings cluster`"
-    if "HTTP response to HTTPS" in errors[0]:
+    if any(each in errors[0] for each in _PLAIN_HTTP):
         hint = (
             "for a registry without TLS, set `insecure` under spec.registries: orchestr8 edit clustersettings cluster"
         )
