@@ -12,12 +12,11 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api.images.builds import DETAILS, REQUESTED_AT, ImageDetails
-from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.cli.builds import placement
 from orchestr8.cli.builds.context import BuildContext
 from orchestr8.cli.builds.distribution import IMAGES_PATH, LOADED_IMAGES, node_reports, stored_names, wait_for_nodes
-from orchestr8.cli.builds.local import build_locally
+from orchestr8.cli.builds.local import build_locally, read_dockerfile
 from orchestr8.cli.builds.on_node import build_on_node, upload_context
 from orchestr8.cli.builds.request import BuildRequest, BuiltImage
 from orchestr8.cli.cluster import Cluster
@@ -90,7 +89,7 @@ class _ImageBuild:
         self._earlier = sorted(built, key=lambda each: _annotation(each, REQUESTED_AT), reverse=True)
         previous = _details(self._earlier[0]).architecture if self._earlier else ""
         self._architecture = request.architecture or placement.choose_architecture(self._nodes, previous)
-        self._dockerfile = Dockerfile(self._context.dockerfile, request.args, request.target, self._architecture)
+        self._dockerfile = read_dockerfile(request, self._context, self._architecture)
         output.print_warnings(self._context.warnings())
 
     def preview(self) -> BuiltImage:
@@ -164,7 +163,8 @@ class _ImageBuild:
 
     def _choose_node(self) -> Object:
         previous = self._earlier[0]["spec"].get("source", "") if self._earlier else ""
-        needs = "use build secrets" if self._request.secrets else ""
+        rewrite = self._dockerfile.required_rewrite()
+        needs = "use build secrets" if self._request.secrets else rewrite and f"build {rewrite}"
         node = placement.choose_node(self._nodes, self._architecture, previous, needs)
         echo(f"Building {self._request.name} on {node['metadata']['name']} ({self._architecture})", err=True)
         return node
