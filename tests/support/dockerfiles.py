@@ -19,6 +19,7 @@ FILES = {
 _BUSYBOX = 'FROM scratch AS base\nCOPY busybox /bin/\nRUN ["/bin/busybox", "--install", "-s", "/bin"]\n'
 BASE_DOCKERFILE = f"""\
 {_BUSYBOX}ENV VERSION=base PORT=8080
+RUN mkdir /base-data
 VOLUME /base-data
 HEALTHCHECK --interval=7s CMD inherited
 """
@@ -94,7 +95,7 @@ ADD --checksum=sha256:{_CHECKSUM} @URL@/deps.lock /out/download
 USER 9:9
 WORKDIR /out/home
 COPY deps.lock .
-USER 0
+USER 0:0
 RUN cd /out; find * -type f | sort | xargs stat -c '%n %u %a' >/result; stat -c '%n %u' home linked >>/result
 """,
         "download 0 600\nhome/deps.lock 0 644\nlinked/deps.lock 7 644\nparents/a/package.json 0 644\n"

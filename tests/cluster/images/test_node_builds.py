@@ -169,7 +169,7 @@ END
     (shop.source / "deps.lock").write_text("left-pad\n")
     shop.source.with_name("key").write_text("hunter2\n")
     output = shop.up("--build")
-    assert "STEP 5 (line 5): RUN" in output and "\n****\n" in output and "hunter2" not in output
+    assert "STEP 4 (line 5): RUN" in output and "\n****\n" in output and "hunter2" not in output
     assert shop.run("cat deps.lock size") == "left-pad\n8\n"
     search = (
         "grep -rlsE 'hunter2|aHVudGVyMg|left-pad' /var/lib/orchestr8 /var/lib/containers/storage/orchestr8-build-cache"
