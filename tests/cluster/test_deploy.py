@@ -187,4 +187,4 @@ def test_version_that_responds_with_500_is_undone_or_reported(lab: Lab) -> None:
     healthy = shell.run("orchestr8 deploy .")
     assert healthy.returncode == 0 and f"warning: https://{host}/ responds with 500" in healthy.stderr
     assert "ca.crt" not in healthy.stdout
-    shell("orchestr8 delete deploy,service,ingress store")
+    shell("orchestr8 delete deploy,service,ingress -l orchestr8.io/application=store")

@@ -156,6 +156,7 @@ class _ImageBuild:
         loaded = sorted(each["spec"]["blobs"][0]["digest"] for each in self._loaded if bases & set(stored_names(each)))
         options = [sorted(self._request.args.items()), self._request.target, self._architecture]
         options += sorted(self._request.secrets)  # only the IDs: a digest of a value would let others guess it
+        options += ["rewritten"] if self._dockerfile.required_rewrite() else []  # a released worker may misread it
         return short_digest(json.dumps([self._context.digest(), self._context.dockerfile, loaded, options]))
 
     def _is_available(self, image: Object) -> bool:
