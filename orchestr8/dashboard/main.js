@@ -1,12 +1,12 @@
 // Starts the dashboard: logs in, renders the frame around the pages, and keeps the header up to date.
 
 import { listenToKeys, openPalette, showKeys } from "./frame/keys.js";
-import { PAGES } from "./frame/pages.js";
+import { MORE, PAGES } from "./frame/pages.js";
 import { showPage } from "./frame/router.js";
 import { logOut, refresh, session, startSession, useLink } from "./frame/session.js";
 import { here, href, setQuery } from "./lib/addresses.js";
 import { connectionState, isPaused, setPaused, watchConnection } from "./lib/connection.js";
-import { byId, fill, h } from "./lib/dom.js";
+import { byId, fill, h, svg } from "./lib/dom.js";
 import { followProblems, subscribeSoon } from "./lib/live.js";
 import { joinStream } from "./lib/stream.js";
 import { updateAges } from "./lib/time.js";
@@ -55,18 +55,24 @@ function drawNamespaces() {
 }
 
 function drawFrame() {
-  const link = ({ name, title }) => h("li", h("a", { href: href(name) }, title, name === "problems" && problemCount));
+  const link = ({ name, title, icon }) => {
+    const picture = svg("svg", { viewBox: "0 0 16 16", "aria-hidden": "true" }, svg("path", { d: icon }));
+    return h("li", h("a", { href: href(name) }, picture, title, name === "problems" && problemCount));
+  };
   const groups = Object.entries(
     Object.groupBy(
       PAGES.filter((page) => page.group),
-      (page) => page.group ?? "",
+      (page) => page.group,
     ),
   );
   fill(
     part("pages"),
-    groups.map(([group, pages = []]) => [h("p", group), h("ul", { "aria-label": group }, pages.map(link))]),
+    groups.map(([group, pages = []]) => {
+      const links = h("ul", { "aria-label": group }, pages.map(link));
+      return group === MORE ? h("details", h("summary", group), links) : [h("p", group), links];
+    }),
   );
-  fill(part("user"), session.user);
+  fill(part("user"), session.user.replace(/^system:serviceaccount:orchestr8-users:/, ""));
   part("skip").onclick = () => document.querySelector("main")?.focus();
   part("menu-button").onclick = () => {
     part("menu-button").ariaExpanded = String(part("menu-button").ariaExpanded !== "true");
@@ -122,7 +128,8 @@ function moveButton({ name, server, code }) {
   return h("button", { type: "button", onclick }, `Continue on ${name}`);
 }
 
-function drawProblemCount({ total, problems }) {
+function drawProblemCount({ total: all, problems }) {
+  const total = all - problems.filter(({ causedBy }) => causedBy).length; // one for each card
   const before = problemCount.textContent;
   if (before && Number(before) !== total) announce(`Problems: ${total || "none"}`, "spoken");
   fill(problemCount, total);

@@ -57,7 +57,8 @@ def tab(fresh):
         tab = Tab(new_profile(browser), login_link(fresh.api, f"https://{fresh.lab['m1'].ip}:{API_PORT}", "images"))
         main = tab.page.locator("main")
         expect(main).to_contain_text("There are no images yet")
-        tab.page.get_by_role("link", name="Add node").click()
+        tab.page.get_by_role("navigation").get_by_role("link", name="Nodes").click()
+        main.get_by_role("link", name="Add node").first.click()
         expect(main).to_contain_text("No node has joined")
         fresh.join("w1", _create_join_command(tab).removesuffix(" --start"))  # lab hosts have no systemd
         fresh.start_worker("w1")

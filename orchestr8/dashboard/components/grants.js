@@ -6,11 +6,16 @@ import { select } from "./inputs.js";
 const RBAC = "rbac.authorization.k8s.io";
 const COMMON_ROLES = {
   view: "read applications, but not Secrets",
-  edit: "deploy and change applications",
-  admin: "edit, and grant roles",
+  edit: "deploy applications; root on the nodes",
+  admin: "edit, and grant roles; root on the nodes",
   "orchestr8:viewer": "read everything but Secrets",
   "cluster-admin": "full control",
 };
+const ROOT_WARNING =
+  "This role is root on the nodes: it can create pods, and a pod can mount the files of its node. Grant it only to " +
+  "people whom you trust with the whole cluster, unless a Pod Security level restricts the namespace.";
+
+export const isBuiltIn = ({ metadata }) => Boolean(metadata.labels?.["kubernetes.io/bootstrapping"]);
 
 /**
  * Resolves to the `fields` that choose a role and its scope, and to `grant(subject, query)`, which binds it.
@@ -21,13 +26,14 @@ export async function roleChooser(page) {
   const { items } = (await may({ verb: "list", kind: "ClusterRole" }))
     ? await api.get(path("ClusterRole"))
     : { items: [] };
-  const others = items
+  // The other built-in roles are for the cluster's components, or are parts of the common roles.
+  const custom = items
+    .filter((each) => !isBuiltIn(each))
     .map(({ metadata }) => metadata.name)
     .filter((name) => !name.startsWith("system:") && !Object.hasOwn(COMMON_ROLES, name));
-  const role = select([
-    ...Object.entries(COMMON_ROLES).map(([name, about]) => [name, `${name} (${about})`]),
-    ...others.map((name) => [name, name]),
-  ]);
+  const role = select(Object.entries(COMMON_ROLES).map(([name, about]) => [name, `${name} (${about})`]));
+  const options = custom.map((name) => h("option", { value: name }, name));
+  if (custom.length) role.append(h("optgroup", { label: "Custom roles" }, options));
   const namespaces = [...new Set([page.namespace || "default", ...page.namespaces])];
   const scope = select([
     ...namespaces.map((name) => [name, `Namespace ${name}`]),
@@ -35,8 +41,7 @@ export async function roleChooser(page) {
   ]);
   const warning = h("div");
   role.onchange = () => {
-    const text = "A user who can create pods can become root on the nodes, unless a Pod Security level prevents it.";
-    fill(warning, ["edit", "admin", "cluster-admin"].includes(role.value) && notice("warn", text));
+    fill(warning, ["edit", "admin", "cluster-admin"].includes(role.value) && notice("warn", ROOT_WARNING));
   };
   const grant = (subject, query = "") =>
     api.post(path(scope.value ? "RoleBinding" : "ClusterRoleBinding", scope.value) + query, {

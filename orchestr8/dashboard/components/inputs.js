@@ -2,6 +2,7 @@
 
 import { h } from "../lib/ui.js";
 import { newId } from "../lib/widgets.js";
+import { templateOf } from "./workload_state.js";
 
 const VERBATIM = { spellcheck: false, autocapitalize: "off", autocomplete: "off" };
 
@@ -16,6 +17,14 @@ export const select = (options, value = options[0]?.[0]) =>
     { value },
     options.map(([each, label]) => h("option", { value: each }, label)),
   );
+
+/** Returns a select of a workload's containers, with the default container selected. */
+export function containerSelect(workload, containers = templateOf(workload).spec.containers) {
+  const names = containers.map(({ name }) => name);
+  const preferred = templateOf(workload).metadata?.annotations?.["kubectl.kubernetes.io/default-container"];
+  const options = names.map((name) => [name, name]);
+  return select(options, names.includes(preferred) ? preferred : names[0]);
+}
 
 export const fieldRow = (...fields) => h("div", { class: "fields" }, fields);
 

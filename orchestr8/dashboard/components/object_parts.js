@@ -97,10 +97,11 @@ export function labelFacts({ metadata }) {
   ]);
 }
 
-/** Returns an element that lists the problems whose subject `matches`. It is empty if there are none. */
+/** Returns an element that lists the problems whose subject, or an affected workload, `matches`. */
 export async function problemsOf(page, matches) {
   const list = problemList([]);
-  await page.problems(({ problems }) => list.show(problems.filter(({ subject }) => matches(subject))));
+  const isShown = ({ subject, affects = [] }) => [subject, ...affects].some((each) => matches(each));
+  await page.problems(({ problems }) => list.show(problems.filter(isShown)));
   return list;
 }
 

@@ -1,8 +1,10 @@
-// Renders problems, each with a one-line cause that expands to the details and the fix.
+// Renders problems as one card for each cause, with the workloads that it affects, its consequences and the fix.
 
 import { action, age, api, command, fill, h, href, kindOf, objectLink, status } from "../lib/ui.js";
 
 const BACKUPS = "/orchestr8/v1/backups";
+const AFFECTED_SHOWN = 12;
+const EFFECTS_SHOWN = 4;
 // Remedies that do not match are sentences, which must not be offered for pasting into a shell.
 const COMMAND =
   /^(orchestr8|kubectl|systemctl|journalctl|sysctl|modprobe|apt|apt-get|nft|ufw|iptables|firewall-cmd|ip|ss|df|iostat|echo|timedatectl) /;
@@ -18,16 +20,23 @@ export function problemList(problems, buttonsOf = () => null) {
   const show = (newest) => {
     const before = cards;
     cards = new Map();
-    for (const problem of newest) {
-      const card = before.get(problem.id) ?? problemCard(buttonsOf);
-      card.show(problem);
-      cards.set(problem.id, card);
+    for (const group of groupByCause(newest)) {
+      const card = before.get(group[0].id) ?? problemCard(buttonsOf);
+      card.show(group);
+      cards.set(group[0].id, card);
     }
     fill(list, [...cards.values()]);
     list.hidden = !newest.length;
   };
   show(problems);
   return Object.assign(list, { show });
+}
+
+/** Returns each root cause followed by its consequences. A group takes the place of its first problem. */
+export function groupByCause(problems) {
+  const byId = new Map(problems.map((each) => [each.id, each]));
+  const rootOf = (problem) => (byId.has(problem.causedBy) ? rootOf(byId.get(problem.causedBy)) : problem);
+  return [...Map.groupBy(problems, rootOf)].map(([root, all]) => [root, ...all.filter((each) => each !== root)]);
 }
 
 /** Returns whether a problem keeps an application's pods from working. Advice about an image also counts its pods. */
@@ -50,58 +59,104 @@ export function backUpButton(afterwards) {
   });
 }
 
-/** Returns a card that stays expanded, and keeps its log lines, while `show(problem)` updates it. */
+/** Returns a card that stays expanded, and keeps its log lines, while `show(group)` updates it. */
 function problemCard(buttonsOf) {
   const card = h("li");
   const disclosure = h("details");
   const logLines = h("div");
-  let shown;
+  let shown = [];
   // Each log is read from a node, so it is requested only when its card scrolls into view.
   const visibility = new IntersectionObserver(async (entries) => {
-    const problem = shown;
+    const [problem] = shown;
     if (!problem.log || !entries.some((each) => each.isIntersecting)) return;
     visibility.disconnect();
     const content = await import("./crash_log.js").then(
       ({ readCrashLog }) => readCrashLog(problem.subject.namespace, problem.log),
       () => null, // the master is unreachable, which the header reports
     );
-    if (problem === shown) fill(logLines, content);
+    if (problem === shown[0]) fill(logLines, content);
   });
 
-  function show(problem) {
+  function show(group) {
     // An identical redraw would clear the user's text selection.
-    if (JSON.stringify(problem) === JSON.stringify(shown)) return;
-    shown = problem;
-    card.className = `card problem ${severityTone(problem)}`;
+    if (JSON.stringify(group) === JSON.stringify(shown)) return;
+    shown = group;
+    const [problem, ...effects] = group;
+    const worst = group.find(({ outage }) => outage) ?? group.find((each) => severityTone(each) === "bad") ?? problem;
+    // The card shows the log itself, so the command that prints it is only a detail.
+    const isFixInView = !(problem.log && problem.remedy.startsWith("orchestr8 logs "));
+    const details = [problem.details && h("p", problem.details), !isFixInView && remedyOf(problem)].filter(Boolean);
+    const summary = problem.summary ?? problem.cause;
     const hint = h("span", { class: "more" }, "Details");
-    fill(disclosure, h("summary", problem.summary ?? problem.cause, " ", hint), detailsOf(problem));
-    const cause = h("div", { class: "row cause" }, disclosure, buttonsOf(problem), nextStep(problem));
-    fill(card, headingOf(problem), cause, problem.log && logLines);
+    fill(disclosure, h("summary", summary, " ", hint), h("div", { class: "stack", tabindex: 0 }, details));
+    card.className = `card problem ${severityTone(worst)}`;
+    fill(
+      card,
+      headingOf(problem, worst),
+      h(
+        "div",
+        { class: "row cause" },
+        details.length ? disclosure : h("p", summary),
+        buttonsOf(problem),
+        nextStep(problem),
+      ),
+      affectedWorkloads(group),
+      problem.log && logLines,
+      isFixInView && remedyOf(problem),
+      effects.length > 0 && effectList(problem, effects, buttonsOf),
+    );
     if (problem.log) visibility.observe(card);
   }
   return Object.assign(card, { show });
 }
 
-function headingOf(problem) {
-  const { severity, outage, reason, since, pods } = problem;
+function headingOf(problem, worst) {
+  const { reason, since, pods } = problem;
   return h(
     "div",
     { class: "row" },
-    status(severityTone(problem), outage ? "Down" : severity === "failure" ? "Failure" : "Warning"),
+    status(severityTone(worst), worst.outage ? "Down" : worst.severity === "failure" ? "Failure" : "Warning"),
     h("strong", subjectLink(problem)),
     h("span", { class: "muted" }, reason, pods > 1 && `, ${pods} pods`),
     since && h("span", { class: "muted since" }, "for ", age(since)),
   );
 }
 
-function detailsOf({ details, hosts, remedy }) {
-  return h(
-    "div",
-    { class: "stack" },
-    details && h("p", details),
-    hosts?.length > 0 && h("p", { class: "muted" }, `On ${hosts.join(" and ")}:`),
-    COMMAND.test(remedy) ? command(remedy) : h("p", h("strong", "Next: "), remedy),
+function remedyOf({ hosts = [], remedy }) {
+  const where = hosts.length ? `, on ${hosts.join(" and ")}` : "";
+  const label = h("strong", `Next${where}: `);
+  const content = COMMAND.test(remedy) ? [where && label, command(remedy)] : h("p", label, remedy);
+  return h("div", { class: "remedy" }, content);
+}
+
+function affectedWorkloads(group) {
+  const all = new Map(group.flatMap(({ affects = [] }) => affects).map((each) => [JSON.stringify(each), each]));
+  const isSystem = ({ namespace }) => Number(namespace.endsWith("-system"));
+  const workloads = [...all.values()].sort((a, b) => isSystem(a) - isSystem(b) || a.name.localeCompare(b.name));
+  const links = workloads.slice(0, AFFECTED_SHOWN).map(({ kind, namespace, name }, index) => {
+    const text = `${namespace}/${name}`;
+    return [index > 0 && ", ", kindOf(kind) ? objectLink(kind, namespace, name, text) : text];
+  });
+  const rest = workloads.length - links.length;
+  return (
+    links.length > 0 && h("p", { class: "affects" }, h("strong", "Affects: "), links, rest > 0 && ` and ${rest} more`)
   );
+}
+
+/** Lists the problems that follow from `cause`. Each keeps its own remedy, such as the restore of a claim. */
+function effectList(cause, effects, buttonsOf) {
+  const item = (problem) => {
+    const isNamed = problem.hurts === cause.hurts || problem.cause.startsWith(`${problem.hurts} `);
+    const text = h("p", !isNamed && [subjectLink(problem), ": "], problem.cause);
+    const step = buttonsOf(problem) ?? (problem.reason.startsWith("Volume") && nextStep(problem));
+    return h("li", h("div", { class: "row cause" }, text, step), problem.remedy !== cause.remedy && remedyOf(problem));
+  };
+  const list = (items) => h("ul", { class: "effects", "aria-label": "Consequences" }, items.map(item));
+  const rest = effects.slice(EFFECTS_SHOWN);
+  return [
+    list(effects.slice(0, EFFECTS_SHOWN)),
+    rest.length > 0 && h("details", h("summary", `${rest.length} more consequences`), list(rest)),
+  ];
 }
 
 function subjectLink({ subject: { kind, namespace, name }, hurts }) {

@@ -45,12 +45,16 @@ export function podUsage({ namespace, name, signal }) {
   return usageGraphs(async () => (await readUsage(path, signal))[0], POD_SERIES, signal);
 }
 
-/** Returns graphs of the total usage of the pods that match `selector`. With many pods, they cover less than a day. */
-export function workloadUsage({ namespace, selector, countPods, signal }) {
+/**
+ * Returns graphs of the total usage of a workload's current and deleted pods, with a line at each of `rolloutTimes()`.
+ * With many pods, they cover less than a day.
+ */
+export function workloadUsage({ namespace, workload, selector, countPods, rolloutTimes, signal }) {
   const read = async () => {
     const minutes = Math.min(DAY_MINUTES, TABLE_ROWS * Math.ceil(MAX_POINTS / TABLE_ROWS / countPods()));
-    const query = new URLSearchParams({ labelSelector: selector, minutes: String(minutes) });
-    return sumUsage(await readUsage(`namespaces/${encodeURIComponent(namespace)}/pods?${query}`, signal));
+    const query = new URLSearchParams({ labelSelector: selector, deletedOf: workload, minutes: String(minutes) });
+    const items = await readUsage(`namespaces/${encodeURIComponent(namespace)}/pods?${query}`, signal);
+    return { ...sumUsage(items), marks: rolloutTimes() };
   };
   return usageGraphs(read, POD_SERIES, signal);
 }
@@ -65,9 +69,10 @@ function sumUsage(items) {
       const values = known(measured.map((item) => item[name][minute + (start - item.start) / 60] ?? null));
       return values.length ? sum(values) : null;
     });
-  const share = measured.length < items.length ? `${measured.length} of the` : "all";
-  const note = `Total for ${share} ${items.length} pods`;
-  return { start, cpuCores: total("cpuCores"), memoryBytes: total("memoryBytes"), note: items.length > 1 && note };
+  const current = items.filter((item) => !item.deleted).length;
+  const missing = items.length - measured.length;
+  const note = missing ? `No data for ${missing} of ${current} pods.` : current > 1 && `Total for all ${current} pods.`;
+  return { start, cpuCores: total("cpuCores"), memoryBytes: total("memoryBytes"), note };
 }
 
 /** Returns a self-refreshing graph for each series in `capacities`. `read` resolves to one item of the usage API. */
@@ -98,12 +103,18 @@ function usageGraphs(read, capacities, signal) {
     }));
     const timeOf = (index) =>
       (count > 720 ? DAY_AND_CLOCK : CLOCK).format(1000 * (item.start + 60 * (all.length - count + index)));
+    const marks = (item.marks ?? [])
+      .map((time) => ((Date.parse(time) / 1000 - item.start) / 60 - (all.length - count)) / count)
+      .filter((share) => share > 0 && share <= 1);
     fill(
       graphs,
-      shown.map((series) => graph(series, timeOf)),
+      shown.map((series) => graph(series, timeOf, marks)),
     );
     fill(numbers, asTable(shown, count, timeOf));
-    fill(why, item.unknown ? `Unknown: ${item.unknown}` : item.note);
+    fill(
+      why,
+      item.unknown ? `Unknown: ${item.unknown}` : [item.note, marks.length > 0 && " Dashed lines mark rollouts."],
+    );
   };
   const refresh = async (isFirst) => {
     if (signal.aborted) return;
@@ -119,7 +130,7 @@ function usageGraphs(read, capacities, signal) {
   return h("div", { class: "stack" }, ranges, graphs, h("details", h("summary", "As a table"), numbers));
 }
 
-function graph({ title, format, values, capacity }, timeOf) {
+function graph({ title, format, values, capacity }, timeOf, marks) {
   const measured = known(values);
   const peak = Math.max(0, ...measured);
   const top = Math.max(capacity ?? 1.25 * peak, peak);
@@ -139,7 +150,8 @@ function graph({ title, format, values, capacity }, timeOf) {
     fill(readout, words);
   };
   const image = picture(values, top, { role: "img", "aria-label": `${title}: ${words}` });
-  const plot = h("div", { class: "plot", onpointermove, onpointerleave }, image, cursor);
+  const lines = marks.map((share) => h("span", { class: "mark", style: { left: `${100 * share}%` } }));
+  const plot = h("div", { class: "plot", onpointermove, onpointerleave }, image, lines, cursor);
   const ticks = [0, 0.5, 1].map((share) =>
     h("span", values.length ? timeOf(Math.round(share * (values.length - 1))) : ""),
   );

@@ -40,7 +40,7 @@ export async function accessView(page, namespace) {
       box,
       facts([
         ["URL", links.length ? lines(links) : muted(none)],
-        ["Ports", lines([...services.flatMap(servicePorts), ...containerPorts(template, services)])],
+        ["Ports", lines(describePorts(template, services))],
       ]),
     );
   }
@@ -86,24 +86,27 @@ const urlLink = ({ url, isServed, problem }) => [
   problem && h("div", status(severityTone(problem), problem.summary ?? problem.cause)),
 ];
 
-/** @param {ApiObject} service */
-const servicePorts = ({ metadata: { namespace, name }, spec }) =>
-  (spec.ports ?? []).map(({ protocol, port, targetPort, nodePort }) => [
-    `${protocol} ${targetPort} through Service `,
-    objectLink("Service", namespace, name, `${name}:${port}`),
-    nodePort && `, node port ${nodePort}`,
-  ]);
-
-/** Returns the declared ports that the Services do not already describe. */
-function containerPorts(template, services) {
-  const targets = services.flatMap(({ spec }) => spec.ports ?? []).map((each) => `${each.protocol} ${each.targetPort}`);
-  return template.spec.containers
-    .flatMap((container) => container.ports ?? [])
-    .map(({ protocol = "TCP", containerPort, hostPort, name }) => ({
-      text: `${protocol} ${containerPort}`,
-      hostPort,
-      name,
-    }))
-    .filter(({ text, hostPort }) => hostPort || !targets.includes(text))
-    .map(({ text, hostPort, name }) => [text, name && ` (${name})`, hostPort && `, host port ${hostPort}`]);
+/** Returns a sentence for each port of the containers, which says how to reach it. */
+function describePorts(template, services) {
+  const declared = template.spec.containers.flatMap((container) => container.ports ?? []);
+  const label = (number, protocol = "TCP") => `${protocol === "TCP" ? "Port" : `${protocol} port`} ${number}`;
+  const routes = [
+    ...services.flatMap(({ metadata: { namespace, name }, spec }) =>
+      (spec.ports ?? []).flatMap(({ protocol, port, targetPort, nodePort }) => {
+        const target = label(declared.find((each) => each.name === targetPort)?.containerPort ?? targetPort, protocol);
+        return [
+          { target, way: ["at ", objectLink("Service", namespace, name, `${name}:${port}`), " inside the cluster"] },
+          { target, way: nodePort && `on port ${nodePort} of every node` },
+        ];
+      }),
+    ),
+    ...declared.map(({ containerPort, protocol, hostPort }) => ({
+      target: label(containerPort, protocol),
+      way: hostPort && `on port ${hostPort} of the pod's node`,
+    })),
+  ];
+  return [...Map.groupBy(routes, ({ target }) => target)].map(([target, own]) => {
+    const ways = own.filter(({ way }) => way).map(({ way }, index) => [index > 0 && ", and ", way]);
+    return [target, ways.length ? [" is reachable ", ways] : " has no Service", "."];
+  });
 }

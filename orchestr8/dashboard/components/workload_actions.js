@@ -20,6 +20,9 @@ import { DataChoice, restorePoints } from "./restore_points.js";
 
 const RESTARTED_AT = "kubectl.kubernetes.io/restartedAt";
 const PAUSED = "The rollout is paused, so no pods would change. Resume it first.";
+const NO_POINTS =
+  "The data stays as it is, because there is no restore point that you can use. A restore point is created when the " +
+  "image changes, if the volume's storage class has snapshots. To go back to a backup, use Restore under Volumes.";
 
 const pathOf = ({ kind, metadata }, subresource) => path(kind, metadata.namespace, metadata.name, subresource);
 
@@ -43,14 +46,17 @@ export function healthText({ healthySeconds, isOlder, isCurrent }) {
   return healthySeconds === null || isOlder ? "health unknown" : "never healthy";
 }
 
-async function throwIfPaused(workload) {
-  if ((await api.get(pathOf(workload))).spec.paused) throw new Error(PAUSED);
+/** Resolves to the whole workload. Throws if its rollout is paused. */
+async function readUnpaused(workload) {
+  const live = await api.get(pathOf(workload));
+  if (live.spec.paused) throw new Error(PAUSED);
+  return live;
 }
 
 export function restartButton(workload) {
   const { name } = workload.metadata;
   const run = async () => {
-    await throwIfPaused(workload);
+    await readUnpaused(workload);
     const annotations = { [RESTARTED_AT]: new Date(now()).toISOString().replace(/\.\d+/, "") };
     await api.patch(pathOf(workload), { spec: { template: { metadata: { annotations } } } }, "strategic");
   };
@@ -122,7 +128,7 @@ export const rollBackButton = (workload, number) =>
 
 async function rollBack(workload, number) {
   const { name } = workload.metadata;
-  await throwIfPaused(workload);
+  const { spec } = await readUnpaused(workload);
   const [{ revisions }, points] = await Promise.all([api.get(revisionsPath(workload)), restorePoints(workload)]);
   const earlier = revisions.filter((each) => !each.isCurrent);
   if (!earlier.length) throw new Error(`${name} has no earlier revision.`);
@@ -151,7 +157,8 @@ async function rollBack(workload, number) {
   const templateOnly = h("div", { class: "stack" }, field("Revision", choice, hint), shown);
   const slot = h("div", templateOnly);
   const data = new DataChoice(workload, points, () => fill(slot, !data.point && templateOnly));
-  const body = h("div", { class: "stack" }, points.length > 0 && data.element, slot);
+  const hasData = spec.volumeClaimTemplates || spec.template.spec.volumes?.some((each) => each.persistentVolumeClaim);
+  const body = h("div", { class: "stack" }, points.length ? data.element : hasData && notice("idle", NO_POINTS), slot);
   if (await dialog({ title: `Roll back ${name}`, body, submit: "Roll back", wide: true, run })) {
     announce(
       data.point ? `${name} and its data were rolled back.` : `${name} is rolling back to revision ${choice.value}.`,

@@ -15,6 +15,7 @@ import {
   table,
   tabs,
 } from "../lib/ui.js";
+import { editHostButton } from "./host_editor.js";
 import {
   ageColumn,
   editButton,
@@ -33,6 +34,7 @@ import {
   timelineOf,
 } from "./object_parts.js";
 import { workloadUsage } from "./usage_graph.js";
+import { editVariablesButton } from "./variable_editor.js";
 import { accessView } from "./workload_access.js";
 import {
   deleteButton,
@@ -44,6 +46,7 @@ import {
   rollBackButton,
   scaleButton,
 } from "./workload_actions.js";
+import { runCommandButton } from "./workload_command.js";
 import {
   conditionOf,
   controllerOf,
@@ -99,6 +102,7 @@ export default async function (page) {
 
   page.actions(
     h("a", { class: "button", href: href("logs", namespace, lowerKind, name) }, "Logs"),
+    kind !== "CronJob" && runCommandButton(reference),
     rolls && restartButton(reference),
     rolls && rollBackButton(reference),
     SCALABLE_KINDS.includes(kind) && scaleButton(reference),
@@ -119,12 +123,24 @@ export default async function (page) {
     revisions && page.every(REVISIONS_SECONDS, revisions.refresh),
   ]);
   const state = section(rolls ? "Rollout" : kind, summary);
-  const usage = { namespace, selector: selectorOf(workload), countPods: () => pods.length, signal: page.signal };
+  const usage = {
+    namespace,
+    workload: `${kind}/${name}`,
+    selector: selectorOf(workload),
+    countPods: () => pods.length,
+    rolloutTimes: () => (revisions ? revisions.times() : []),
+    signal: page.signal,
+  };
   const overview = () => [
     h(
       "div",
       { class: "grid" },
-      h("div", { class: "stack" }, section("Access", access), section("Variables", variables)),
+      h(
+        "div",
+        { class: "stack" },
+        section("Access", access, rolls && editHostButton(reference)),
+        section("Variables", variables, (rolls || kind === "CronJob") && editVariablesButton(reference)),
+      ),
       state,
     ),
     section("Volumes", volumes),
@@ -246,5 +262,9 @@ function revisionList(page, workload) {
       if (!page.signal.aborted) fill(refusal, failure(error));
     }
   }
-  return { element: h("div", { class: "stack" }, refusal, list), refresh };
+  return {
+    element: h("div", { class: "stack" }, refusal, list),
+    refresh,
+    times: () => [...rows.values()].map((row) => row.since),
+  };
 }

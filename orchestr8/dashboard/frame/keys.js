@@ -22,7 +22,7 @@ const SEARCHED_KINDS = [
 ];
 const NAMES_ONLY = { accept: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1" };
 const CHOICES_SHOWN = 12;
-const LISTED = PAGES.filter((page) => page.group);
+const LISTED = PAGES.filter((page) => page.key);
 
 /** Installs the shortcuts. `namespace()` returns the selected namespace. */
 export function listenToKeys(namespace) {

@@ -35,8 +35,10 @@ export async function showPage(namespace, { takeFocus }) {
     query,
   } = here();
   const known = PAGES.find((each) => each.name === name);
-  for (const link of document.querySelectorAll("#menu a"))
+  for (const link of document.querySelectorAll("#menu a")) {
     link.ariaCurrent = link.getAttribute("href") === `#/${name}` ? "page" : null;
+    if (link.ariaCurrent) link.closest("details")?.setAttribute("open", "");
+  }
 
   const head = new Head(known?.title ?? "Page not found", signal);
   const body = h("div", { class: "stack" });

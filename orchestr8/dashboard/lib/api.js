@@ -80,6 +80,9 @@ export const api = {
     return value("GET", path, undefined, undefined, options);
   },
 
+  /** Unlike `get`, this never returns a state from before the preceding write. */
+  latest: (path) => value("GET", path),
+
   /** Reads a list as the columns and rows that `orchestr8 get` prints. */
   getTable: (path, signal) => api.get(path, { signal, headers: AS_TABLE }),
 

@@ -1,6 +1,6 @@
 // The Users and access page: shows who has which role, grants and revokes roles, and manages token users.
 
-import { revoke, roleChooser, subjectName } from "../components/grants.js";
+import { isBuiltIn, revoke, roleChooser, subjectName } from "../components/grants.js";
 import { fieldRow, select, textInput } from "../components/inputs.js";
 import { listOrReason, scopeOption, textColumn } from "../components/object_parts.js";
 import { addUserButton, USERS_NAMESPACE, userTable } from "../components/token_users.js";
@@ -22,7 +22,8 @@ import {
 
 const TYPES = { TokenUser: "Token user", User: "Certificate user", Group: "Group", ServiceAccount: "ServiceAccount" };
 
-const isBuiltIn = ({ metadata }) => Boolean(metadata.labels?.["kubernetes.io/bootstrapping"]);
+// `orchestr8 kubeconfig --admin NAME` creates the binding PREFIX + NAME, with a random group for each certificate.
+const ADMIN_PREFIX = "orchestr8:admin:";
 
 /** @param {Page} page */
 export default async function (page) {
@@ -85,12 +86,19 @@ async function rolesSection(page) {
 }
 
 function grantsOf(binding) {
-  return (binding.subjects ?? []).map((subject) => {
-    const home = subject.kind === "ServiceAccount" && (subject.namespace || binding.metadata.namespace);
-    const isTokenUser = home === USERS_NAMESPACE;
-    const name = home && !isTokenUser ? `${home}/${subject.name}` : subject.name;
-    return { binding, subject, name, type: TYPES[isTokenUser ? "TokenUser" : subject.kind] };
-  });
+  const rows = (binding.subjects ?? []).map((subject) => ({ binding, subject, ...identify(subject, binding) }));
+  const people = Map.groupBy(rows, ({ type, name }) => `${type} ${name}`).values();
+  return [...people].map((own) => ({ ...own[0], subjects: own.map(({ subject }) => subject) }));
+}
+
+/** Returns the name and the type under which people know a binding's subject. */
+function identify({ kind, name, namespace }, binding) {
+  const isAdminBinding = binding.kind === "ClusterRoleBinding" && binding.metadata.name.startsWith(ADMIN_PREFIX);
+  if (isAdminBinding && kind === "Group" && name.startsWith(ADMIN_PREFIX))
+    return { name: binding.metadata.name.slice(ADMIN_PREFIX.length), type: TYPES.User };
+  const home = kind === "ServiceAccount" && (namespace || binding.metadata.namespace);
+  if (home === USERS_NAMESPACE) return { name, type: TYPES.TokenUser };
+  return { name: home ? `${home}/${name}` : name, type: TYPES[kind] };
 }
 
 function grantTable(user) {
@@ -117,18 +125,24 @@ function grantTable(user) {
 }
 
 /** @param {ApiObject} row */
-function revokeButton({ binding, subject, name }, user) {
+function revokeButton({ binding, subject, subjects: revoked, name, type }, user) {
   const { kind, metadata, roleRef, subjects } = binding;
   const scope = metadata.namespace ? `namespace ${metadata.namespace}` : "the whole cluster";
   const confirm = h(
     "div",
     { class: "stack" },
     h("p", `${name} will lose the role ${roleRef.name} in ${scope}, unless another binding also grants it.`),
-    subjectName(subject, binding) === user && notice("warn", "This is your own role. You may be unable to undo this."),
+    (type === TYPES.User ? name : subjectName(subject, binding)) === user &&
+      notice("warn", "This is your own role. You may be unable to undo this."),
   );
   return action("Revoke", {
-    need: { verb: subjects.length > 1 ? "update" : "delete", kind, namespace: metadata.namespace, name: metadata.name },
-    run: () => revoke(binding, (each) => each === subject),
+    need: {
+      verb: subjects.length > revoked.length ? "update" : "delete",
+      kind,
+      namespace: metadata.namespace,
+      name: metadata.name,
+    },
+    run: () => revoke(binding, (each) => revoked.includes(each)),
     confirm,
     danger: true,
     done: "The role was revoked.",

@@ -1,6 +1,6 @@
 // The Problems page, which is also the start page.
 
-import { hasFailingPods, problemList } from "../components/problem_list.js";
+import { groupByCause, hasFailingPods, problemList } from "../components/problem_list.js";
 import { duration, fill, h, href, requireKind, status } from "../lib/ui.js";
 
 const MAX_CARDS = 50;
@@ -32,7 +32,7 @@ export default async function (page) {
     // A problem without a namespace can affect every namespace.
     const own = problems.filter(({ subject }) => !page.namespace || [page.namespace, ""].includes(subject.namespace));
     const words = search.value.toLowerCase().split(/\s+/);
-    const found = own.filter((each) => words.every((word) => textOf(each).includes(word)));
+    const found = groupByCause(own).filter((group) => words.every((word) => group.map(textOf).join().includes(word)));
     const more = found.length - MAX_CARDS;
     const notes = [
       own.length > 0 && !found.length && "Nothing matches the filter.",
@@ -43,7 +43,7 @@ export default async function (page) {
     tiles.hidden = !summary;
     search.hidden = !own.length;
     fill(tiles, summary && tilesOf(summary, problems));
-    cards.show(found.slice(0, MAX_CARDS));
+    cards.show(found.slice(0, MAX_CARDS).flat());
     fill(
       list,
       own.length ? cards : noProblems(summary, page.namespace),
@@ -59,8 +59,10 @@ export default async function (page) {
   return [tiles, list];
 }
 
-function textOf({ hurts, reason, cause }) {
-  return `${hurts} ${reason} ${cause}`.toLowerCase();
+function textOf({ hurts, reason, cause, affects = [] }) {
+  return [hurts, reason, cause, ...affects.map(({ namespace, name }) => `${namespace}/${name}`)]
+    .join(" ")
+    .toLowerCase();
 }
 
 function noProblems(summary, namespace) {

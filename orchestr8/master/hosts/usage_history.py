@@ -7,20 +7,23 @@ Paths and permissions are the same as for metrics.k8s.io: ``nodes[/NAME]``, ``po
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from typing import Any
 
 import trio
 
 from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.machinery import selectors
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.pod_workload import workload_key
 from orchestr8.errors import BadRequest, LimitExceeded, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import HttpError, Query, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.worker_queries import query_worker
+from orchestr8.master.state.node_absence import is_silent
 from orchestr8.rpc.methods.workers import USAGE_HISTORY, HistoryParams
 from orchestr8.store.stored import StoredObject
 
@@ -37,24 +40,33 @@ async def answer(deps: FeatureDeps, call: Call) -> Response:
     call.require(Attributes("get" if name else "list", "metrics.k8s.io", resource, namespace=namespace, name=name))
     points, step = _resolution(call.request.query)
     objects = _objects(deps, call.request.query, resource, namespace, name)
-    if len(objects) * points > limits.USAGE_HISTORY_POINTS:
-        problem = (
-            f"{len(objects)} {resource} with {points} points each exceed the limit of {limits.USAGE_HISTORY_POINTS}"
-        )
+    by_node = _deleted_pod_items(deps, namespace, "" if name else call.request.query.text("deletedOf"))
+    deleted = [item for node_items in by_node.values() for item in node_items.values()]
+    if (count := len(objects) + len(deleted)) * points > limits.USAGE_HISTORY_POINTS:
+        problem = f"{count} {resource} with {points} points each exceed the limit of {limits.USAGE_HISTORY_POINTS}"
         raise LimitExceeded(f"{problem}: use a longer step, fewer minutes or a labelSelector")
     items: list[Item] = []
-    by_node: dict[str, dict[str, Item]] = defaultdict(dict)
     for stored in objects:
         obj, meta = stored.obj, stored.obj.metadata
         node, uid = (obj.spec.node_name or "", meta.uid) if isinstance(obj, Pod) else (meta.name, "")
         unknown = f"node {node} has not measured it yet" if node else "the pod is not scheduled yet"
         items.append({"name": meta.name, "namespace": meta.namespace, "node": node, "unknown": unknown})
         if node:
-            by_node[node][uid] = items[-1]
+            by_node.setdefault(node, {})[uid] = items[-1]
     async with trio.open_nursery() as nursery:
         for node, node_items in by_node.items():
             nursery.start_soon(_fill, deps, node, node_items, points, step)
-    return json_response({"items": items})
+    return json_response({"items": items + [each for each in deleted if "start" in each]})
+
+
+def _deleted_pod_items(deps: FeatureDeps, namespace: str, workload: str) -> dict[str, dict[str, Item]]:
+    """Return an empty item for the workload's deleted pods on each node, because only the nodes know where they ran."""
+    view = deps.store.view()
+    if not workload or (stored := view.get(Namespace, "", namespace)) is None:
+        return {}
+    key = workload_key(stored.metadata.uid, workload)
+    nodes = (node.metadata.name for node in view.list(Node) if not is_silent(node))
+    return {node: {key: {"name": workload, "namespace": namespace, "node": node, "deleted": True}} for node in nodes}
 
 
 def _parse_path(rest: list[str]) -> tuple[str, str, str]:

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any
 
+import msgspec
+
 from orchestr8.api import kinds
 from orchestr8.api.access.rules import Attributes
 from orchestr8.errors import NotFound
@@ -14,9 +16,11 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.problems import Problem, problem_json
+from orchestr8.master.status.problems.causes import link_problems
+from orchestr8.problems import Problem, problem_json, subject_of
 
 _MAX_PROBLEMS = 1_000
+_MAX_AFFECTED = 200  # per problem
 _STATUS = Attributes(verb="get", path="/orchestr8/v1/status")
 _PROBLEM_KEYS = ("alarms", "problems", "warnings")
 _KINDS = {kind.singular: kind for kind in kinds.KINDS}
@@ -41,8 +45,18 @@ async def visible_problems(deps: ApiDeps, call: Call, namespace: str = "") -> di
         if (not namespace or problem.subject.namespace == namespace) and (sees_all or is_visible(problem, may))
     }
     status = {name: value for name, value in recent.status.items() if name not in _PROBLEM_KEYS}
+    listed = dict(islice(visible.items(), _MAX_PROBLEMS))
+    masters = {each["name"]: each["address"] for each in status.get("masters", ())}
+    links = link_problems(deps.store.view(), listed, masters)
+
+    def with_links(id_: str) -> dict[str, Any]:
+        subjects = map(subject_of, links[id_].affects)
+        affects = [each for each in subjects if may(Attributes("list", "", "pods", namespace=each.namespace))]
+        shown = msgspec.to_builtins(affects[:_MAX_AFFECTED])
+        return problem_json(id_, listed[id_]) | {"causedBy": links[id_].caused_by, "affects": shown}
+
     return {
-        "problems": [problem_json(id_, problem) for id_, problem in islice(visible.items(), _MAX_PROBLEMS)],
+        "problems": list(map(with_links, listed)),
         "total": len(visible),
         "at": recent.at,
         "whole": sees_all,

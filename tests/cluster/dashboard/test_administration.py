@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
+
 from playwright.sync_api import expect
 
+from tests.cluster.cluster import ORCHESTR8
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
 from tests.cluster.dashboard.people import MEMBER_BINDING
 from tests.cluster.dashboard.workload_pages import button, expect_refused, fact, row
@@ -22,7 +25,10 @@ def test_new_user_logs_in_grants_a_role_and_is_removed(cluster, shop, visit):
     dialog = tab.page.get_by_role("dialog")
     button(tab.page, "Add user").click()
     dialog.get_by_label("Name", exact=True).fill("joanna")
+    expect(dialog.get_by_role("option", name="aggregate-to")).to_have_count(0)
+    expect(dialog.get_by_role("option", name=re.compile("^edit "))).to_contain_text("root on the nodes")
     dialog.get_by_label("Role").select_option("admin")
+    expect(dialog.locator(".notice")).to_contain_text("This role is root on the nodes")
     dialog.get_by_label("Scope").select_option("shop")
     button(dialog, "Add").click()
     token = dialog.get_by_role("textbox", name="Token").input_value()
@@ -33,6 +39,7 @@ def test_new_user_logs_in_grants_a_role_and_is_removed(cluster, shop, visit):
     joanna = visit.open(f"{visit.server()}/ui/#/access")
     joanna.page.get_by_label("Link or token").fill(token)
     _confirm(joanna, "Log in")
+    expect(joanna.page.locator("#user")).to_have_text("joanna")
     expect_refused(joanna, button(joanna.page, "Add user"), "create serviceaccounts")
     button(joanna.page, "Grant role").click()
     form = joanna.page.get_by_role("dialog")
@@ -65,6 +72,17 @@ def test_revoking_keeps_the_other_subjects_of_a_binding(shop, visit):
     _confirm(tab, "Revoke")
     assert [each["name"] for each in shop.get("RoleBinding", "pair")["subjects"]] == ["stays"]
     shop.delete("RoleBinding", "pair")
+
+
+def test_administrator_is_listed_by_name_and_loses_all_certificates(cluster, visit):
+    for number in (1, 2):
+        file = cluster.lab.directory / f"josephine-{number}.kubeconfig"
+        cluster.masters[0].run([ORCHESTR8, "kubeconfig", "--admin", "josephine", "-o", str(file)])
+    tab = visit("admin", "access")
+    expect(row(tab, "Roles", "josephine")).to_have_text([re.compile("^josephineCertificate usercluster-admin")])
+    button(row(tab, "Roles", "josephine"), "Revoke").click()
+    _confirm(tab, "Revoke")
+    assert "josephine" not in cluster.cli("get", "clusterrolebindings")
 
 
 def test_setting_is_validated_saved_and_reset(cluster, visit):

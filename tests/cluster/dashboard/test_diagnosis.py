@@ -6,8 +6,9 @@ import re
 
 from playwright.sync_api import expect
 
-from tests.cluster.dashboard.browser import HOSTILE, PHONE
-from tests.cluster.dashboard.workload_pages import row
+from orchestr8.problems import FAILURE, Problem, problem_json
+from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN, PHONE
+from tests.cluster.dashboard.workload_pages import button, row
 from tests.cluster.manifests import config_map, container, deployment, pod, service
 from tests.cluster.space import space
 
@@ -15,6 +16,10 @@ CAUSE = "FATAL: SMTP_HOST is not set"
 SHOW_TABLE_WITHOUT_ROWS = """async () => {
   const { fill, table } = await import("/ui/lib/ui.js");
   fill(document.querySelector("main"), table({ label: "Rows", columns: [], empty: "No rows." }));
+}"""
+SHOW_PROBLEMS = """async (problems) => {
+  const { problemList } = await import("/ui/components/problem_list.js");
+  document.querySelector("main > .stack").replaceChildren(problemList(problems));
 }"""
 
 
@@ -38,6 +43,10 @@ def test_cause_of_a_crash_is_shown_on_the_problem_workload_and_pod(cluster, visi
         crash = cards.filter(has_text="mailer")
         expect(crash.locator("summary")).to_contain_text("exit code 3")
         expect(_last_lines(tab)).to_have_text(re.compile(f"^93.*<img src=x.*{CAUSE}$", re.DOTALL))
+        collapsed = _last_lines(tab).bounding_box()["height"]
+        button(crash, "Expand").click()
+        assert collapsed < 100 < _last_lines(tab).bounding_box()["height"]
+        button(crash, "Expand").click()
         expect(crash.locator("details .stack")).to_be_hidden()
         crash.get_by_text("Details").click()
         expect(crash.locator("details .stack")).to_be_visible()
@@ -65,6 +74,36 @@ def test_cause_of_a_crash_is_shown_on_the_problem_workload_and_pod(cluster, visi
         cluster.cli("set", "env", "deployment/mailer", "SMTP_HOST=mail", "-n", "post")
         expect(row(tab, "Workloads", "mailer")).to_contain_text("Ready", timeout=90_000)
         expect(names).to_have_text(["archive", "address", "mailer"])
+
+
+def test_dead_host_is_one_card_with_its_applications_and_the_restore_command(cluster, visit):
+    restore = "orchestr8 volume restore db-data -n shop --from latest --to m2  # or bring node m1 back"
+    power = "check the power and network of m1: pings get no reply"
+
+    def listed(hurts, reason, cause, remedy, caused_by, *affects):
+        problem = Problem(reason=reason, cause=cause, hurts=hurts, remedy=remedy, severity=FAILURE)
+        subjects = [{"kind": "deployment", "namespace": "shop", "name": name} for name in affects]
+        return problem_json(hurts, problem) | {"causedBy": caused_by, "affects": subjects}
+
+    lost = "its data is on node m1, which is not responding; it has a backup from 3 h ago"
+    problems = [
+        listed("persistentvolumeclaim shop/db-data", "VolumeNodeDown", lost, restore, "node m1", "db")
+        | {"outage": True},
+        listed(
+            "node m1", "NodeNotReady", "node m1 is not ready: its worker is not responding", power, "", "shop", "db"
+        ),
+        listed("master m1", "MasterAway", "master m1 (10.0.0.1:7443) is unreachable", power, "node m1"),
+        listed("node m2", "Other", "it is unrelated", "orchestr8 doctor", "", HOSTILE),
+    ]
+    tab = visit("viewer", "settings")
+    tab.page.evaluate(SHOW_PROBLEMS, problems)
+    cards = tab.page.locator(".problem")
+    expect(cards).to_have_text([re.compile("^Downnode m1.*master m1"), re.compile("^Failurenode m2")])
+    expect(cards.locator(".affects")).to_have_text(["Affects: shop/db, shop/shop", f"Affects: shop/{HOSTILE_SHOWN}"])
+    expect(cards.get_by_text(power)).to_have_count(1)
+    with tab.resized(PHONE):
+        expect(cards.get_by_text(restore)).to_be_in_viewport(ratio=1)
+    tab.check_accessibility()
 
 
 def test_services_count_pods_that_cannot_start_and_cluster_dns_is_healthy(cluster, visit):

@@ -85,8 +85,10 @@ def test_stuck_rollout_is_rolled_back_from_the_problems_page(cluster, shop, visi
     nowhere = {"spec": {"nodeSelector": {"no": "such"}}}
     shop.patch("Deployment", "frame-stuck", {"spec": {"progressDeadlineSeconds": 1, "template": nowhere}})
     page = visit("member").page
-    card = page.locator(".problem", has_text="frame-stuck").filter(has_text="ProgressDeadlineExceeded")
-    expect(card.locator("code")).to_contain_text("orchestr8 roll")
+    card = page.locator(".problem", has_text="frame-stuck").filter(has_text="cannot be scheduled")
+    expect(card.get_by_role("list", name="Consequences")).to_contain_text("the rollout is stuck")
+    expect(card.locator("code").last).to_contain_text("orchestr8 roll")
+    expect(page.locator(".problem", has_text="frame-stuck")).to_have_count(1)
     card.get_by_role("button", name="Roll back").click()
     page.get_by_role("dialog").get_by_role("button", name="Roll back").click()
     expect(card).to_have_count(0)
@@ -113,6 +115,11 @@ def test_navigation_works_by_keyboard_and_on_a_phone(cluster, visit):
     keyboard.type("?")
     expect(page.get_by_role("dialog", name="Keyboard shortcuts")).to_contain_text("g nNodes")
     keyboard.press("Escape")
+    links = page.get_by_role("navigation").get_by_role("link")
+    expect(links).to_have_count(10)
+    expect(links.locator("svg")).to_have_count(10)
+    tab.go("timeline")
+    expect(links.filter(has_text="Timeline")).to_have_attribute("aria-current", "page")
 
     with tab.narrow():
         page.get_by_role("button", name="Menu").click()

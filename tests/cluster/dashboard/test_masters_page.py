@@ -82,6 +82,7 @@ def test_header_reports_lost_master_and_quorum_and_session_survives(cluster, sho
     cluster.kill("m1", "master")
     expect(header).to_contain_text(re.compile(r"reconnecting, as of \d+ s ago"))
     expect(button).to_be_disabled()
+    page.get_by_role("navigation").get_by_text("More").click()
     page.get_by_role("link", name="Audit").click()
     expect(page.locator("main")).to_contain_text("The master is not responding.")
     _open_every_page([tab, *others], addresses, re.compile(r"reconnecting, as of \d+ \w+ ago"))

@@ -7,10 +7,11 @@ import re
 from playwright.sync_api import expect
 
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
-from tests.cluster.dashboard.workload_pages import fact, ingress, row, secret_variable
-from tests.cluster.manifests import service, stateful_set, web_container
+from tests.cluster.dashboard.workload_pages import button, expect_refused, fact, ingress, row, secret_variable
+from tests.cluster.manifests import container, deployment, service, stateful_set, web_container
 from tests.cluster.space import space
 from tests.cluster.volumes.objects import claim, mount, secret
+from tests.support.cli.pages import parsed
 from tests.support.ingress.gateway.manifests import backend, gateway, route, rule
 
 FIND_URLS = """async ([name, ...given]) =>
@@ -33,7 +34,8 @@ def test_page_opens_with_urls_ports_variables_volumes_and_usage(cluster, visit):
         tab.page.on("request", lambda request: requests.append(request.url))
         tab.go("workloads/overview/statefulset/wiki")
         expect(fact(tab, "URL")).to_have_text("none")
-        expect(fact(tab, "Ports").locator("div")).to_have_text(["TCP 8080 through Service wiki:80", "TCP 9090"])
+        ports = ["Port 8080 is reachable at wiki:80 inside the cluster.", "Port 9090 has no Service."]
+        expect(fact(tab, "Ports").locator("div")).to_have_text(ports)
         expect(row(tab, "Volumes", "/pages")).to_contain_text(re.compile("Claim pages-wiki-0.*16MiNot backed up"))
 
         shown = tab.page.get_by_role("region", name="Variables")
@@ -43,6 +45,7 @@ def test_page_opens_with_urls_ports_variables_volumes_and_usage(cluster, visit):
 
         here.patch("Service", "wiki", {"spec": {"type": "NodePort"}})
         expect(fact(tab, "URL")).to_have_text(re.compile(r"^http://10\.[\d.]+:3\d{4}$"))
+        expect(fact(tab, "Ports")).to_contain_text(re.compile(r"cluster, and on port 3\d{4} of every node\."))
         tab.check_accessibility()
         for name in ("other", "wiki"):
             here.create(ingress(name, f"{name}.example", ingressClassName="elsewhere", tls=[{"secretName": "wiki"}]))
@@ -51,8 +54,84 @@ def test_page_opens_with_urls_ports_variables_volumes_and_usage(cluster, visit):
         here.patch("Ingress", "wiki", {"spec": {"ingressClassName": None}})
         expect(fact(tab, "URL")).to_contain_text("ingress is disabled", timeout=90_000)
         expect(tab.page.get_by_role("img", name=re.compile("^Memory: mean .*iB"))).to_be_visible(timeout=120_000)
+        assert [each for each in requests if "deletedOf=StatefulSet%2Fwiki" in each]
+        button(tab.page, "Run command").click()
+        expect(_run(tab, "hostname").get_by_role("region", name="Output")).to_have_text("wiki-0")
+        tab.page.keyboard.press("Escape")
         here.patch("StatefulSet", "wiki", {"spec": {"template": {"spec": {"containers": [web | {"env": []}]}}}})
         expect(shown).to_have_text("No variables are set.")
+
+
+def _run(tab, line):
+    dialog = tab.page.get_by_role("dialog")
+    dialog.get_by_label("Command", exact=True).fill(line)
+    parsed(dialog.locator(".command code").inner_text())
+    button(dialog, "Run").click()
+    return dialog
+
+
+def test_member_edits_variables_and_the_host_name_and_runs_a_command(shop, visit):
+    kept = [{"name": "TEXT", "value": "two\r\nlines"}, secret_variable("KEY", "edited", "key")]
+    main = container(env=[{"name": "MODE", "value": "old"}, {"name": "OBSOLETE", "value": "1"}, *kept])
+    site = ingress("edited", "old.example", ingressClassName="elsewhere", tls=[{"hosts": ["old.example"]}])
+    other = ingress("edited-other", "other.example", ingressClassName="elsewhere")
+    objects = (secret("edited", key="k"), deployment("edited", replicas=1, containers=[main]), service("edited"))
+    shop.create(*objects, site, other)
+    tab = visit("member", "workloads/shop/deployment/edited")
+    dialog = tab.page.get_by_role("dialog")
+    expect(fact(tab, "State")).to_have_text("Ready")
+
+    # While the rollout cannot proceed, only the old revision has a ready pod.
+    shop.patch("Deployment", "edited", {"spec": {"template": {"spec": {"nodeSelector": {"no": "such"}}}}})
+    button(tab.page, "Run command").click()
+    expect(_run(tab, "true").get_by_role("alert")).to_contain_text("no ready pod of its newest revision")
+    button(dialog, "Close").click()
+
+    button(tab.page, "Edit variables").click()
+    dialog.get_by_role("group", name="MODE").get_by_label("Value").fill("new")
+    button(dialog.get_by_role("group", name="OBSOLETE"), "Remove").click()
+    button(dialog, "Add variable").click()
+    added = dialog.get_by_role("group", name="New variable")
+    added.get_by_label("Value").fill(HOSTILE)
+    for name, error in (("MODE", "MODE is set twice"), ("A B", "not a valid name")):
+        added.get_by_label("Name").fill(name)
+        button(dialog, "Save").click()
+        expect(dialog.get_by_role("alert")).to_contain_text(error)
+    tab.check_accessibility()
+    added.get_by_label("Name").fill("NOISE")
+    button(dialog, "Save").click()
+    expect(dialog).to_have_count(0)
+    (saved,) = shop.get("Deployment", "edited")["spec"]["template"]["spec"]["containers"]
+    assert saved["env"] == [{"name": "MODE", "value": "new"}, *kept, {"name": "NOISE", "value": HOSTILE}]
+    shop.patch("Deployment", "edited", {"spec": {"template": {"spec": {"nodeSelector": None}}}})
+
+    button(tab.page, "Edit host name").click()
+    for host, error in (("https://new.example", "without a scheme"), ("other.example", "already in use")):
+        dialog.get_by_label("Host name").fill(host)
+        button(dialog, "Save").click()
+        expect(dialog.get_by_role("alert")).to_contain_text(error)
+    tab.check_accessibility()
+    dialog.get_by_label("Host name").fill("New.example")
+    button(dialog, "Save").click()
+    expect(fact(tab, "URL").get_by_role("link")).to_have_text("https://new.example")
+
+    expect(fact(tab, "State")).to_have_text("Ready")
+    button(tab.page, "Run command").click()
+    output = _run(tab, 'echo "$MODE"; echo "$NOISE" >&2; exit 3').get_by_role("region", name="Output")
+    expect(dialog.get_by_role("status")).to_have_text("Exit code 3")
+    for text in ("new", "<img src=x onerror=alert(1)>"):
+        expect(output).to_contain_text(text)
+    tab.check_accessibility()
+    dialog.get_by_label("Run it with sh").uncheck()
+    expect(_run(tab, "echo $MODE").get_by_role("status")).to_have_text("Exit code 0")
+    expect(output).to_have_text("$MODE")
+
+    viewer = visit("viewer", "workloads/shop/deployment/edited")
+    refused = {"Run command": "create pods/exec", "Edit variables": "patch deploy", "Edit host name": "patch ingresses"}
+    for name, right in refused.items():
+        expect_refused(viewer, button(viewer.page, name), right)
+    for each in (*objects, site, other):
+        shop.delete(each["kind"], each["metadata"]["name"])
 
 
 def test_urls_follow_ports_certificates_and_gateways(cluster, visit):

@@ -2,8 +2,9 @@
 
 Each ring buffer has one slot per minute, with that minute's mean CPU and peak memory and disk usage. A value is a
 float16 of cores or GiB, accurate to one part in two thousand, so a pod needs less than 6 KB of memory and no more than
-that on disk. The buffers are saved every few minutes and when the agent stops. They are not replicated, and a pod's
-history is deleted with the pod.
+that on disk. The buffers are saved every few minutes and when the agent stops. They are not replicated. When a pod
+is deleted, its history is added to one buffer for all deleted pods of its workload, so that a workload's graph
+continues across rollouts.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
+from orchestr8.api.workloads.pod_workload import workload_key, workload_of
 from orchestr8.errors import CorruptState
 from orchestr8.logs import get_logger
 from orchestr8.rpc.methods import ReplyStream
@@ -32,6 +34,7 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 FILE = "usage-history"
 NODE = ""  # the node's key, used in place of a pod uid
 _SLOTS = limits.USAGE_HISTORY_MINUTES
+_MAX_WORKLOADS = 256  # with deleted pods
 _GIB = 1 << 30
 _FLOAT16_MAX = 65_504.0
 _UNKNOWN = struct.pack("<e", math.nan)
@@ -62,17 +65,33 @@ class Ring(msgspec.Struct, array_like=True, gc=False):
     def add(self, minute: int, cores: float, *amounts_bytes: int) -> None:
         row = struct.Struct(f"<{self.columns}e")
         if minute != self.minute:
-            # Mark skipped minutes as unknown. After a backward clock step, do the same for those now in the future.
-            first, last = (self.minute + 1, minute) if minute > self.minute else (minute + 1, self.minute)
-            for slot in (each % _SLOTS for each in range(max(first, last - _SLOTS + 1), last + 1)):
-                self.slots[slot * row.size : (slot + 1) * row.size] = _UNKNOWN * self.columns
-            self.minute, self.samples = minute, 0
+            self._move_to(minute)
         offset, values = minute % _SLOTS * row.size, [cores, *(amount / _GIB for amount in amounts_bytes)]
         if self.samples:
             mean, *peaks = row.unpack_from(self.slots, offset)
             values = [mean + (cores - mean) / (self.samples + 1), *map(max, peaks, values[1:])]
         row.pack_into(self.slots, offset, *(min(value, _FLOAT16_MAX) for value in values))
         self.samples += 1
+
+    def merge(self, other: Ring) -> None:
+        """Add another pod's rows. Its last minute is left out, because its successor counts in that minute too."""
+        if other.minute > self.minute:
+            self._move_to(other.minute)
+        layout = struct.Struct(f"<{self.columns * _SLOTS}e")
+        totals, added = list(layout.unpack(self.slots)), layout.unpack(other.slots)
+        for minute in range(self.minute - _SLOTS + 1, other.minute):
+            start = minute % _SLOTS * self.columns
+            for index in () if math.isnan(added[start]) else range(start, start + self.columns):
+                totals[index] = min(added[index] + (0 if math.isnan(totals[index]) else totals[index]), _FLOAT16_MAX)
+        layout.pack_into(self.slots, 0, *totals)
+
+    def _move_to(self, minute: int) -> None:
+        # Mark skipped minutes as unknown. After a backward clock step, do the same for those now in the future.
+        first, last = (self.minute + 1, minute) if minute > self.minute else (minute + 1, self.minute)
+        unknown = _UNKNOWN * self.columns
+        for slot in (each % _SLOTS for each in range(max(first, last - _SLOTS + 1), last + 1)):
+            self.slots[slot * len(unknown) : (slot + 1) * len(unknown)] = unknown
+        self.minute, self.samples = minute, 0
 
     def read(self, first_minute: int, points: int, step_minutes: int) -> list[Series]:
         """Return one series per column (cores, then bytes) with a point per ``step_minutes``. None means unknown."""
@@ -89,24 +108,45 @@ class Ring(msgspec.Struct, array_like=True, gc=False):
 
 
 class UsageHistory:
-    """The ring buffers, keyed by local pod UID."""
+    """The ring buffers, keyed by local pod UID, or by ``workload_key`` for deleted pods."""
 
     def __init__(self, host: Host, clock: Clock, assignments: Callable[[], Assignments]) -> None:
         self._host = host
         self._clock = clock
         self._assignments = assignments
         self._rings: dict[str, Ring] = {}
+        self._workloads: dict[str, str] = {}  # by pod UID; a deleted pod can no longer be looked up
         self.service = RpcService(USAGE_HISTORY.streamed_by(self._serve))
 
     def add(self, report: NodeUsage, disk_bytes: int) -> None:
         """Add a report from usage.py."""
         minute, assigned = int(report.at // 60), self._assignments().pods()
-        self._rings = {uid: ring for uid, ring in self._rings.items() if uid == NODE or uid in assigned}
+        self._merge_deleted_pods(minute)
         self._add(NODE, minute, report.cpu_nanocores, (report.memory_bytes, disk_bytes))
         for pod in report.pods:
             if pod.uid in assigned:
                 nanocores = sum(each.cpu_nanocores for each in pod.containers)
                 self._add(pod.uid, minute, nanocores, (sum(each.memory_bytes for each in pod.containers),))
+
+    def _merge_deleted_pods(self, minute: int) -> None:
+        """Move the history of deleted pods to their workloads, and drop the workloads' expired or excess buffers."""
+        assignments = self._assignments()
+        pods = assignments.pods()
+        for uid in [each for each in self._rings if each != NODE and each not in pods and "/" not in each]:
+            ring = self._rings.pop(uid)
+            if key := self._workloads.get(uid):
+                self._rings.setdefault(key, Ring.of_columns(ring.columns)).merge(ring)
+        self._workloads = {
+            uid: workload_key(namespace_uid, workload)
+            for uid, pod in pods.items()
+            # A Job's pods remain until the Job is deleted, and frequent Jobs would displace the other workloads.
+            if (workload := workload_of(pod)) and not workload.startswith("Job/")
+            if (namespace_uid := assignments.namespace_uid(pod.metadata.namespace))
+        }
+        newest_first = sorted((key for key in self._rings if "/" in key), key=lambda key: -self._rings[key].minute)
+        for rank, key in enumerate(newest_first):
+            if rank >= _MAX_WORKLOADS or abs(minute - self._rings[key].minute) >= _SLOTS:
+                del self._rings[key]
 
     def _add(self, uid: str, minute: int, nanocores: int, amounts_bytes: Sequence[int]) -> None:
         if uid not in self._rings:
@@ -141,6 +181,7 @@ class UsageHistory:
     async def _serve(self, request: HistoryParams, stream: ReplyStream[UsageSeries]) -> None:
         """Send one message for each requested uid that has history. The last point includes the current minute."""
         minute = int(self._clock.now().timestamp() // 60)
+        self._merge_deleted_pods(minute)
         first = (minute // request.step_minutes + 1 - request.points) * request.step_minutes
         rings = {self._assignments().api_uid(uid): ring for uid, ring in self._rings.items()}
         for uid in request.uids:

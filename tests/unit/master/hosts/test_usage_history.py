@@ -7,7 +7,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.access.rbac import PolicyRule
-from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.meta import ObjectMeta, OwnerReference
 from orchestr8.api.pods.pod import Pod
 from tests.fakes.host import GIB
 from tests.support.agent.world import pod
@@ -34,6 +34,26 @@ async def test_usage_survives_an_agent_restart_with_a_gap_for_the_downtime(autoj
         (item,) = (await s.api.request("GET", f"{USAGE}/namespaces/default/pods"))["items"]
         assert (item["name"], len(item["cpuCores"]), "diskBytes" in item) == ("a", 1440, False)
         assert [value is None for value in item["cpuCores"][-4:]] == [True, False, True, False]
+
+
+async def test_usage_of_deleted_pods_stays_with_their_workload(autojump_clock):
+    async with site() as s:
+        owner = OwnerReference(api_version="apps/v1", kind="ReplicaSet", name="web-a1", uid="r", controller=True)
+        old, labels = await s.start("old", "w2", "serve"), {"pod-template-hash": "a1"}
+        meta = msgspec.structs.replace(old.metadata, labels=labels, owner_references=(owner,))
+        s.worlds["w2"].cluster.put(old := msgspec.structs.replace(old, metadata=meta))
+        await trio.sleep(130)
+        path = f"{USAGE}/namespaces/default/pods?minutes=4&deletedOf=Deployment/"
+        (before,) = (await s.api.request("GET", f"{path}web"))["items"]
+        await s.delete(old, by_force=True)
+        await s.start("new", "w1", "serve")
+        _, after = (await s.api.request("GET", f"{path}web"))["items"]
+        assert (after["name"], after["node"], after["deleted"]) == ("Deployment/web", "w2", True)
+        assert after["memoryBytes"] == [*before["memoryBytes"][:3], None] and None not in before["memoryBytes"][1:]
+
+        assert len((await s.api.request("GET", f"{path}other"))["items"]) == 1
+        s.make_namespace("uid-created-again")
+        assert len((await s.api.request("GET", f"{path}web"))["items"]) == 1
 
 
 async def test_unavailable_usage_is_reported_with_the_reason(autojump_clock):

@@ -5,10 +5,14 @@ from __future__ import annotations
 import random
 
 import pytest
+from msgspec.structs import replace
 
+from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.meta import ObjectMeta, OwnerReference
 from orchestr8.rpc.methods.nodes import ContainerUsage, NodeUsage, PodUsage
 from orchestr8.util.clock import Clock
 from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.node import usage_history
 from orchestr8.worker.agent.node.usage_history import FILE, Ring, UsageHistory
 from tests.bench.node.records import POD_BYTES, pod_bytes
 from tests.fakes.host import GIB, FakeHost
@@ -39,6 +43,32 @@ def test_ring_returns_each_value_only_at_its_own_minute():
         model = {at: value for at, value in model.items() if minute - 1440 < at < minute} | {minute: number}
         ring.add(minute, number, 0)
         assert ring.read(minute - 1500, 1600, 1)[0] == [model.get(at) for at in range(minute - 1500, minute + 100)]
+
+
+def test_merged_rings_are_summed_without_their_last_minutes():
+    total = Ring.of_columns(2)
+    for first, last in ((0, 2), (2, 5), (1, 4), (-1500, -1440)):
+        ring = Ring.of_columns(2)
+        for minute in range(NOW + first, NOW + last + 1):
+            ring.add(minute, 1.0, GIB)
+        total.merge(ring)
+    cores, memory = total.read(NOW - 70, 76, 1)
+    assert cores == [*[None] * 70, 1, 2, 2, 2, 1, None]
+    assert memory[-2:] == [GIB, None]
+
+
+async def test_workloads_of_deleted_pods_are_limited_and_expire(monkeypatch):
+    monkeypatch.setattr(usage_history, "_MAX_WORKLOADS", 2)
+    objects = {("Namespace", "", "default"): Namespace(metadata=ObjectMeta(name="default", uid="n"))}
+    history = UsageHistory(FakeHost(), Clock(0.0), lambda: Assignments(objects=objects))
+    for minute, kind in enumerate(("DaemonSet", "StatefulSet", "ReplicaSet", "Job", "Job"), 1):
+        owner = OwnerReference(api_version="apps/v1", kind=kind, name="web", uid="o", controller=True)
+        meta = replace(pod().metadata, uid=f"p{minute}", owner_references=(owner,))
+        objects["Pod", "default", "web"] = replace(pod(), metadata=meta)
+        history.add(NodeUsage(60 * minute, 10, 1, 1, (PodUsage(meta.uid, (ContainerUsage("main", 1, 1),)),)), 1)
+    assert set(history._rings) == {"", "p5", "n/StatefulSet/web", "n/ReplicaSet/web"}
+    history.add(NodeUsage(60 * (2 + 1440), 10, 1, 1, ()), 1)
+    assert set(history._rings) == {"", "p5", "n/ReplicaSet/web"}
 
 
 async def test_a_day_of_a_pod_takes_at_most_12_kb_of_memory_and_disk_together():
