@@ -133,7 +133,14 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     tab.check_accessibility()
 
     button(panel, "Deploy").click()
-    expect(panel.locator(".notice.bad")).to_contain_text(re.compile("web cannot start.*typo"), timeout=ROLLOUT_MS)
+    expect(panel.get_by_role("alert")).to_contain_text(re.compile("cannot get the image.*typo"), timeout=ROLLOUT_MS)
+    assert not default.objects("Deployment")
+
+    button(_preview(tab, {"Image": BUSYBOX}), "Deploy").click()  # its shell exits at once
+    expect(panel.locator(".problem")).to_contain_text("keeps crashing", timeout=ROLLOUT_MS)
+    expect(panel.locator(".problem, .notice").first).to_have_class(re.compile("problem"))
+    expect(panel).not_to_contain_text("back-off")
+    tab.check_accessibility()
 
     _preview(tab, {"Image": WEB})
     expect(panel).to_contain_text("web already exists")
@@ -144,6 +151,14 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     button(panel, "Update").click()
     _expect_site(fresh, panel, "shop.test", "web:1")
     assert fresh.cli("exec", "deploy/web", "--", "sh", "-c", "ls /data && echo $MODE") == "a=b c\n"
+
+    panel.get_by_role("link", name="Deployment web").click()
+    button(page, "Edit host name").click()
+    page.get_by_role("dialog").get_by_label("Host name").fill("store.test")
+    button(page.get_by_role("dialog"), "Save").click()
+    expect(page.get_by_role("dialog")).to_have_count(0, timeout=ROLLOUT_MS)
+    site = fresh.api.get("/orchestr8/v1/ingress-hosts/default/store.test")
+    assert site["issuer"] == "cluster" and "store.test" in site["caHosts"]
 
     tab.go("images")
     expect(row(tab, "Images", WEB)).to_contain_text("1 of 1 nodes", timeout=ROLLOUT_MS)

@@ -1,6 +1,7 @@
 // The dialog that changes the host name of a workload, or gives it one.
 
 import { action, api, dialog, field, h, may, notice, path } from "../lib/ui.js";
+import { ApplicationChange, isApplication } from "./deploy/change.js";
 import { select, textInput } from "./inputs.js";
 import { selects, templateOf } from "./workload_state.js";
 
@@ -39,16 +40,22 @@ async function editHost(workload) {
   const hint = hosts.length
     ? "The old name stops working. An automatic certificate follows the new name, but your own must be replaced."
     : "It is served over HTTPS with an automatic certificate.";
+  const change = new ApplicationChange();
+  // A release replaces the first host name of the application's own Ingress. Any other one was added by hand.
+  const ownHost = ingresses.find(({ metadata }) => metadata.name === name)?.spec.rules?.[0]?.host;
   const body = [
     choice.length > 1 && field(hosts.length ? "Replace" : "Service and port", choice),
     field("Host name", input, hint),
     isShared && notice("warn", "Other Services share a host name with this workload. Their paths move with it."),
     h("p", { class: "muted" }, "Point the name at the cluster in DNS."),
+    change.element,
   ];
   const run = async () => {
     const host = input.value.trim().toLowerCase().replace(/\.$/, "");
     if (hosts.length && host === choice.value) return;
     await checkHost(namespace, host, rules);
+    if (isApplication(workload) && (!hosts.length || choice.value === ownHost))
+      return change.release(workload, { host });
     if (!hosts.length) return createIngress(namespace, host, choice.value);
     for (const ingress of await list("Ingress")) await replaceHost(ingress, choice.value, host);
   };

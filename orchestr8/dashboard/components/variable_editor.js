@@ -1,6 +1,8 @@
 // The dialog that edits a workload's variables.
 
 import { action, api, dialog, field, fill, h, notice, path } from "../lib/ui.js";
+import { ApplicationChange, isApplication, mainContainer } from "./deploy/change.js";
+import { parseVariables } from "./deploy/forms.js";
 import { containerSelect, textArea, textInput } from "./inputs.js";
 import { muted } from "./object_parts.js";
 import { allContainers, templateOf } from "./workload_state.js";
@@ -14,21 +16,36 @@ export function editVariablesButton({ kind, metadata: { namespace, name } }) {
 function editVariables(workload) {
   const { kind, metadata, spec } = workload;
   const containers = allContainers(templateOf(workload));
-  const lists = new Map(containers.map(({ name, env = [] }) => [name, new VariableRows(env)]));
+  const main = isApplication(workload) ? mainContainer(workload) : null;
+  // A release takes literal values, and escapes them itself.
+  const editable = ({ name, env = [] }) => (name === main?.name ? env.map(withLiteralValue) : env);
+  const lists = new Map(containers.map((each) => [each.name, new VariableRows(editable(each))]));
   const choice = containerSelect(workload, containers);
   const rows = h("div");
   choice.onchange = () => fill(rows, lists.get(choice.value)?.element);
   fill(rows, lists.get(choice.value)?.element);
   const effect = kind === "CronJob" ? "The next run uses the new values." : "Saving replaces the pods.";
+  const secrets = textArea({ rows: 2, placeholder: "PASSWORD=value" });
+  const change = new ApplicationChange();
   const body = [
     containers.length > 1 && field("Container", choice),
     rows,
     spec.paused && notice("warn", "The rollout is paused, so the pods keep the old values until you resume it."),
     muted(`${effect} Everyone who can view the namespace can read these values.`),
+    main && field("Secret variables", secrets, "One NAME=value per line. Each is set in the application's Secret."),
+    change.element,
   ];
-  const run = () => patchVariables(workload, lists);
+  const run = async () => {
+    const released = lists.get(main?.name);
+    const fields = released && { ...released.differences(), secretEnv: parseVariables(secrets) };
+    await patchVariables(workload, new Map([...lists].filter(([, each]) => each !== released)));
+    if (fields && Object.values(fields).some((each) => Object.keys(each).length))
+      await change.release(workload, fields);
+  };
   return dialog({ title: `Variables of ${metadata.name}`, body, submit: "Save", wide: true, run });
 }
+
+const withLiteralValue = (each) => (each.value ? { ...each, value: each.value.replaceAll("$$", "$") } : each);
 
 async function patchVariables(workload, lists) {
   const { kind, metadata } = workload;
@@ -48,7 +65,7 @@ async function patchVariables(workload, lists) {
   if (changes.length) await api.patch(address, [unchanged, ...changes], "json");
 }
 
-/** One container's variables. A reference to a Secret or another source can be renamed or removed. */
+/** One container's variables. A reference to a Secret or another source can only be removed. */
 class VariableRows {
   list = h("div", { class: "variable-rows" });
   addButton = h("button", { type: "button", onclick: () => this.add({}).focus() }, "Add variable");
@@ -64,6 +81,7 @@ class VariableRows {
   add(variable) {
     const name = textInput({ class: "mono", "aria-label": "Name", placeholder: "NAME", value: variable.name });
     const value = textArea({ rows: 1, "aria-label": "Value", placeholder: "value", value: variable.value });
+    name.readOnly = Boolean(variable.valueFrom);
     const shown = value.value; // a textarea normalises line endings, which must not count as a change
     const read = () => ({ ...variable, name: name.value.trim(), ...(value.value !== shown && { value: value.value }) });
     const onclick = () => {
@@ -102,6 +120,16 @@ class VariableRows {
       if (count(entries, name) > 1) throw new Error(`${name} is set twice. Remove one of its rows.`);
     }
     return entries;
+  }
+
+  /** Returns the changes as the fields of an application. */
+  differences() {
+    const entries = this.read();
+    const isKept = (entry) => this.original.some((each) => JSON.stringify(each) === JSON.stringify(entry));
+    return {
+      env: Object.fromEntries(entries.filter((each) => !isKept(each)).map(({ name, value = "" }) => [name, value])),
+      unsetEnv: this.original.map(({ name }) => name).filter((name) => entries.every((each) => each.name !== name)),
+    };
   }
 }
 

@@ -3,11 +3,25 @@
 import { confirmEmptyClaims } from "../components/deploy/earlier_data.js";
 import { composeForm, imageForm } from "../components/deploy/forms.js";
 import { Rollout, workloadsOf } from "../components/deploy/rollout.js";
-import { changesExisting, planView, siteView, workloadLinks } from "../components/deploy/views.js";
+import { changesExisting, failureDetails, planView, siteView, workloadLinks } from "../components/deploy/views.js";
 import { clearFieldErrors, showFieldErrors } from "../components/inputs.js";
+import { muted } from "../components/object_parts.js";
 import { problemList } from "../components/problem_list.js";
 import { followProblems } from "../lib/live.js";
-import { action, announce, api, empty, failure, fill, h, missingPermission, notice, status, tabs } from "../lib/ui.js";
+import {
+  action,
+  announce,
+  api,
+  empty,
+  failure,
+  field,
+  fill,
+  h,
+  missingPermission,
+  notice,
+  status,
+  tabs,
+} from "../lib/ui.js";
 
 const RETRY_ADVICE = "The cluster keeps trying. If the form has a mistake, correct it and click Preview again.";
 const SETTLE_MS = 2_000; // a container without a probe is ready at once, even if it is about to crash
@@ -23,7 +37,7 @@ export default async function (page) {
   if (refusal) return notice("warn", `${refusal} Select another namespace, or ask an administrator for the edit role.`);
   return tabs(
     [
-      { label: "Image", draw: () => new DeployForm(page, "image", imageForm(page)).element },
+      { label: "Image", draw: async () => new DeployForm(page, "image", await imageForm(page)).element },
       { label: "Compose", draw: () => new DeployForm(page, "compose", composeForm(page)).element },
     ],
     page,
@@ -37,6 +51,7 @@ class DeployForm {
   panel = h("section", { class: "card", tabindex: -1, "aria-label": "Deployment" });
   current = new AbortController();
   isDeploying = false;
+  releases = new Map(); // the latest of each application
 
   constructor(page, source, inputs) {
     this.page = page;
@@ -75,7 +90,13 @@ class DeployForm {
     if (!this.form.reportValidity()) return;
     const signal = this.reset("Checking the objects…");
     try {
-      const request = { namespace: this.inputs.namespace.value.trim(), body: this.inputs.read(), signal };
+      const { namespace, read, readReleaseCommand } = this.inputs;
+      const request = {
+        namespace: namespace.value.trim(),
+        body: read(),
+        releaseCommand: readReleaseCommand?.(),
+        signal,
+      };
       this.showPlan(request, await this.fetchPlan(request));
     } catch (error) {
       if (signal.aborted) return;
@@ -92,6 +113,7 @@ class DeployForm {
       remark && notice("busy", remark),
       isUpdate && notice("warn", `${request.body.name} already exists in ${request.namespace}. Review the changes.`),
       planView(plan),
+      this.source === "image" && releaseCommandView(request, plan),
       action(isUpdate ? "Update" : "Deploy", { primary: true, run: () => this.deploy(request, plan) }),
     );
   }
@@ -100,48 +122,57 @@ class DeployForm {
     const { namespace, signal, body } = request;
     const emptyClaims = new Set();
     if (!(await confirmEmptyClaims(namespace, reviewed, emptyClaims))) return;
-    const progress = h("div", { "aria-live": "polite" });
-    const report = (message, tone = "busy") => {
-      const text = tone === "bad" ? `${message}\n\n${RETRY_ADVICE}` : message;
-      if (text !== progress.textContent) fill(progress, notice(tone, text));
-    };
-    const rollout = new Rollout(namespace, signal, report);
     const workloads = workloadsOf(reviewed);
-    const problems = workloadProblems(workloads, signal);
-    const footer = h("div", h("p", { class: "muted" }, "Keep this page open until all objects have been written."));
+    const progress = new DeployProgress(workloads, signal);
+    const rollout = new Rollout(namespace, signal, (message, tone) => progress.report(message, tone));
+    const footer = h(
+      "div",
+      this.source === "compose" && muted("Keep this page open until all objects have been written."),
+    );
     this.isDeploying = true;
-    this.show(`Deploying ${body.name}`, progress, problems, footer);
+    this.show(`Deploying ${body.name}`, progress.problems, progress.element, footer);
     try {
       const plan = await this.confirmPlan(request, reviewed, rollout);
       if (!plan) return;
       // Inspecting the images can add claims.
       if (!(await confirmEmptyClaims(namespace, plan, emptyClaims))) return this.showPlan(request, plan);
-      await rollout.apply(plan);
-      fill(footer, workloadLinks(workloads));
-      for (const each of workloads) await rollout.waitForWorkload(each);
-      const site = plan.host && (await rollout.waitForHost(plan.host));
-      report("Checking that the pods keep running");
-      await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
-      for (const each of workloads) await rollout.waitForWorkload(each);
+      const showLinks = () => fill(footer, workloadLinks(workloads));
+      const cancel = action("Cancel release", { run: () => rollout.isApplied && rollout.cancel() });
+      if (this.source === "image") fill(footer, h("div", { class: "row spread" }, workloadLinks(workloads), cancel));
+      const { site, warnings } = await (this.source === "image"
+        ? this.release(rollout, request)
+        : applyProject(rollout, plan, showLinks));
+      showLinks();
       this.show(
         status("ok", `${body.name} is deployed`),
-        site && siteView(namespace, plan.host, site),
-        problems,
+        site && siteView(namespace, plan.host || new URL(site.url).hostname, site),
+        warnings.map((warning) => notice("warn", warning)),
+        progress.problems,
         footer,
       );
     } catch (error) {
       if (!signal.aborted) {
-        const advice = h("p", "Objects that were already written are kept. Fix the cause and click Preview again.");
-        this.show(
-          status("bad", "The deployment failed"),
-          h("div", { role: "alert" }, failure(error)),
-          problems,
-          advice,
-        );
+        // A release reports the log itself, and may already have removed the pods that have problems.
+        const cause = error.log?.length ? [] : progress.problems;
+        const alert = h("div", { role: "alert" }, failure(error));
+        const kept = this.source === "compose" && "Objects that were already written are kept. ";
+        const advice = h("p", kept, "Fix the cause and click Preview again.");
+        this.show(status("bad", "The deployment failed"), cause, alert, failureDetails(error), advice);
       } else if (this.page.signal.aborted && !rollout.isApplied) {
         announce(`The deployment of ${body.name} is incomplete because you left the page. Deploy it again.`, "bad");
       }
     }
+  }
+
+  /** Cancels this form's earlier attempt, because the corrected release would have to wait for its timeout. */
+  async release(rollout, { namespace, body, releaseCommand }) {
+    const key = `${namespace}/${body.name}`;
+    const earlier = this.releases.get(key);
+    this.releases.set(key, rollout);
+    if (earlier?.isApplied) await earlier.cancel().catch(() => {}); // it may have finished
+    const result = await rollout.release({ application: body, releaseCommand });
+    this.releases.delete(key);
+    return result;
   }
 
   /** Resolves to an up-to-date plan. If it differs from the reviewed one, it is shown for review instead. */
@@ -158,10 +189,49 @@ class DeployForm {
   }
 }
 
-function workloadProblems(workloads, signal) {
-  const list = problemList([]);
-  const isOwn = ({ subject }) =>
-    workloads.some(({ metadata }) => metadata.namespace === subject.namespace && metadata.name === subject.name);
-  followProblems(({ problems }) => list.show(problems.filter(isOwn)), signal);
-  return list;
+/** Shows the command that the release will run. A command from an earlier release can be removed. */
+function releaseCommandView(request, plan) {
+  const remembered = workloadsOf(plan)[0]?.metadata.annotations?.["orchestr8.io/release-command"];
+  const line = (text) => h("p", "Release command: ", h("code", text));
+  if (request.releaseCommand || !remembered) return request.releaseCommand && line(request.releaseCommand);
+  const onchange = ({ target }) => {
+    request.releaseCommand = target.checked ? "" : null;
+  };
+  const checkbox = h("input", { type: "checkbox", checked: request.releaseCommand === "", onchange });
+  return [line(remembered), field("Remove this command", checkbox)];
+}
+
+/** Writes the objects of a Compose project, and resolves to the same result as a release. */
+async function applyProject(rollout, plan, onApplied) {
+  await rollout.apply(plan);
+  onApplied();
+  for (const each of workloadsOf(plan)) await rollout.waitForWorkload(each);
+  const site = plan.host && (await rollout.waitForHost(plan.host));
+  rollout.report("Checking that the pods keep running");
+  await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
+  for (const each of workloadsOf(plan)) await rollout.waitForWorkload(each);
+  return { site, warnings: [] };
+}
+
+/** The problems of a deployment's workloads, and its latest step. A problem's card replaces the step's own error. */
+class DeployProgress {
+  problems = problemList([]);
+  element = h("div", { "aria-live": "polite" });
+  latest = { message: "", tone: "busy" };
+
+  constructor(workloads, signal) {
+    const isOwn = ({ namespace, name }) =>
+      workloads.some(({ metadata }) => metadata.namespace === namespace && metadata.name === name);
+    followProblems(({ problems }) => {
+      this.problems.show(problems.filter(({ subject, affects = [] }) => [subject, ...affects].some(isOwn)));
+      this.report(this.latest.message, this.latest.tone);
+    }, signal);
+  }
+
+  report(message, tone = "busy") {
+    this.latest = { message, tone };
+    const isExplained = tone === "bad" && !this.problems.hidden && message.includes(" cannot start: ");
+    const text = [!isExplained && message, tone === "bad" && RETRY_ADVICE].filter(Boolean).join("\n\n");
+    if (text !== this.element.textContent) fill(this.element, text && notice(isExplained ? "busy" : tone, text));
+  }
 }

@@ -55,8 +55,6 @@ def main() -> None:
                 tab.page.emulate_media(color_scheme=colours)
                 tab.go(page)
                 tab.page.wait_for_timeout(1_500)  # for content that renders late; no assertion depends on it
-                if name == "problems":
-                    tab.page.locator(".problem", has_text="search").get_by_text("Details").click()
                 tab.page.screenshot(path=IMAGES / f"{name}.png", caret="initial")
             with tab.resized(PHONE):
                 tab.go("workloads")

@@ -48,7 +48,7 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
         here.delete("PersistentVolumeClaim", "notes-data")
         gone(here, "PersistentVolumeClaim", "notes-data")
         tab.go("deploy?namespace=journal")
-        for label, text in {"Image": f"{WEB}-missing", "Name": "notes", "Volume path": "/data"}.items():
+        for label, text in {"Image": WEB, "Name": "notes", "Volume path": "/data"}.items():
             tab.page.get_by_role("tabpanel").get_by_label(label, exact=True).fill(text)
         button(tab.page, "Preview").click()
         button(tab.page.get_by_role("region", name="Deployment", exact=True), "Deploy").click()

@@ -1,8 +1,8 @@
 // The two forms of the Deploy page. Each has its `fields`, its `namespace` input, and `read()`, which returns the
 // request for the server (dashboard/deploy/route.py). An input is named like its field in that request.
 
-import { field, h } from "../../lib/ui.js";
-import { fieldRow, suggestions, textArea, textInput } from "../inputs.js";
+import { api, field, h, may, path } from "../../lib/ui.js";
+import { fieldRow, select, suggestions, textArea, textInput } from "../inputs.js";
 import { yamlField } from "../yaml.js";
 
 const HOST_HINT = "Optional. It is served over HTTPS with an automatic certificate.";
@@ -11,10 +11,16 @@ const COMPOSE_EXAMPLE = "services:\n  web:\n    image: nginx:1.27\n    expose: [
 const trimmed = (input) => input.value.trim();
 
 /** @param {Page} page */
-export function imageForm(page) {
+export async function imageForm(page) {
   const { name, namespace, port, host, namespaces, read } = commonInputs(page);
   const image = textInput({ name: "image", required: true, placeholder: "nginx:1.27", value: page.query.get("image") });
   const env = textArea({ name: "env", placeholder: "NAME=value" });
+  const secrets = textArea({ name: "secretEnv", rows: 2, placeholder: "PASSWORD=value" });
+  const envSecrets = textInput({ name: "envSecrets" });
+  const healthPath = textInput({ name: "healthPath", placeholder: "/health" });
+  const replicas = h("input", { name: "replicas", type: "number", min: 0, step: 1, placeholder: "1" });
+  const releaseCommand = textInput({ name: "releaseCommand", placeholder: "python manage.py migrate" });
+  const storageClass = await storageClassInput(page);
   const mount = textInput({ name: "volume.path" });
   const size = textInput({ name: "volume.size", placeholder: "1Gi" });
   suggestFrom(image, name, (text) => dnsName(text.replace(/^.*\//, "").split(/[:@]/)[0]));
@@ -25,19 +31,48 @@ export function imageForm(page) {
       fieldRow(field("Name", name), field("Namespace", namespace)),
       fieldRow(field("Port", port, "The port on which the container listens."), field("Host name", host, HOST_HINT)),
       field("Variables", env, "One NAME=value per line. Everyone who can view the namespace can read them."),
+      field("Secret variables", secrets, "They are stored in a Secret, which viewers cannot read."),
+      field("Existing Secrets", envSecrets, "Optional names. Each of their keys becomes a variable."),
       fieldRow(
-        field("Volume path", mount, "Optional, such as /data. Files elsewhere are lost when the pod is replaced."),
+        field("Volume path", mount, "Optional, such as /data. Other files are lost with the pod."),
         field("Volume size", size),
+        field("Storage class", storageClass, "The default is a class with snapshots."),
+      ),
+      fieldRow(
+        field("Health path", healthPath, "Optional. A pod gets traffic once this path responds."),
+        field("Replicas", replicas, "With a volume, there can be only one."),
+      ),
+      field(
+        "Release command",
+        releaseCommand,
+        "Optional. It runs once from the new image, before new pods get traffic.",
       ),
       namespaces,
     ],
-    read: () => ({
-      ...read(),
-      image: trimmed(image),
-      env: parseVariables(env.value),
-      volume: trimmed(mount) || trimmed(size) ? { path: trimmed(mount), size: trimmed(size) } : null,
-    }),
+    readReleaseCommand: () => trimmed(releaseCommand) || null,
+    read() {
+      const volume = { path: trimmed(mount), size: trimmed(size), storageClass: trimmed(storageClass) };
+      return {
+        ...read(),
+        image: trimmed(image),
+        env: parseVariables(env),
+        secretEnv: parseVariables(secrets),
+        envSecrets: envSecrets.value.split(/[\s,]+/).filter(Boolean),
+        volume: Object.values(volume).some(Boolean) ? volume : null,
+        healthPath: trimmed(healthPath),
+        replicas: replicas.value ? replicas.valueAsNumber : null,
+      };
+    },
   };
+}
+
+/** Resolves to a choice of the storage classes, or to a text field if the user may not list them. */
+async function storageClassInput({ signal }) {
+  const name = "volume.storageClass";
+  if (!(await may({ verb: "list", kind: "StorageClass" }))) return textInput({ name, placeholder: "automatic" });
+  const { items } = await api.get(path("StorageClass"), { signal });
+  const options = items.map(({ metadata }) => [metadata.name, metadata.name]);
+  return Object.assign(select([["", "automatic"], ...options]), { name });
 }
 
 /** @param {Page} page */
@@ -95,9 +130,9 @@ const dnsName = (text) =>
     .replace(/^-|-$/g, "");
 
 /** Parses lines of NAME=value. Quotes around a value are removed, because the lines often come from a .env file. */
-function parseVariables(text) {
+export function parseVariables(input) {
   const variables = new Map();
-  for (const [index, line] of text
+  for (const [index, line] of input.value
     .split("\n")
     .map((each) => each.trim())
     .entries()) {
@@ -105,7 +140,7 @@ function parseVariables(text) {
     const [, name, value] = line.match(/^(?:export\s+)?([^=\s]+)\s*=\s*(.*)$/s) ?? [];
     if (!name || variables.has(name)) {
       const message = `Line ${index + 1} ${name ? `sets ${name} again` : "must have the form NAME=value"}.`;
-      throw Object.assign(new Error(message), { body: { details: { causes: [{ field: "env", message }] } } });
+      throw Object.assign(new Error(message), { body: { details: { causes: [{ field: input.name, message }] } } });
     }
     variables.set(name, value.replace(/^(["'])(.*)\1$/s, "$2"));
   }

@@ -1,6 +1,7 @@
 // Renders a deployment plan, and the result of a deployment.
 
 import { command, h, notice, objectLink, status } from "../../lib/ui.js";
+import { logFigure } from "../crash_log.js";
 import { diffView } from "../diff.js";
 import { yamlView } from "../yaml.js";
 
@@ -38,6 +39,12 @@ function stepItem(step) {
     ),
   );
 }
+
+/** Returns the log and the suggested command of a failed release. */
+export const failureDetails = ({ log = [], hint = "" }) => [
+  log.length > 0 && logFigure("Last log lines", log.join("\n")),
+  hint && (hint.startsWith("orchestr8 ") ? command(hint) : h("p", hint)),
+];
 
 export function workloadLinks(workloads) {
   const link = ({ kind, metadata: { namespace, name } }) => objectLink(kind, namespace, name, `${kind} ${name}`);
