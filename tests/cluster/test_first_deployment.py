@@ -136,7 +136,7 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     expect(panel.get_by_role("alert")).to_contain_text(re.compile("cannot get the image.*typo"), timeout=ROLLOUT_MS)
     assert not default.objects("Deployment")
 
-    button(_preview(tab, {"Image": BUSYBOX}), "Deploy").click()  # its shell exits at once
+    button(_preview(tab, {"Image": BUSYBOX, "Name": "web"}), "Deploy").click()  # its shell exits at once
     expect(panel.locator(".problem")).to_contain_text("keeps crashing", timeout=ROLLOUT_MS)
     expect(panel.locator(".problem, .notice").first).to_have_class(re.compile("problem"))
     expect(panel).not_to_contain_text("back-off")

@@ -58,7 +58,7 @@ def test_database_and_its_application_are_deployed_and_changed(cluster, visit):
         expect(panel.get_by_role("region", name="Last log lines")).to_contain_text("table: 1", timeout=RELEASE_MS)
         tab.check_accessibility()
         _preview(tab, {"Release command": "true", "Health path": "/missing"}).locator("button.primary").click()
-        expect(panel).to_contain_text("0 of 2 new pods are ready", timeout=RELEASE_MS)
+        expect(panel).to_contain_text("statuscode: 404", timeout=RELEASE_MS)
         _preview(tab, {"Release command": "", "Health path": "/"})
         expect(panel).to_contain_text("Release command: true")
         panel.get_by_label("Remove this command").check()
