@@ -1,7 +1,9 @@
 """Echo backends on 127.0.0.0/8 that return their name and the request, over HTTP/1.1, WebSocket and HTTP/2.
 
 They honour the headers ``x-echo-delay: SECONDS`` and ``x-echo-set-header: Name:value,Name:value``. At ``/stream``, they
-echo each chunk of the request body as it arrives.
+echo each chunk of the request body as it arrives. Below ``/crash/``, they record the request in ``crashes`` and close
+the connection: ``/crash/early`` before reading the body, ``/crash/reset`` with a TCP reset, ``/crash/midway`` after the
+response's headers, and any other path without responding.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ import contextlib
 import json
 import socket
 import ssl
+import struct
 import tempfile
 import threading
 
@@ -51,6 +54,7 @@ class Echoes:
     def __init__(self) -> None:
         self._sockets: set[socket.socket] = set()
         self._ended = threading.Event()
+        self.crashes: list[str] = []
 
     def __enter__(self) -> Echoes:
         return self
@@ -102,9 +106,18 @@ class Echoes:
         self._sockets.discard(peer)
         peer.close()
 
+    def _crash(self, peer, path) -> None:
+        self.crashes.append(path)
+        if path.startswith("/crash/reset"):
+            peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        raise ConnectionAbortedError
+
     def _answer(self, peer, name, method, path, host, headers) -> tuple[list[tuple[str, str]], bytes]:
+        if path.startswith("/crash/"):
+            self._crash(peer, path)
         self._ended.wait(float(headers.get("x-echo-delay", 0)))
         seen = {"backend": name, "method": method, "path": path, "host": host, "headers": headers}
+        seen["peer_port"] = peer.getpeername()[1]
         body = json.dumps({**seen, "server_name": getattr(peer, "asked_name", None) or ""}).encode()
         asked = [each.partition(":") for each in headers.get("x-echo-set-header", "").split(",") if each]
         more = [(header.strip().lower(), value.strip()) for header, _, value in asked]
@@ -120,8 +133,12 @@ class Echoes:
                 if headers.get("upgrade") == "websocket":
                     _websocket(peer, request)
                     return
-                if streams:
+                if streams or request.target.startswith(b"/crash/midway"):
                     peer.sendall(http.send(h11.Response(status_code=200, headers=[])))
+                elif http.they_are_waiting_for_100_continue:
+                    peer.sendall(http.send(h11.InformationalResponse(status_code=100, headers=[])))
+                if request.target.startswith(b"/crash/early"):
+                    self._crash(peer, request.target.decode())
             elif isinstance(event, h11.Data) and streams:
                 peer.sendall(http.send(h11.Data(event.data)))
             elif isinstance(event, h11.EndOfMessage):
@@ -141,8 +158,11 @@ class Echoes:
             for event in http.receive_data(data):
                 if isinstance(event, h2.events.RequestReceived):
                     requests[event.stream_id] = headers = joined(event.headers)
-                    if headers[":path"] == "/stream":
+                    if headers[":path"] == "/stream" or headers[":path"].startswith("/crash/midway"):
                         http.send_headers(event.stream_id, [(":status", "200")])
+                        peer.sendall(http.data_to_send())
+                    if headers[":path"].startswith("/crash/early"):
+                        self._crash(peer, headers[":path"])
                 elif isinstance(event, h2.events.DataReceived):
                     http.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
                     if requests[event.stream_id][":path"] == "/stream":

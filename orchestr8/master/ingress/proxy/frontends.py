@@ -12,7 +12,7 @@ from functools import lru_cache
 
 from msgspec.structs import replace
 
-from orchestr8.master.ingress.proxy import backends, filters, forwarding, matches, quoting, server_names
+from orchestr8.master.ingress.proxy import backends, filters, forwarding, matches, no_replay, quoting, server_names
 from orchestr8.master.ingress.proxy.files import Files, section_text
 from orchestr8.master.ingress.proxy.filters import REQUEST
 from orchestr8.master.ingress.routes import order
@@ -105,7 +105,6 @@ def _http_lines(
     yield from matches.site_lines(REQUEST, _HOST, "txn.site", sites, files)
     if scheme == "https":
         yield from _misdirected_lines(sites, files)
-    yield f"{REQUEST} disable-l7-retry unless {{ method GET HEAD OPTIONS }}"
     found = []
     for site in sites:
         listener = site.listener
@@ -137,13 +136,16 @@ def _site_matches(
 
 @lru_cache(maxsize=CACHED)
 def _backend(rule: Rule, match: Match, listener: Listener) -> tuple[str, Files]:
-    """Return the name of the backend for a match, and the section and files that it needs."""
+    """Return the name of the backend for a match, and the sections and files that it needs."""
     files = Files()
     try:
-        return files.section("backend", backends.http_lines(rule, match, listener, files)), files
+        lines = backends.http_lines(rule, match, listener, files)
     except quoting.InvalidProxyValue:
         files = Files()
         return files.section("backend", [filters.answer(500)]), files
+    name = files.section("backend", lines)
+    no_replay.add_copies(name, lines, rule, files)
+    return name, files
 
 
 def _misdirected_lines(sites: Sequence[order.Site], files: Files) -> Iterator[str]:

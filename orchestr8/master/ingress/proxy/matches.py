@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from orchestr8.master.ingress.proxy import backends, quoting
+from orchestr8.master.ingress.proxy import backends, no_replay, quoting
 from orchestr8.master.ingress.proxy.files import Files
 from orchestr8.master.ingress.proxy.filters import REQUEST
 from orchestr8.master.ingress.routes.model import Canary, Match, Rule, ValueMatch
@@ -18,6 +18,7 @@ from orchestr8.master.ingress.routes.order import Site
 UNMATCHED = "unmatched"
 _LAST_RANK = 2**31 - 1
 _CHOSEN_RANK = "var(txn.to),field(1,:) -m int"
+_CHOSEN_BACKEND = "var(txn.to),field(2,:)"
 # Appended to the normalized request path, which cannot contain this segment. One lookup then finds both exact paths and
 # prefixes, and the prefix /foo does not match /foobar.
 _END = "/../"
@@ -141,4 +142,5 @@ def backend_lines(sites: Sequence[SiteMatches], files: Files) -> Iterator[str]:
             lines.append(f"{REQUEST} set-var(txn.to) str({value}) if {' '.join(names)}")
     yield from (f"acl {name} {condition}" for condition, name in acls.items())
     yield from lines
-    yield "use_backend %[var(txn.to),field(2,:)]"
+    yield from no_replay.frontend_lines(_CHOSEN_BACKEND)
+    yield f"use_backend %[{_CHOSEN_BACKEND}]"
