@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import base64
 import re
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pyrage  # type: ignore[import-untyped]
@@ -17,6 +19,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 _VALUE = re.compile(r"ENC\[AES256_GCM,data:([^,]*),iv:([^,]+),tag:([^,]+),type:(\w+)\]")
+DecryptValue = Callable[[Any, str], Any]  # (value, its path as "a:b:") -> the value in plain text
 
 
 class SopsError(Exception):
@@ -36,24 +39,20 @@ class Decryptor:
 
     def decrypt(self, document: dict[str, Any]) -> dict[str, Any]:
         """Return the document in plain text, without its ``sops`` field."""
-        cipher = self._cipher(document["sops"])
-        return {name: self._walk(item, f"{name}:", cipher) for name, item in document.items() if name != "sops"}
+        decrypt = self.open(document["sops"])
+        return {name: _walk(item, f"{name}:", decrypt) for name, item in document.items() if name != "sops"}
 
-    def _cipher(self, metadata: dict[str, Any]) -> AESGCM:
+    def open(self, metadata: dict[str, Any]) -> DecryptValue:
+        """Return the function that decrypts the values of the document with this ``sops`` field."""
         recipients = metadata.get("age")
         for each in recipients if isinstance(recipients, list) else ():
             try:
-                return AESGCM(pyrage.decrypt(each["enc"].encode(), self._identities))
+                return partial(self._decrypt_value, AESGCM(pyrage.decrypt(each["enc"].encode(), self._identities)))
             except (pyrage.DecryptError, AttributeError, KeyError, TypeError, ValueError):
                 continue
         raise SopsError("none of the source's age keys is among its recipients")
 
-    def _walk(self, value: Any, path: str, cipher: AESGCM) -> Any:
-        if isinstance(value, dict):
-            return {name: self._walk(item, f"{path}{name}:", cipher) for name, item in value.items()}
-        if isinstance(value, list):  # SOPS stores a comment in a list as an item
-            items = (item for item in value if not (isinstance(item, str) and item.endswith(",type:comment]")))
-            return [self._walk(item, path, cipher) for item in items]
+    def _decrypt_value(self, cipher: AESGCM, value: Any, path: str) -> Any:
         if not isinstance(value, str) or (match := _VALUE.fullmatch(value)) is None:
             return value
         try:
@@ -66,6 +65,18 @@ class Decryptor:
         except (InvalidTag, ValueError) as error:
             field = path.removesuffix(":").replace(":", ".")[:200]
             raise SopsError(f"{field} was changed or moved after it was encrypted") from error
+
+
+def _walk(value: Any, path: str, decrypt: DecryptValue) -> Any:
+    if isinstance(value, dict):
+        return {name: _walk(item, f"{path}{name}:", decrypt) for name, item in value.items()}
+    if isinstance(value, list):  # SOPS stores a comment in a list as an item
+        return [_walk(item, path, decrypt) for item in value if not is_comment(item)]
+    return decrypt(value, path)
+
+
+def is_comment(value: Any) -> bool:
+    return isinstance(value, str) and value.endswith(",type:comment]")
 
 
 def is_encrypted(document: Any) -> bool:

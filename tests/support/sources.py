@@ -104,6 +104,13 @@ def encrypted(key_file: str, text: bytes, form: str = "yaml", *options: str) -> 
     return subprocess.run(command, input=text, capture_output=True, check=True, cwd="/").stdout
 
 
+def decrypted(key_file: str, text: bytes, form: str) -> bytes:
+    """Decrypt with the real SOPS."""
+    command = [_TMP / "go-sops/bin/sops", "--decrypt", f"--input-type={form}", f"--output-type={form}", "/dev/stdin"]
+    environment = {"SOPS_AGE_KEY": key_file, "HOME": "/nonexistent"}
+    return subprocess.run(command, input=text, capture_output=True, check=True, cwd="/", env=environment).stdout
+
+
 def chart(directory: str, **fields: object) -> dict[str, object]:
     """Return the files of a chart that renders one ConfigMap, named after the release."""
     template = b"""apiVersion: v1

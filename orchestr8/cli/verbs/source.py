@@ -115,6 +115,8 @@ def list_(cluster: Cluster, all_namespaces: bool, output_format: str | None) -> 
             echo(sanitized(f"{each['name']}: {status['error']}. Next: {status['remedy']}"))
         for skipped_item in status.get("skipped", ()):
             echo(sanitized(f"{each['name']}: skipped {skipped_item['reason']}"))
+        for line in _pending_deletions(each):
+            echo(sanitized(f"{each['name']}: {line}"))
         for drift in status["drift"]:
             what = f"{drift['kind'].lower()}/{drift['name']}: {drift['change']}"
             echo(sanitized(f"{each['name']}: {what}; reverted {output.age_of(drift['at'])} ago"))
@@ -154,9 +156,18 @@ def _wait_for_sync(cluster: Cluster, requested: Source, wait_seconds: float) -> 
     status = current["status"]
     for each in status.get("skipped", ()):
         echo(sanitized(f"skipped {each['reason']}"), err=True)
+    for line in _pending_deletions(current):
+        echo(sanitized(line), err=True)
     if status["error"]:
         raise Failure(f"source {name} failed and will be retried: {status['error']}", status["remedy"])
     echo(sanitized(f"source/{name} is at {status['commit'][:7]} ({status['subject']}): {_object_count(current)}"))
+
+
+def _pending_deletions(item: Source) -> list[str]:
+    return [
+        f"{each['kind'].lower()}/{each['name']} will be deleted once {each['usedBy']} no longer uses it"
+        for each in item["status"].get("pendingDeletions", ())
+    ]
 
 
 def _row(item: Source) -> tuple[Any, ...]:

@@ -29,6 +29,7 @@ from orchestr8.master.sources.render.messages import FieldPath, RenderedObject
 from orchestr8.store.stored import StoredObject
 
 _MERGE_PATCH = "application/merge-patch+json"
+_CHART_VERSION = "orchestr8.io/chart-inputs"  # annotation: the version for which the versioned fields were generated
 _ATTEMPTS = 5
 _JOB_STOP_SECONDS, _POLL_SECONDS = 45.0, 0.1  # a pod's default grace period is 30 s
 _CHANGE_CHARS = 400
@@ -77,16 +78,22 @@ class Applier:
         return ""
 
     def _document(self, resolved: Resolved, stored: StoredObject | None) -> Document:
-        document = authored_part(msgspec.json.decode(resolved.rendered.document))
-        if stored is not None and resolved.rendered.random_fields:
+        rendered = resolved.rendered
+        document = authored_part(msgspec.json.decode(rendered.document))
+        kept = rendered.random_fields
+        if stored is not None and stored.obj.metadata.annotations.get(_CHART_VERSION) == rendered.version:
+            kept += rendered.versioned_fields
+        if stored is not None and kept:
             live = msgspec.json.decode(stored.json)
-            for path in resolved.rendered.random_fields:
+            for path in kept:
                 with contextlib.suppress(LookupError, TypeError):  # the field is new
                     _item(document, path[:-1])[path[-1]] = _item(live, path)
         metadata = document["metadata"]
         metadata.pop("namespace", None)
         metadata |= {"namespace": resolved.target.namespace} if resolved.target.namespace else {}
-        if resolved.rendered.kind not in ownership.SHARED_KINDS:
+        if rendered.versioned_fields:
+            metadata.setdefault("annotations", {})[_CHART_VERSION] = rendered.version
+        if rendered.kind not in ownership.SHARED_KINDS:
             metadata.setdefault("annotations", {})[SOURCE_MARK] = self._full_name
         return document
 
@@ -165,7 +172,8 @@ async def digest_of(text: bytes, ignored: tuple[FieldPath, ...] = ()) -> str:
     def digest() -> str:
         document = msgspec.json.decode(text)
         for path in ignored:
-            _item(document, path[:-1])[path[-1]] = None
+            with contextlib.suppress(LookupError, TypeError):  # decryption removes fields
+                _item(document, path[:-1])[path[-1]] = None
         return hashlib.blake2b(msgspec.json.encode(authored_part(document), order="sorted"), digest_size=16).hexdigest()
 
     return await run_in_thread_if_large(len(text), digest)

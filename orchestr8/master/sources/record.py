@@ -115,6 +115,15 @@ class Drift(msgspec.Struct, frozen=True):
     at: dt.datetime
 
 
+class PendingDeletion(msgspec.Struct, frozen=True, rename="camel"):
+    """An object that was removed from git, and the pod or workload that still needs it."""
+
+    kind: str
+    namespace: str
+    name: str
+    used_by: str
+
+
 class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The result of the last sync. It is written only when it changes, so it has no "last checked" time.
 
@@ -133,6 +142,7 @@ class SourceStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     failing_since: dt.datetime | None = None
     drift: tuple[Drift, ...] = ()
     objects: tuple[AppliedObject, ...] = ()
+    pending_deletions: tuple[PendingDeletion, ...] = ()
     jobs: tuple[JobRun, ...] = ()
     skipped: tuple[Skipped, ...] = ()
     tools: tuple[str, ...] = ()

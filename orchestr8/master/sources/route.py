@@ -174,6 +174,11 @@ def _to_json(deps: FeatureDeps, call: Call, source: Source) -> dict[str, Any]:
     visible = msgspec.structs.replace(
         status,
         objects=tuple(each for each in status.objects if is_visible(each.kind, each.namespace)),
+        pending_deletions=tuple(
+            each
+            for each in status.pending_deletions
+            if is_visible(each.kind, each.namespace) and is_visible("Pod", each.namespace)
+        ),
         drift=tuple(each for each in status.drift if is_visible(each.kind, each.namespace)),
     )
     document: dict[str, Any] = msgspec.to_builtins(msgspec.structs.replace(source, status=visible))

@@ -1,7 +1,7 @@
 """Apply the objects of one commit to the cluster, with the permissions of the source's owner.
 
 An object that was removed from git is pruned only after the other objects were applied, and only if it still has the
-source's annotation. The status never depends on an object that the owner may not change.
+source's annotation and no pod needs it. The status never depends on an object that the owner may not change.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.apiserver.routes import ResourceTarget
-from orchestr8.master.sources import ownership
+from orchestr8.master.sources import ownership, usage
 from orchestr8.master.sources.applier import Applier, Resolved, digest_of, wait_until
 from orchestr8.master.sources.claims import Claims
 from orchestr8.master.sources.git import Commit
 from orchestr8.master.sources.reader import SourceReader
-from orchestr8.master.sources.record import AppliedObject, Drift, JobRun, SourceFailure, SourceStatus
+from orchestr8.master.sources.record import AppliedObject, Drift, JobRun, PendingDeletion, SourceFailure, SourceStatus
 from orchestr8.master.sources.render.messages import PUSH_A_FIX, RenderedObject
 from orchestr8.master.sources.turns import ShareTurn
 from orchestr8.store.command import Key
@@ -92,8 +92,10 @@ class _Sync:
         self._share_turn = share_turn
         self._applier = Applier(deps, reader)
         self._errors: list[str] = []
+        self._users: dict[str, dict[Key, str]] = {}  # by namespace
         self._unknown: list[tuple[RenderedObject, str]] = []  # objects of kinds that the cluster does not have
         self._drift: list[Drift] = []
+        self._pending: list[PendingDeletion] = []
 
     async def run(self) -> SourceStatus:
         objects = self._commit.rendered.objects
@@ -112,6 +114,7 @@ class _Sync:
             msgspec.structs.replace(
                 self._status,
                 objects=tuple(sorted(wanted | kept)),
+                pending_deletions=tuple(self._pending),
                 jobs=tuple(each for each in self._status.jobs if (each.namespace, each.name) in jobs),
             )
         )
@@ -187,7 +190,8 @@ class _Sync:
     async def _apply_job(self, resolved: Resolved) -> None:
         """Apply a Job, unless this version of it has already run and was cleaned up."""
         rendered, (namespace, name) = resolved.rendered, resolved.target.key[1:]
-        run = JobRun(namespace, name, await digest_of(rendered.document, rendered.random_fields))
+        digest = await digest_of(rendered.document, rendered.random_fields)
+        run = JobRun(namespace, name, rendered.version if rendered.versioned_fields else digest)
         if run in self._status.jobs and self._deps.store.view().get(Job, namespace, name) is None:
             return
         await self._apply(resolved)
@@ -225,10 +229,14 @@ class _Sync:
             return set(dropped)
         mistyped = {each.name for each, _ in self._unknown}  # the object may only have a wrong apiVersion or kind
         kept = set()
-        for name, target in sorted(dropped.items()):
+        # Workloads go first, so that a deleted one holds nothing back.
+        for name, target in sorted(dropped.items(), key=lambda item: (item[0].kind in usage.KINDS, item[0])):
             await self._share_turn()
             try:
                 if name.name in mistyped or await self._claims.has_moved(target):
+                    kept.add(name)
+                elif user := await self._find_user(target):
+                    self._pending.append(PendingDeletion(name.kind, name.namespace, name.name, user))
                     kept.add(name)
                 elif uid := self._prunable_uid(target):
                     options = {"propagationPolicy": "Background", "preconditions": {"uid": uid}}
@@ -238,6 +246,19 @@ class _Sync:
                     self._errors.append(refusal.message)
                     kept.add(name)
         return kept
+
+    async def _find_user(self, target: ResourceTarget) -> str:
+        """Return a pod or workload that needs the object, or "". Those of other namespaces are not named."""
+        namespace = target.key.namespace
+        if target.key.kind not in usage.KINDS:
+            return ""
+        if namespace not in self._users:
+            self._users[namespace] = {}
+            for found in usage.find_users(self._deps.store.view(), namespace or None):
+                for key, user in found.items():
+                    self._users[namespace].setdefault(key, user if namespace else "a pod or workload")
+                await trio.lowlevel.checkpoint()
+        return self._users[namespace].get(target.key, "")
 
     def _final_status(self, status: SourceStatus) -> SourceStatus:
         commit, replace = self._commit, msgspec.structs.replace

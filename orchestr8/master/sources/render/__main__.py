@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
+import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -13,6 +14,7 @@ import msgspec
 from orchestr8.manifests.manifest_text import Manifest, ManifestError
 from orchestr8.master.sources.render import documents
 from orchestr8.master.sources.render.decryption import Decryption
+from orchestr8.master.sources.render.generated import Generated, compare_renderings, identity
 from orchestr8.master.sources.render.layout import CHART_FILE, KUSTOMIZATION_FILES, directory_of, find_layout
 from orchestr8.master.sources.render.messages import (
     PUSH_A_FIX,
@@ -31,6 +33,8 @@ _SKIPPED_KEPT, _SKIPPED_CHARS = 100, 300
 _OBJECT_VALUES = 200_000  # the master cannot decode more without delaying its other work
 _RANDOM_FIELDS_KEPT = 200
 _COMPONENT = re.compile(rb"""^kind: *["']?Component\b""", re.MULTILINE)
+_CHART_INPUT = re.compile(r"Chart\.lock$|values[^/]*$|(?:templates|charts|files)/")
+_CLOCK_OR_DEPENDENCY = re.compile(rb"""\{\{[^}]*\bnow\b|\bdependencies["']?:""")
 
 
 class _Renderer:
@@ -56,17 +60,21 @@ class _Renderer:
         if sum(self._tree.entries[each].size for each in layout.files) > request.max_bytes:
             raise too_large(request)
         for path, text in self._tree.read(layout.files).items():
-            found = documents.read_file(text, path)
+            found = documents.read_file(self._decryption.decrypt_merges(text, path), path)
             if isinstance(found, Skipped):
                 self._skipped.append(found)
             else:
                 for manifest in found:
-                    self._add(manifest)
-        for path, run, uses_helm in self._program_runs() if layout.kustomizations or layout.charts else ():
-            manifests = documents.read_output(run(), path)
-            again = {_identity(each): each for each in documents.read_output(run(), path)} if uses_helm else {}
-            for manifest in manifests:
-                self._add(manifest, again.get(_identity(manifest)))
+                    self._add(Generated(manifest))
+        if layout.kustomizations or layout.charts:
+            programs = Programs(request, Path("work").absolute(), self._decryption.redact)
+            for path, run, uses_helm in self._program_runs(programs):
+                if uses_helm:
+                    objects = self._render_chart(programs, path, run)
+                else:
+                    objects = list(map(Generated, documents.read_output(run(), path)))
+                for each in objects:
+                    self._add(each)
         skipped = sorted(self._skipped, key=lambda each: not each.unreadable)[:_SKIPPED_KEPT]
         return Rendered(
             objects=tuple(self._objects),
@@ -84,10 +92,9 @@ class _Renderer:
             if each not in self._tree.entries:
                 raise RenderError(f"the values file {each} does not exist: its path starts at the root", remedy)
 
-    def _program_runs(self) -> Iterator[tuple[str, Callable[[], bytes], bool]]:
+    def _program_runs(self, programs: Programs) -> Iterator[tuple[str, Callable[[], bytes], bool]]:
         """Yield each kustomization and chart with a function that renders it, and whether that may run Helm."""
         request, tree = self._request, self._tree
-        programs = Programs(request, Path("work").absolute(), self._decryption.redact)
         programs.confine_caller(Path.cwd())
         tree.check_out(programs.checkout)
         self._decryption.decrypt_files(programs.checkout)
@@ -109,7 +116,23 @@ class _Renderer:
                 release = request.context.release if request.path in (directory, path) else _release_name(directory)
                 yield path, partial(programs.helm, directory, text, release, request.values), True
 
-    def _add(self, manifest: Manifest, second_rendering: Manifest | None = None) -> None:
+    def _render_chart(self, programs: Programs, path: str, run: Callable[[], bytes]) -> list[Generated]:
+        """Render a chart, or a kustomization with charts, several times to find what it generates anew each time."""
+        entries, prefix = self._tree.entries, path.removesuffix(path.rpartition("/")[2])
+        own = [each for each in entries if each.startswith(prefix) and _CHART_INPUT.match(each, len(prefix))]
+        templates = [each for each in own if "templates/" in each and entries[each].is_file]
+        # The templates of dependencies and of a kustomization's charts are not at hand.
+        texts = self._tree.read([path, *templates])
+        may_read_clock = not path.endswith(CHART_FILE) or any(map(_CLOCK_OR_DEPENDENCY.search, texts.values()))
+        outputs = [run(), run()]
+        if may_read_clock:
+            with programs.at_another_time():
+                outputs.append(run())
+        inputs = " ".join(entries[each].blob for each in (path, *own, *self._request.values))
+        return compare_renderings([documents.read_output(each, path) for each in outputs], inputs, time.time())
+
+    def _add(self, generated: Generated) -> None:
+        manifest = generated.manifest
         if reason := documents.reason_to_skip(manifest):
             self._skipped.append(Skipped(manifest.where, f"{manifest.where}: {reason}"))
             return
@@ -117,17 +140,15 @@ class _Renderer:
         plain = Manifest(manifest.where, documents.with_job_name(documents.without_string_data(document)))
         if not plain.name or not isinstance(plain.document["metadata"].get("annotations") or {}, dict):
             refusal = "metadata.name is missing, or metadata.annotations is not a map"
-        elif sum(map(len, _identity(plain))) > _NAME_CHARS:
+        elif sum(map(len, identity(plain))) > _NAME_CHARS:
             refusal = "metadata.name, metadata.namespace, apiVersion or kind is too long"
         elif documents.count_values(plain.document) > _OBJECT_VALUES:
             refusal = f"the object has more than {_OBJECT_VALUES} values"
-        other = documents.without_string_data(second_rendering.document) if second_rendering else None
-        random_fields = tuple(documents.differing_fields(plain.document, other))[:_RANDOM_FIELDS_KEPT]
-        if random_fields:
+        if random_fields := generated.random_fields[:_RANDOM_FIELDS_KEPT]:
             names = ", ".join(".".join(map(str, each)) for each in random_fields)
             reason = f"{plain.where}: updates of {names}, for which the chart generates a new value each time"
             self._skipped.append(Skipped(plain.where, reason))
-        api_version, kind, namespace, name = (each[:_NAME_CHARS] for each in _identity(plain))
+        api_version, kind, namespace, name = (each[:_NAME_CHARS] for each in identity(plain))
         encoded = msgspec.json.encode(plain.document)
         self._size += len(encoded)
         self._objects.append(
@@ -140,14 +161,12 @@ class _Renderer:
                 document=encoded,
                 refusal=refusal,
                 random_fields=random_fields,
+                versioned_fields=generated.versioned_fields[:_RANDOM_FIELDS_KEPT],
+                version=generated.version,
             )
         )
         if len(self._objects) > self._request.max_objects or self._size > self._request.max_bytes:
             raise too_large(self._request)
-
-
-def _identity(manifest: Manifest) -> tuple[str, str, str, str]:
-    return manifest.api_version, manifest.kind, manifest.namespace, manifest.name
 
 
 def _release_name(directory: str) -> str:

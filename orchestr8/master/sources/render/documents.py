@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Iterator
 from typing import Any
 
 from orchestr8.manifests import manifest_text
 from orchestr8.manifests.manifest_text import Manifest, ManifestError
-from orchestr8.master.sources.render.messages import FieldPath, RenderError, Skipped
+from orchestr8.master.sources.render.messages import RenderError, Skipped
 from orchestr8.util import text_files
 
 _TYPE_FIELD = re.compile(r"""(?:^[ \t]*+|["'{])apiVersion["']?[ \t]*+:|^kind[ \t]*+:""", re.MULTILINE)
@@ -92,19 +91,3 @@ def count_values(value: Any) -> int:
     if not isinstance(value, dict | list):
         return 1
     return 1 + sum(map(count_values, value.values() if isinstance(value, dict) else value))
-
-
-def differing_fields(one: Any, other: Any, path: FieldPath = ()) -> Iterator[FieldPath]:
-    """Yield the strings that differ between two renderings of an object.
-
-    Annotations are left out: charts put checksums and random values there in order to restart pods.
-    """
-    if isinstance(one, dict) and isinstance(other, dict):
-        for name in one:
-            if name in other and name != "annotations":
-                yield from differing_fields(one[name], other[name], (*path, name))
-    elif isinstance(one, list) and isinstance(other, list):
-        for index, pair in enumerate(zip(one, other, strict=False)):
-            yield from differing_fields(*pair, (*path, index))
-    elif isinstance(one, str) and one != other:
-        yield path

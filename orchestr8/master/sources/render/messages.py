@@ -52,7 +52,8 @@ class RenderRequest(msgspec.Struct, frozen=True, kw_only=True):
 class RenderedObject(msgspec.Struct, frozen=True, kw_only=True):
     """One object, as JSON, and its origin. An object with a ``refusal`` must not be applied.
 
-    ``random_fields`` are the fields to which a chart gives a different value each time.
+    A chart gives ``random_fields`` and ``versioned_fields`` a different value each time. The former always keep the
+    value that they have in the cluster, and the latter while ``version`` stays the same (generated.py).
     """
 
     where: str
@@ -63,6 +64,8 @@ class RenderedObject(msgspec.Struct, frozen=True, kw_only=True):
     document: bytes
     refusal: str = ""
     random_fields: tuple[FieldPath, ...] = ()
+    versioned_fields: tuple[FieldPath, ...] = ()
+    version: str = ""
 
 
 class Skipped(msgspec.Struct, frozen=True):

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import ssl
+import struct
 import sys
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -23,6 +26,8 @@ _DOWNLOAD_FAILED = re.compile(r"socket: permission denied|connect to (?:server|p
 _OUT_OF_MEMORY = re.compile(r"out of memory|cannot allocate memory|stack overflow", re.IGNORECASE)
 _CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 _NOISE = ("# Warning", "WARNING", "walk.go", "Use --debug")
+# A time zone file (RFC 8536) whose offset changes every part of a date, from the year to the second.
+_OTHER_ZONE = b"TZif" + bytes(16) + struct.pack(">6IiBB4s", 0, 0, 0, 0, 1, 4, 410 * 86_400 + 19_000, 0, 0, b"FAR")
 
 
 class Programs:
@@ -60,6 +65,19 @@ class Programs:
         """Confine this process and its children to ``directory`` for good, before they write or read a checkout."""
         with ProgramSandbox(directory, [*self._readable, *map(Path, sys.path)], None).prepared() as confine:
             confine()
+
+    @contextlib.contextmanager
+    def at_another_time(self) -> Iterator[None]:
+        """Make the programs see another date and time."""
+        zone = self.checkout.with_name("zone")
+        zone.unlink(missing_ok=True)  # a program may have left a symlink
+        zone.write_bytes(_OTHER_ZONE)
+        time.sleep(1.01 - time.time() % 1)  # until the next second, because Unix time ignores the zone
+        self._environment["TZ"] = str(zone)
+        try:
+            yield
+        finally:
+            del self._environment["TZ"]
 
     def kustomize(self, directory: str) -> bytes:
         # Flux also lets a kustomization load files from outside its directory. The sandbox is the boundary.

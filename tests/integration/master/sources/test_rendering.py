@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import yaml
 
 from orchestr8.api.core.configuration import Secret
 from orchestr8.master.apiserver.discovery import version_info
@@ -11,7 +12,7 @@ from orchestr8.master.sources import processes
 from tests.support.apiserver.object_paths import collection_of, role_binding
 from tests.support.apiserver.samples import config_map
 from tests.support.cli.kubectl_comparison import both
-from tests.support.sources import SOURCES, Leader, chart, encrypted, new_age_key
+from tests.support.sources import SOURCES, Leader, chart, decrypted, encrypted, new_age_key
 
 pytestmark = pytest.mark.usefixtures("programs")
 SECRETS = "/api/v1/namespaces/default/secrets"
@@ -29,6 +30,30 @@ LABELLED = b"""apiVersion: v1
 kind: ConfigMap
 metadata: {name: labelled, labels: {a: "-{{ .Values.word }}"}}
 """
+MERGING = b"""base: &base {colour: teal, pin: "007", port: 80}
+own: {pin: mine, <<: *base}
+<<: [{<<: *base}, {list: [true, 2.5]}]
+"""
+MERGING_SECRET = b"""apiVersion: v1
+kind: Secret
+metadata: {name: merged, labels: &shared {user: ann}}
+stringData: {<<: *shared, password: hunter2}
+"""
+INI = b'''; first
+top=1
+# about
+# the section
+[db.main]
+; about the user
+user = ann
+password: `p;a#ss`
+empty=
+spaces = " a "
+lines = """a
+[b]"""
+"x=y" = 2 ; inline
+[empty]
+'''
 
 
 async def shown_error(leader, **how):
@@ -182,6 +207,30 @@ async def test_sops_files_are_decrypted_in_manifests_generators_and_values(leade
     assert json.loads(made["app.json"]) == {"a": [1, 2.5, True, None]} and leader.maps()["shop"]["colour"] == "teal"
     await leader.sync({"shop/templates/fail.yaml": b'{{ fail (print "bad " .Values.colour) }}'})
     assert "bad ***" in (error := await shown_error(leader)) and "teal" not in error
+
+
+async def test_ini_files_and_merge_keys_are_decrypted_as_sops_does_or_not_applied(leader):
+    key = new_age_key()
+    inputs = {
+        "all.ini": encrypted(key, INI, "ini"),
+        "some.ini": encrypted(key, INI, "ini", "--encrypted-regex=^user$"),
+        "values.yaml": encrypted(key, MERGING),
+    }
+    generator = {"name": "made", "files": list(inputs), "options": {"disableNameSuffixHash": True}}
+    files = {f"app/{name}": text for name, text in inputs.items()} | {"keys.yaml": encrypted(key, MERGING_SECRET)}
+    files |= {**chart("shop"), "shop/values.yaml": inputs["values.yaml"]}
+    leader.repository.commit(files | {"app/kustomization.yaml": {"configMapGenerator": [generator]}})
+    await store_key(leader, key)
+    assert not (await leader.add(options=DECRYPTING)).error
+    made = leader.maps()["made"]
+    for name in ("all.ini", "some.ini"):
+        assert made[name] == decrypted(key, inputs[name], "ini").decode()
+    assert yaml.safe_load(made["values.yaml"]) == yaml.safe_load(decrypted(key, inputs["values.yaml"], "yaml"))
+    assert secret_data(leader, "merged") == {"user": b"ann", "password": b"hunter2"}
+    assert leader.maps()["shop"]["colour"] == "teal"
+    await leader.sync({"app/all.ini": encrypted(new_age_key(), INI, "ini")})
+    assert "(ConfigMap made): contains a value from a SOPS file" in await shown_error(leader)
+    assert leader.maps()["made"] == made
 
 
 @pytest.mark.parametrize(
