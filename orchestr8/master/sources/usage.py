@@ -11,6 +11,7 @@ import msgspec
 from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Pod, PodSpec
+from orchestr8.api.storage.csi_volume import csi_source
 from orchestr8.api.workloads.stateful import ControllerRevision
 from orchestr8.master.nodes.assignments import referenced_objects
 from orchestr8.store.command import Key
@@ -55,6 +56,6 @@ def _references(namespace: str, spec: PodSpec) -> Iterator[Key]:
     yield Key("RuntimeClass", "", spec.runtime_class_name or "")
     for claim in spec.resource_claims:
         yield Key("ResourceClaimTemplate", namespace, claim.resource_claim_template_name or "")
-    for volume in spec.volumes:
-        if volume.csi is not None and volume.csi.node_publish_secret_ref is not None:
-            yield Key("Secret", namespace, volume.csi.node_publish_secret_ref.name or "")
+    for source in (csi_source(volume.csi) for volume in spec.volumes if volume.csi is not None):
+        if source is not None and source.node_publish_secret_ref is not None:
+            yield Key("Secret", namespace, source.node_publish_secret_ref.name or "")

@@ -64,6 +64,7 @@ def _ini_value(value: str) -> str:
 def decrypt_yaml(text: bytes, metadata: dict[str, Any], decryptor: Decryptor) -> str:
     """Decrypt one document, and keep its merge keys. SOPS counts ``<<`` as a part of each value's path."""
     root = yaml.compose(text, Loader=yaml.CSafeLoader)
+    assert root is not None
     root.value = [(key, item) for key, item in root.value if key.value != "sops"]
     plain = _decrypt_node(root, "", decryptor.open(metadata))
     return str(yaml.serialize(plain, Dumper=yaml.SafeDumper, allow_unicode=True, width=1 << 30))

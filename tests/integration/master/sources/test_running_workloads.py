@@ -116,6 +116,7 @@ async def test_every_kind_of_reference_holds_an_object_back_unless_its_user_is_p
 
     held = [
         named("v1", "Secret", "login"),
+        named("v1", "Secret", "vault"),
         named("v1", "ServiceAccount", "robot"),
         named("scheduling.k8s.io/v1", "PriorityClass", "high", value=5),
         *map(config_map, ("nightly", "previous")),
@@ -126,6 +127,9 @@ async def test_every_kind_of_reference_holds_an_object_back_unless_its_user_is_p
     leader.repository.commit(files)
     await leader.add()
     pod = {"imagePullSecrets": [{"name": "login"}], "serviceAccountName": "robot", "priorityClassName": "high"}
+    pod["volumes"] = [
+        {"name": "keys", "csi": {"driver": "vault.example.com", "nodePublishSecretRef": {"name": "vault"}}}
+    ]
     job = {"spec": {"template": {"spec": reading("nightly") | {"restartPolicy": "Never"}}}}
     data = {"spec": {"template": {"$patch": "replace", "spec": reading("previous")}}}
     for each in (
@@ -137,7 +141,7 @@ async def test_every_kind_of_reference_holds_an_object_back_unless_its_user_is_p
     patch = {"status": {"currentRevision": "db-1"}}
     await leader.api.request("PATCH", f"{APPS}/statefulsets/db/status", patch, content_type=MERGE)
     assert waiting(await leader.sync(dict.fromkeys([*files, "b.yaml"]))) == {
-        **dict.fromkeys(("login", "robot", "previous"), "statefulset/db"),
+        **dict.fromkeys(("login", "vault", "robot", "previous"), "statefulset/db"),
         "high": "a pod or workload",
         "nightly": "cronjob/report",
     }

@@ -119,8 +119,8 @@ def test_upload_runs_once_wherever_the_backend_crashes(proxy, echoes, client, ho
         assert_runs_once(proxy, echoes, client, host, "close", *upload, "-H", "expect: 100-continue", before=before)
     # curl may report the interrupted upload or download instead of a status.
     for path in (f"/crash/early/{uuid.uuid4().hex}", f"/crash/midway/{uuid.uuid4().hex}"):
-        curl(proxy, client, host, *before, (path, *upload))
-        assert echoes.crashes.count(path) == 1 and logged(proxy, path)
+        statuses, _ = curl(proxy, client, host, *before, (path, *upload), ("/",))
+        assert (echoes.crashes.count(path), statuses[-1]) == (1, 200) and logged(proxy, path)
 
 
 @pytest.mark.parametrize("host", ["plain", "grpc"])
