@@ -84,6 +84,7 @@ function card(source, refresh) {
         found.appliedAt ? [age(found.appliedAt), ` ago, with the permissions of ${source.owner}`] : "not yet",
       ],
       ["Drift", found.drift.length ? h("ul", found.drift.map(driftItem)) : found.commit && "none since this commit"],
+      ["To be deleted", found.pendingDeletions?.length > 0 && h("ul", found.pendingDeletions.map(pendingItem))],
       ["Skipped", found.skipped?.length > 0 && skippedList(found.skipped)],
       ["Objects", found.objects.length > 0 && objectList(found.objects)],
     ]),
@@ -101,6 +102,10 @@ function remedy(text) {
 
 function driftItem(each) {
   return h("li", link(each), `: ${each.change}; reverted `, age(each.at), " ago");
+}
+
+function pendingItem(each) {
+  return h("li", link(each), `: once ${each.usedBy} no longer uses it`);
 }
 
 function objectList(objects) {
