@@ -116,7 +116,7 @@ class _RunRewrite:
         kind, target = mount["type"], self._writer.absolute(mount.get("target", ""))
         is_required = parse_bool("required", mount.get("required", "false"))
         is_writable = parse_bool("rw", mount.get("rw", str(kind != "bind")))
-        ownership = {key: mount[key] for key in ("mode", "uid", "gid") if key in mount}
+        ownership: dict[str, str] = {key: mount[key] for key in ("mode", "uid", "gid") if key in mount}
         for key in (key for key, value in ownership.items() if not value.isdecimal()):
             raise ValueError(f"the {key} of a mount must be a number")
         if kind == "ssh":
