@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -27,9 +28,11 @@ class Bug:
         self.is_fixed = False
         self.times: list[float] = []
         original = getattr(owner, name)
+        # "bad" can also be part of a UID or a memory address.
+        pattern = re.compile("(?<![0-9a-f])bad(?![0-9a-f])" if marker == "bad" else re.escape(marker))
 
         def call(*arguments: Any, **options: Any) -> Any:
-            if not self.is_fixed and marker in repr((arguments, options)):
+            if not self.is_fixed and pattern.search(repr((arguments, options))):
                 self.times.append(trio.current_time())
                 raise ExceptionGroup("injected", [RecursionError("a secret")])
             return original(*arguments, **options)
