@@ -124,12 +124,14 @@ def deployed_pods(here: Space, application: str) -> list[Object]:
 
 def deployed_pod(here: Space, application: str, image: str) -> str:
     """Wait until the application's only pod is live and has this image, and return its name."""
+
+    def state(pod: Object) -> tuple[bool, str]:
+        return bool(is_live(pod)), pod["spec"]["containers"][0]["image"].partition("@")[0]  # `deploy` adds the digest
+
     (found,) = until(
         f"the only pod of {application} runs {image}",
         lambda: deployed_pods(here, application),
-        holds=lambda pods: (
-            [(bool(is_live(each)), each["spec"]["containers"][0]["image"]) for each in pods] == [(True, image)]
-        ),
+        holds=lambda pods: list(map(state, pods)) == [(True, image)],
         seconds=120,
     )
     return str(found["metadata"]["name"])
