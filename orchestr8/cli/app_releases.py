@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from orchestr8.api.operation import API_VERSION, FINAL_PHASES, PLURAL, RELEASE
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.site import site_summary, warn_about_closed_ports
 from orchestr8.cli.display.wrapping import echo
@@ -53,6 +54,16 @@ def follow_release(cluster: Cluster, name: str) -> None:
     echo(f"operation {name} succeeded")
     with contextlib.suppress(msgspec.ValidationError):  # an operation of another type
         _print_site(cluster, msgspec.convert(result, ReleaseResult))
+
+
+def find_running_release(cluster: Cluster, namespace: str, deployment: str) -> str:
+    """Return the name of a Deployment's unfinished release, or "" if there is none or the user may not see it."""
+    with contextlib.suppress(NotFound, Forbidden):
+        for each in cluster.api.get(f"/apis/{API_VERSION}/namespaces/{quote(namespace)}/{PLURAL}")["items"]:
+            is_own = (each["spec"]["type"], each["spec"]["target"]) == (RELEASE, f"deployment/{deployment}")
+            if is_own and each.get("status", {}).get("phase") not in FINAL_PHASES:
+                return str(each["metadata"]["name"])
+    return ""
 
 
 def _print_site(cluster: Cluster, result: ReleaseResult) -> None:

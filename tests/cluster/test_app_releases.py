@@ -138,6 +138,21 @@ def test_application_with_a_volume_is_snapshotted_first_and_serves_again_after_a
     shop.cli("rollout", "status", "deploy/shop")
     assert (shop.served(), shop.served("data/log")) == ("v1", "v1")
 
+    shop.write("v3")
+    shop.deploy()
+    shop.write("v4")
+    stalls = f"trap exit TERM; {migrate}; echo migrated; sleep 999 & wait"
+    client = shop.start("deploy", str(shop.source), "--release-command", stalls)
+    (pod,) = until("the command runs", shop.running_command, holds=bool, seconds=120)
+    until("it has migrated", lambda: shop.cli("logs", pod["metadata"]["name"]), holds=lambda log: "migrated" in log)
+    (operation,) = re.findall(r"orchestr8 rollout cancel (\S+)", shop.cli("rollback", "deploy/shop", code=4))
+    shop.cli("rollout", "cancel", operation)
+    client.communicate(timeout=300)
+    assert (shop.served(), shop.served("data/log")) == ("v3", "v1v3v4")
+    shop.cli("rollback", "deploy/shop", "--with-data", "--yes")
+    shop.cli("rollout", "status", "deploy/shop")
+    assert (shop.served(), shop.served("data/log")) == ("v3", "v1v3")
+
 
 @pytest.mark.three_masters
 def test_release_survives_its_client_and_its_leader_and_the_next_one_waits(cluster: Cluster, shop: Shop) -> None:

@@ -11,7 +11,7 @@ import click
 
 from orchestr8.api.workloads.revision_list import Revision, revision_by_number, rollback_patch
 from orchestr8.cli import revision_picker
-from orchestr8.cli.app_releases import follow_release
+from orchestr8.cli.app_releases import find_running_release, follow_release
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
@@ -23,7 +23,7 @@ from orchestr8.cli.transport.http import JSON_PATCH, STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.volumes.operations import OPERATION_ARGUMENT, cancel_operation
 from orchestr8.cli.volumes.rollback import roll_back_with_data
-from orchestr8.errors import BadRequest, NotFound
+from orchestr8.errors import BadRequest, Conflict, NotFound
 
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 _POLL_SECONDS = 0.2
@@ -205,6 +205,12 @@ def undo_rollouts(
     items = selected_workloads(cluster, what, selection)
     if (interactive or with_data) and len(items) != 1:
         raise BadRequest("specify exactly one workload: deploy/NAME, sts/NAME or ds/NAME")
+    for item in () if dry_run else items:
+        if item.resource.kind == "Deployment" and (name := find_running_release(cluster, item.namespace, item.name)):
+            raise Conflict(
+                f"a release of {item.text} is running and would overwrite the rollback. To return to the version "
+                f"from before it: orchestr8 rollout cancel {name} -n {item.namespace}"
+            )
     if interactive and not to_revision:
         rows = revision_picker.fetch_revisions(cluster, items[0])
         revision_picker.print_revisions(rows)

@@ -164,7 +164,10 @@ class _Release:
             await rollout.wait_until_stopped(session)
         if (running := self._stored_deployment()) is not None:
             self._run.progress.step("taking a snapshot")
-            if (warnings := await take_restore_point(session.deps, running)) is not None:
+            before = self._state.find_previous("Deployment", self._name)
+            image = main_container(deployment_in(await self._plan(await self._read())))["image"]
+            new_image = image if before is not None and main_container(before)["image"] != image else ""
+            if (warnings := await take_restore_point(session.deps, running, new_image)) is not None:
                 session.warn(*warnings)
                 session.skip_automatic_snapshots()
                 self._state = replace(self._state, has_restore_point=True)

@@ -36,8 +36,11 @@ async def snapshot_before_update(deps: FeatureDeps, old: Object, new: Object) ->
     return await take_restore_point(deps, old)
 
 
-async def take_restore_point(deps: FeatureDeps, old: notes.Workload) -> list[str] | None:
-    """Snapshot the volumes of the workload's namespace. Return warnings, or None if no volume has snapshots."""
+async def take_restore_point(deps: FeatureDeps, old: notes.Workload, migrating_image: str = "") -> list[str] | None:
+    """Snapshot the volumes of the workload's namespace. Return warnings, or None if no volume has snapshots.
+
+    ``migrating_image`` is the new image whose release command runs next.
+    """
     claims, _ = snapshot_claims(deps.store.view(), old.metadata.namespace)
     if not claims:
         return None
@@ -47,9 +50,10 @@ async def take_restore_point(deps: FeatureDeps, old: notes.Workload) -> list[str
     with extend_deadline(_LIST_SECONDS + _CREATE_SECONDS):
         existing, unreachable = await list_snapshots(deps, available, _LIST_SECONDS)
         failures |= unreachable
-        if not notes.can_share(list(existing.values()), old, deps.clock.now()):
+        if migrating_image or not notes.can_share(list(existing.values()), old, deps.clock.now()):
             reachable = [each for each in claims if each.claim.metadata.name in existing]
             note = notes.build_note(deps.store.view(), old, deps.clock.now())
+            note |= {notes.MIGRATING_IMAGE: migrating_image[: notes.IMAGE_CHARS]} if migrating_image else {}
             failures |= (await create_snapshots(deps, reachable, note, _CREATE_SECONDS))[1]
     if not failures:
         return []

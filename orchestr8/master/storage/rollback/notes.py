@@ -29,7 +29,8 @@ WORKLOAD_TYPES: dict[str, type[Workload]] = {
 SHARING_WINDOW = dt.timedelta(seconds=60)
 _MAX_WORKLOADS = 100  # a workload that is not in a note gets its own snapshot
 _FINGERPRINT_BYTES = 6
-_IMAGE_CHARS = 1_000
+IMAGE_CHARS = 1_000
+MIGRATING_IMAGE = "migrating"  # key of the new image whose release command ran after the snapshot
 
 
 def name_of(workload: Workload) -> str:
@@ -73,7 +74,7 @@ def build_note(view: View, workload: Workload, now: dt.datetime) -> dict[str, st
         "revision": str(current_revision(view, workload)),
         "time": now.isoformat(),  # the nodes' clocks may differ, so their times cannot order snapshots
         "images": " ".join(fingerprint(each) for each in [workload, *others][:_MAX_WORKLOADS]),
-        "running": " ".join(images_of(workload.spec.template.spec))[:_IMAGE_CHARS],  # outlives the revision
+        "running": " ".join(images_of(workload.spec.template.spec))[:IMAGE_CHARS],  # outlives the revision
     }
 
 

@@ -104,6 +104,8 @@ class RestorePoints:
                 f"the last change of {self._name} was a rollback with data, to {restored}, so nothing was changed. To "
                 f"undo or repeat it, or to go further back, choose a restore point {choose}"
             )
+        if lineage and lineage[-1].fingerprint == self._current and self._migrating_image(lineage[-1].snapshot):
+            return lineage[-1]  # the bad image ran only its release command, so it has no revision
         others = [number for number, (found, _) in self._revisions.items() if found != self._current]
         if not others:
             raise NotFound(f"{self._name} has no earlier revision with a different image")
@@ -177,9 +179,14 @@ class RestorePoints:
             successor = self._newest_revision(following)
             cause = f" ({successor.change_cause})" if successor is not None and successor.change_cause else ""
             change = f"the change to {self._describe_images(following)}{cause}"
+        elif image := self._migrating_image(snapshot):
+            change = f"the release command of {image}"
         else:
             change = f"a change of {snapshot.note['workload']}"
         return RestorePoint(snapshot, fingerprint, revision, images, change)
+
+    def _migrating_image(self, snapshot: SnapshotInfo) -> str:
+        return snapshot.note.get(notes.MIGRATING_IMAGE, "") if snapshot.note["workload"] == self._name else ""
 
     def _noted_revision(self, snapshot: SnapshotInfo) -> int:
         number = snapshot.note.get("revision", "")
