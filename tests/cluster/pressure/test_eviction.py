@@ -131,7 +131,10 @@ def small_disk(cluster: Cluster) -> Iterator[Host]:
     w2 = cluster.lab["w2"]
     cluster.kill("w2", "worker")
     mount = "mkdir -p /run/small && mount -t tmpfs -o size=100m small /run/small"
-    w2.run(["sh", "-c", f"{mount} && cp -a {STATE}/. /run/small/ && mount --bind /run/small {STATE}"])
+    # Earlier tests may have left more data in the trash than fits, so the persistent volumes stay where they are.
+    copy = f"find {STATE} -mindepth 1 -maxdepth 1 ! -name volumes -exec cp -at /run/small {{}} +"
+    volumes = f"mkdir -p {STATE}/volumes /run/small/volumes && mount --bind {STATE}/volumes /run/small/volumes"
+    w2.run(["sh", "-c", f"{mount} && {copy} && {volumes} && mount --rbind /run/small {STATE}"])
     cluster.start_worker("w2")
     cluster.wait_nodes()
     yield w2
