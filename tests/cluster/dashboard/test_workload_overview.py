@@ -71,18 +71,18 @@ def _run(tab, line):
 
 
 def test_member_edits_variables_and_the_host_name_and_runs_a_command(shop, visit):
-    kept = [{"name": "TEXT", "value": "two\r\nlines"}, secret_variable("KEY", "edited", "key")]
+    kept = [{"name": "TEXT", "value": "two\r\nlines"}, secret_variable("KEY", "tuned", "key")]
     main = container(env=[{"name": "MODE", "value": "old"}, {"name": "OBSOLETE", "value": "1"}, *kept])
-    site = ingress("edited", "old.example", ingressClassName="elsewhere", tls=[{"hosts": ["old.example"]}])
-    other = ingress("edited-other", "other.example", ingressClassName="elsewhere")
-    objects = (secret("edited", key="k"), deployment("edited", replicas=1, containers=[main]), service("edited"))
+    site = ingress("tuned", "old.example", ingressClassName="elsewhere", tls=[{"hosts": ["old.example"]}])
+    other = ingress("tuned-other", "other.example", ingressClassName="elsewhere")
+    objects = (secret("tuned", key="k"), deployment("tuned", replicas=1, containers=[main]), service("tuned"))
     shop.create(*objects, site, other)
-    tab = visit("member", "workloads/shop/deployment/edited")
+    tab = visit("member", "workloads/shop/deployment/tuned")
     dialog = tab.page.get_by_role("dialog")
     expect(fact(tab, "State")).to_have_text("Ready")
 
     # While the rollout cannot proceed, only the old revision has a ready pod.
-    shop.patch("Deployment", "edited", {"spec": {"template": {"spec": {"nodeSelector": {"no": "such"}}}}})
+    shop.patch("Deployment", "tuned", {"spec": {"template": {"spec": {"nodeSelector": {"no": "such"}}}}})
     button(tab.page, "Run command").click()
     expect(_run(tab, "true").get_by_role("alert")).to_contain_text("no ready pod of its newest revision")
     button(dialog, "Close").click()
@@ -101,9 +101,9 @@ def test_member_edits_variables_and_the_host_name_and_runs_a_command(shop, visit
     added.get_by_label("Name").fill("NOISE")
     button(dialog, "Save").click()
     expect(dialog).to_have_count(0)
-    (saved,) = shop.get("Deployment", "edited")["spec"]["template"]["spec"]["containers"]
+    (saved,) = shop.get("Deployment", "tuned")["spec"]["template"]["spec"]["containers"]
     assert saved["env"] == [{"name": "MODE", "value": "new"}, *kept, {"name": "NOISE", "value": HOSTILE}]
-    shop.patch("Deployment", "edited", {"spec": {"template": {"spec": {"nodeSelector": None}}}})
+    shop.patch("Deployment", "tuned", {"spec": {"template": {"spec": {"nodeSelector": None}}}})
 
     button(tab.page, "Edit host name").click()
     for host, error in (("https://new.example", "without a scheme"), ("other.example", "already in use")):
@@ -126,7 +126,7 @@ def test_member_edits_variables_and_the_host_name_and_runs_a_command(shop, visit
     expect(_run(tab, "echo $MODE").get_by_role("status")).to_have_text("Exit code 0")
     expect(output).to_have_text("$MODE")
 
-    viewer = visit("viewer", "workloads/shop/deployment/edited")
+    viewer = visit("viewer", "workloads/shop/deployment/tuned")
     refused = {"Run command": "create pods/exec", "Edit variables": "patch deploy", "Edit host name": "patch ingresses"}
     for name, right in refused.items():
         expect_refused(viewer, button(viewer.page, name), right)
