@@ -1,4 +1,4 @@
-"""Tell a new version of an application from another application with the same directory or image name. Pure."""
+"""Distinguish a new version of an application from another one with the same directory or image name. Pure."""
 
 from __future__ import annotations
 

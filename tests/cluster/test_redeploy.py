@@ -247,7 +247,7 @@ class RandomApplication:
         wanted, changed = self._random_change()
         cause = self._choices.choice(("--release-command false", "-e DATABASE=typo"))
         assert self._deploy(wanted, cause, changed).returncode == 1
-        # With a volume, the previous version starts again, and then reads the Secret anew.
+        # With a volume, the previous version restarts, so it reads the current Secret.
         page = self._page()
         assert page in map(self._expected, (self._password, self._stored_password))
         self._password = self._password if page == self._expected(self._password) else self._stored_password

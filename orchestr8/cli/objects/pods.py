@@ -59,7 +59,7 @@ def _is_terminating(pod: Pod) -> bool:
 
 
 def _of_newest_revision(cluster: Cluster, pods: list[Pod]) -> list[Pod]:
-    """Return the pods of the newest revision among them. A pod's age does not tell, as any pod can be replaced."""
+    """Return the pods of the newest revision among them. Age is not a guide, because any pod can be replaced."""
     revisions = [_revision_of(pod) for pod in pods]
     if len(set(revisions)) < 2:
         return pods

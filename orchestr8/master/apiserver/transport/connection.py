@@ -106,7 +106,7 @@ class HttpConnection:
         """Close the connection after the current request.
 
         A connection that was just opened or used may still start one. Its request is probably on the way, and the
-        client could not tell whether a write that got no response was applied.
+        client would not know whether a write that got no response was applied.
         """
         self._is_stopping = True
         if self._idle_since is not None:

@@ -117,7 +117,7 @@ class _Renderer:
                 yield path, partial(programs.helm, directory, text, release, request.values), True
 
     def _render_chart(self, programs: Programs, path: str, run: Callable[[], bytes]) -> list[Generated]:
-        """Render a chart, or a kustomization with charts, several times to find what it generates anew each time."""
+        """Render a chart, or a kustomization with charts, several times to find the values that change each time."""
         entries, prefix = self._tree.entries, path.removesuffix(path.rpartition("/")[2])
         own = [each for each in entries if each.startswith(prefix) and _CHART_INPUT.match(each, len(prefix))]
         templates = [each for each in own if "templates/" in each and entries[each].is_file]

@@ -1,4 +1,4 @@
-"""Find what a chart generates anew in each rendering, so that rendering it again changes nothing. Pure.
+"""Find the values that differ between renderings of a chart, so that rendering it again changes nothing. Pure.
 
 A random value, such as a password, is kept for good. Annotations, timestamps and names exist to restart pods and to
 run Jobs again, so they are kept only until the object's version changes. The version is a digest of the chart's files,
