@@ -161,7 +161,7 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: database-servers .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/rsyslog .tmp/sudo .tmp/restic .tmp/garage .tmp/ntfy .tmp/age .tmp/go-sops .tmp/oauth2-proxy .tmp/sshd .tmp/oidc-provider .tmp/argocd-cli .tmp/opentofu .tmp/terraform-provider-kubernetes
+test-packages: database-servers .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/docker-engine .tmp/rsyslog .tmp/sudo .tmp/restic .tmp/garage .tmp/ntfy .tmp/age .tmp/go-sops .tmp/oauth2-proxy .tmp/sshd .tmp/oidc-provider .tmp/argocd-cli .tmp/opentofu .tmp/terraform-provider-kubernetes
 	@.ci/packages $(TEST_PACKAGES)
 
 # The tests build their database images from these. PostgreSQL cannot be moved once it is installed.
@@ -179,10 +179,11 @@ database-servers: .tmp/postgresql/.done .tmp/valkey-server/.done .tmp/mariadb
 .tmp/sshd: UNPACKED := openssh-server libwrap0 $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] || echo libwtmpdb0)
 .tmp/mariadb: UNPACKED := mariadb-server mariadb-server-core mariadb-client mariadb-client-core liburing2 libnuma1 \
                           libncurses6 libedit2 $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo libaio1 || echo libaio1t64)
+.tmp/docker-engine: UNPACKED := docker.io containerd runc $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo libdevmapper1.02.1 || echo docker-cli)
 .tmp/fonts: UNPACKED := fonts-inter
 # Debian 12 has promtool in the package of Prometheus, Debian 13 in one of its own.
 .tmp/promtool: UNPACKED := $$(. /etc/os-release; [ "$$VERSION_ID" = 12 ] && echo prometheus || echo promtool)
-.tmp/kubernetes-client .tmp/fonts .tmp/mariadb .tmp/promtool .tmp/rsyslog .tmp/sudo .tmp/sshd:
+.tmp/docker-engine .tmp/kubernetes-client .tmp/fonts .tmp/mariadb .tmp/promtool .tmp/rsyslog .tmp/sudo .tmp/sshd:
 	@rm -rf $@.new && mkdir -p $@.new
 	@cd $@.new && get="apt-get download -qq $(UNPACKED)"; $$get 2>/dev/null || { apt-get update -qq && $$get; }
 	@for each in $@.new/*.deb; do dpkg-deb -x $$each $@.new && rm $$each || exit; done; mv $@.new $@
