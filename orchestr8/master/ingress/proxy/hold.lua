@@ -9,6 +9,7 @@ local WAIT_SECONDS_MAX = tonumber(os.getenv("HOLD_SECONDS")) or 60
 local SPACING_MILLISECONDS = 4 -- between released requests, so that they do not overflow a new server's listen queue
 local ROOMY_BYTES = 28 * 1024 -- a longer request may have filled its buffer, which also stops HAProxy from reading
 local limits = Map.new("held.map", Map._str)
+local last_held_at = {} -- when any request last found each Service held, which approximates the end of its hold
 
 local function reject(txn)
     local reply = txn:reply({ status = 503, body = "The application is restarting. Try again shortly.\n" })
@@ -24,16 +25,26 @@ local function has_client_left(txn)
     return not txn.req:may_recv() and txn.req:input() < ROOMY_BYTES
 end
 
+local function now_milliseconds()
+    local now = core.now()
+    return now.sec * 1000 + now.usec // 1000
+end
+
+-- A request leaves `delay` after the hold's end, so it need not check more often than that. If all requests polled at
+-- the same rate, a long queue would take the CPU that the new pod needs to start.
 core.register_action("hold", { "http-req" }, function(txn, address)
-    local position, deadline = txn.f:sc1_conn_cur(), core.now().sec + WAIT_SECONDS_MAX
+    local position, deadline = txn.f:sc1_conn_cur(), now_milliseconds() + WAIT_SECONDS_MAX * 1000
+    local delay = POLL_MILLISECONDS + position * SPACING_MILLISECONDS
     local limit = limits:lookup(address)
     while limit do
-        if position > tonumber(limit) or core.now().sec > deadline then
+        local now = now_milliseconds()
+        last_held_at[address] = now
+        if position > tonumber(limit) or now >= deadline then
             return reject(txn)
         end
-        core.msleep(POLL_MILLISECONDS)
+        core.msleep(math.min(delay, deadline - now))
         if not limits:lookup(address) then
-            core.msleep(position * SPACING_MILLISECONDS)
+            core.msleep(math.max(0, last_held_at[address] + delay - now_milliseconds()))
         end
         if has_client_left(txn) then
             return reject(txn)

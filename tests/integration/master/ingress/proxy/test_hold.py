@@ -89,6 +89,13 @@ class Sites:
                 holds=lambda reports, before=before: any(each.written_at > before for each in reports),
             )
 
+    def count_wakeups(self):
+        with socket.socket(socket.AF_UNIX) as admin:
+            admin.connect(str(self.directory / "admin"))
+            admin.sendall(b"show activity\n")
+            with admin.makefile() as response:
+                return next(int(line.split()[1]) for line in response if line.startswith("ctxsw:"))
+
     def is_untouched(self, name):
         return not readable([self.servers[name]])
 
@@ -128,6 +135,18 @@ def test_held_posts_survive_a_reload_and_arrive_once_while_other_sites_are_serve
     assert sorted(sites.respond("shop") for _ in clients) == sorted(f"/{number}" for number in range(40))
     assert [status(each) for each in clients] == [204] * 40
     assert sites.is_untouched("shop")
+
+
+def test_long_queue_polls_rarely_and_is_released_completely(sites):
+    sites.hold("shop")
+    clients = [sites.post("shop") for _ in range(400)]
+    sites.settle()
+    started, before = time.monotonic(), sites.count_wakeups()
+    sites.settle(polls=10)
+    wakeups_per_second = (sites.count_wakeups() - before) / (time.monotonic() - started)
+    assert wakeups_per_second < 5 * len(clients)  # a slow machine only lowers it
+    sites.hold()
+    assert [sites.respond("shop") for _ in clients] == ["/"] * len(clients)
 
 
 def test_report_counts_requests_in_flight_in_old_processes_but_not_held_ones(sites):
