@@ -8,12 +8,12 @@ import msgspec
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.well_known import ISOLATION_FEATURE
 from orchestr8.errors import Conflict
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import operation_permission
 from orchestr8.master.apiserver.authorization import check
 from orchestr8.master.clones.record import PreviewOf
+from orchestr8.master.policy.node_isolation import can_isolate
 from orchestr8.store.view import View
 
 CLONE = "NamespaceClone"
@@ -61,9 +61,7 @@ def check_may_clone(view: View, user: Identity, source: str, copy: str = "") -> 
 
 def check_nodes(view: View) -> None:
     """Raise Conflict if a node would let the copy reach production through the node's own Ingress proxy."""
-    if old := [
-        each.metadata.name for each in view.list(Node) if ISOLATION_FEATURE not in each.status.declared_features
-    ]:
+    if old := [each.metadata.name for each in view.list(Node) if not can_isolate(each)]:
         raise Conflict(
             f"node {old[0]} cannot close a copy's outgoing traffic, because its worker is too old or has never "
             "connected: run `orchestr8 upgrade`, or remove the node"

@@ -34,6 +34,7 @@ from orchestr8.api.well_known import SPARE_DISK, ZONE_LABEL
 from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.master.nodes.network_policies import NodePolicySelection, PolicyPeerSets
 from orchestr8.master.nodes.reports import must_remove_directory
+from orchestr8.master.policy.node_isolation import can_isolate, isolating_policies
 from orchestr8.master.state import cluster_settings
 from orchestr8.master.state.batches import batches
 from orchestr8.rpc.methods.nodes import AssignedObject, AssignmentsMessage
@@ -122,6 +123,9 @@ class NodeAssignments:
         claims = {key for key in dirty if key.kind == "PersistentVolumeClaim"}
         if claims:  # a newly bound claim adds a reference to its volume
             dirty |= dict.fromkeys(pod for pod, needs in self._pods.items() if needs & claims)
+        if namespaces := {key.namespace for key in dirty if key.kind == "NetworkPolicy"}:  # see _is_assigned
+            waiting = (pod for pod in view.pods_on(self.node) if not pod.status.start_time)
+            dirty |= {_key(pod): None for pod in waiting if pod.metadata.namespace in namespaces}
         for key in [key for key in dirty if key.kind in ("Pod", "ClusterSettings", "PersistentVolume")]:
             for reference in self._update_references(view, key):
                 dirty[reference] = None
@@ -168,15 +172,17 @@ class NodeAssignments:
     def _is_assigned(self, view: View, pod: Pod) -> bool:
         """Return whether the pod should be sent to this node.
 
-        An older worker would start a pod with resource claims without its devices, so it is only sent such a new pod
-        once the pod is being deleted.
+        An older worker would start a pod with resource claims without its devices, and a pod of an isolated namespace
+        with access to the node. It is only sent such a new pod once the pod is being deleted.
         """
         if pod.spec.node_name != self.node:
             return False
-        if not pod.spec.resource_claims or pod.status.start_time or pod.metadata.deletion_timestamp:
+        if pod.status.start_time or pod.metadata.deletion_timestamp:
             return True
         node = view.get(Node, "", self.node)
-        return node is not None and supports_claims(node)
+        if not can_isolate(node) and isolating_policies(view, pod.metadata.namespace):
+            return False
+        return not pod.spec.resource_claims or (node is not None and supports_claims(node))
 
     def _visible_data(self, view: View, key: Key) -> bytes | None:
         if key.kind in ("NetworkPolicy", "PeerSet"):

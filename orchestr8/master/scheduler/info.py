@@ -80,6 +80,7 @@ class NodeRequirements:
     __slots__ = (
         "__weakref__",
         "images",
+        "needs_isolation",
         "node_selector",
         "preferred_terms",
         "required_terms",
@@ -95,7 +96,9 @@ class NodeRequirements:
         tolerations: tuple[Toleration, ...],
         images: tuple[str, ...],
         volumes: VolumeRequirements = NO_VOLUME_REQUIREMENTS,
+        needs_isolation: bool = False,
     ) -> None:
+        self.needs_isolation = needs_isolation
         self.node_selector = node_selector
         self.required_terms = required
         self.preferred_terms = preferred

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
@@ -85,6 +85,16 @@ def continuing_obstacles(upgrade: Upgrade, observation: Observation) -> list[str
     if not upgrade.rollback and not any(report.has_file(upgrade.version) for report in reports):
         obstacles.append(f"no master has the release file of {upgrade.version} any more: run orchestr8 upgrade FILE")
     return [*obstacles, *_common_obstacles(upgrade, observation)]
+
+
+def isolation_obstacles(upgrade: Upgrade, isolated_namespaces: Collection[str]) -> list[str]:
+    """Return why a rollback would let copies reach production. Masters that are rolled back cannot prevent that."""
+    if not upgrade.rollback or upgrade.old_can_isolate or not isolated_namespaces:
+        return []
+    return [
+        f"{upgrade.version} cannot close the outgoing traffic of the copies {', '.join(sorted(isolated_namespaces))}: "
+        "delete these namespaces first, and turn previews off with `orchestr8 deploy URL --previews ''`"
+    ]
 
 
 _USE_SSH = "use `orchestr8 cluster upgrade-over-ssh`"

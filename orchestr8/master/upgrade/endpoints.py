@@ -27,6 +27,7 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Request, Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.policy.node_isolation import isolating_policies
 from orchestr8.master.upgrade import checks, record
 from orchestr8.master.upgrade.decide import Observation
 from orchestr8.master.upgrade.hosts import ClusterHosts
@@ -108,11 +109,13 @@ class UpgradeHandler:
         _reject_if_busy(last)
         manifest = await self._hosts.own.verify(params.version)
         observation = await self._hosts.observe()
+        oldest = checks.oldest_version(observation)
         upgrade = Upgrade(
             id="",
             version=manifest.version,
-            from_version=checks.oldest_version(observation),
+            from_version=oldest,
             old_level=kinds.LEVEL,
+            old_can_isolate=oldest == observation.leader_version,
             started_at=to_seconds(self._clock.now()),
             workers_at_once=_WORKERS_AT_ONCE,
             timeout_seconds=_TIMEOUT_SECONDS,
@@ -141,9 +144,9 @@ class UpgradeHandler:
             last = replace(last, rollback=True, version=last.from_version, from_version=last.version, started_at=now)
         observation = await self._hosts.observe()
         upgrade = self._plan(last, params, observation)
-        return await self._begin(
-            upgrade, revision, params, observation, checks.continuing_obstacles(upgrade, observation)
-        )
+        isolated = {each.metadata.namespace for each in isolating_policies(self._store.view())}
+        obstacles = [*checks.continuing_obstacles(upgrade, observation), *checks.isolation_obstacles(upgrade, isolated)]
+        return await self._begin(upgrade, revision, params, observation, obstacles)
 
     async def _change_running(self, **changes: Any) -> dict[str, Any]:
         attempts = Attempts(

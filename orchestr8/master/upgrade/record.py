@@ -61,7 +61,7 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     ``old_level`` is the feature level of the older of the two versions. ``requests`` counts the requests to hosts.
     ``message`` says why it has stopped, or what it is waiting for. With ``ignore_replication``, it does not wait for
-    replicated volumes.
+    replicated volumes. ``old_can_isolate`` means that the older version is known to confine copies of namespaces.
     """
 
     id: str
@@ -69,6 +69,7 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     from_version: str
     old_level: int
     started_at: dt.datetime
+    old_can_isolate: bool = False
     rollback: bool = False
     backup: str = ""
     pause_after: str = ""

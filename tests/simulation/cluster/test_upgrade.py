@@ -11,18 +11,21 @@ from urllib.parse import parse_qsl
 
 import pytest
 import trio
+from msgspec.structs import replace
 from trio.testing import MockClock
 
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Conflict, Forbidden
+from orchestr8.manifests.clone import isolation_policy
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.messages import Query, Request
-from orchestr8.master.state.batches import put
+from orchestr8.master.state.batches import key_of, put
 from orchestr8.master.status import report
 from orchestr8.master.status.problems.stale import version_skew
 from orchestr8.master.upgrade import record
-from orchestr8.store.command import Txn
+from orchestr8.store.command import Delete, Txn
 from tests.fakes.upgrade_host import CONTENT, FakeInbox, FakeUpgradeHost
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, stateful_set
@@ -137,6 +140,15 @@ async def test_single_master_upgrade_resumes_pauses_and_rolls_back(autojump_cloc
         status = await cluster.world.api()[0].status_fn()
         assert status["upgrade"]["line"] == "to 2.0: paused, 2 of 3 hosts"
         assert "UpgradePaused" in [each["reason"] for each in status["problems"]]
+        store, policy = cluster.world.stores()[0], codec.from_builtins("NetworkPolicy", isolation_policy())
+        policy = with_metadata(policy, namespace="default", uid="policy")
+        await store.propose(Txn("copy", (), (put(policy),)))
+        assert not (await cluster.ask("POST", "rollback", {"dryRun": True}))["obstacles"]
+        last, revision = record.read(store.view())  # as a master of an earlier release would have written it
+        await store.propose(record.write(store.view(), replace(last, old_can_isolate=False), revision, "older"))
+        (obstacle,) = (await cluster.ask("POST", "rollback"))["obstacles"]
+        assert "cannot close the outgoing traffic of the copies default" in obstacle
+        await store.propose(Txn("no copy", (), (Delete(key_of(policy)),)))
         await cluster.ask("POST", "rollback")
         await cluster.until(lambda upgrade: upgrade.state == record.DONE)
         assert [host.history for host in cluster.hosts.values()] == [[OLD, NEW, OLD], [OLD, NEW, OLD], [OLD]]

@@ -71,11 +71,11 @@ _ACCOUNTS = {
     "garbage-collector": "generic-garbage-collector",
     "root-ca-certificate-publisher": "root-ca-cert-publisher",
 }
-# Kubernetes has no such controllers. They keep addresses and volumes available, which must not depend on a webhook.
+# Kubernetes has no such controllers. Addresses, volumes and isolation must not depend on a webhook.
 _UNREVIEWED_CONTROLLERS = frozenset(
     {
         *("api-address-controller", "host-name-controller", "load-balancer-controller", "operation-controller"),
-        *("overlay-controller", "reboot-controller", "volume-replication-controller"),
+        *("isolation-controller", "overlay-controller", "reboot-controller", "volume-replication-controller"),
     }
 )
 # The writes of their plans do not depend on each other, so a denied one does not hold up the rest.
