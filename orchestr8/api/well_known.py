@@ -78,6 +78,7 @@ DOCKER_FEATURE = "DockerCompatibility"
 # Annotation of a NetworkPolicy. If it is "true", the egress rules of its pods also apply to their own node, except DNS.
 ISOLATE_FROM_NODE = "orchestr8.io/isolate-from-node"
 ISOLATION_FEATURE = "NodeIsolation"  # declared by a node that implements it
+ISOLATION_POLICY = "clone-isolation"  # the name of such a policy in the copy of a namespace
 
 SOURCE_MARK = "orchestr8.io/source"  # annotation: the git source that manages an object
 

@@ -23,6 +23,7 @@ from orchestr8.api.well_known import (
     AUTO_GROW_LIMIT,
     BEFORE_MIGRATION,
     ISOLATE_FROM_NODE,
+    ISOLATION_POLICY,
     PREFER_SNAPSHOTS,
     SOURCE_MARK,
 )
@@ -33,7 +34,7 @@ from orchestr8.manifests.application_update import CLAIM
 
 SKIP = "orchestr8.io/skip-clone"  # "true" leaves an object out of copies, and makes the copy of a claim empty
 CLONE_OF = "orchestr8.io/clone-of"  # on the copy's Namespace, for people; the leader trusts only its own record
-ISOLATION_POLICY, _BUILD_POLICY = "clone-isolation", "clone-builds"
+_BUILD_POLICY = "clone-builds"
 WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "CronJob", "Pod")
 COPIED_KINDS = {
     **dict.fromkeys(("ServiceAccount", "Secret", "ConfigMap", CLAIM, "Service", "LimitRange", "ResourceQuota"), "v1"),
@@ -62,7 +63,7 @@ _PRIVATE_VOLUMES = {
 }
 _CHANNEL_TYPE = "orchestr8.io/notification-channel"
 _ISSUED_MARKS = {"orchestr8.io/acme", "orchestr8.io/ingress-ca"}  # on certificates for production's host names
-_LABEL_CHARS = 63
+_LABEL_CHARS, _NAMES_SHOWN = 63, 5
 
 
 class CloneOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,10 +88,11 @@ class _LeftOut(Exception):
     """The object is not copied. The argument is the reason, if the user should see one."""
 
 
-def plan_clone(documents: Iterable[Document], options: CloneOptions) -> ClonePlan:
+def plan_clone(documents: Sequence[Document], options: CloneOptions) -> ClonePlan:
     """Raises BadRequest if a copy could reach production's data or would take its host name."""
     authored = [each for each in documents if _is_authored(each)]
-    hosts, objects, notes = _map_hosts(authored, options), [], []
+    hosts, objects = _map_hosts(authored, options), []
+    notes = [note for each in documents if not _is_authored(each) and (note := _describe_excluded(each))]
     for each in authored:
         name = f"{each['kind'].lower()}/{each['metadata']['name']}"
         try:
@@ -105,6 +107,18 @@ def plan_clone(documents: Iterable[Document], options: CloneOptions) -> ClonePla
     # Limits must precede the pods whose defaults they set.
     objects.sort(key=lambda each: -1 if each["kind"] == "LimitRange" else export.apply_order(each))
     return ClonePlan(objects, hosts, notes)
+
+
+def describe_uncopied_kind(resource: str, documents: Iterable[Document], *, may_list: bool) -> str:
+    """Return a note about the objects of a kind outside COPIED_KINDS, or "". It needs only their metadata."""
+    if not (authored := [each for each in documents if not export.is_created_by_cluster(each)]):
+        return ""
+    names = [each["metadata"]["name"] for each in authored]
+    more = f" and {len(names) - _NAMES_SHOWN} more" if names[_NAMES_SHOWN:] else ""
+    listed = f" ({', '.join(names[:_NAMES_SHOWN])}{more})" if may_list else ""
+    kind = export.built_in_kind(authored[0])
+    reason = "they would run again" if kind == "Job" else "they could act on production or on external resources"
+    return f"{resource}{listed} are not copied: {reason}"
 
 
 def copy_namespace(options: CloneOptions, source_labels: Mapping[str, str]) -> Document:
@@ -163,6 +177,18 @@ def _is_authored(document: Document) -> bool:
     return not export.is_created_by_cluster(document) and not (kind == "Pod" and owners)
 
 
+def _describe_excluded(document: Document) -> str:
+    """Return a note about an object that is not authored, or "" if the copy gets its own or does not need it."""
+    name = f"{document['kind'].lower()}/{document['metadata']['name']}"
+    owners = document["metadata"].get("ownerReferences", ())
+    if is_skipped(document) and document["kind"] != CLAIM and not owners:
+        return f"{name} is not copied: it has the annotation {SKIP}"
+    for owner in owners:
+        if not export.built_in_kind(owner):
+            return f"{name} is not copied: it belongs to the custom resource {owner['kind'].lower()}/{owner['name']}"
+    return ""
+
+
 def _copy_of(document: Document, options: CloneOptions, hosts: Mapping[str, str]) -> Document:
     manifest = export.as_manifest(document)
     kind, metadata = manifest["kind"], manifest["metadata"]
@@ -182,7 +208,9 @@ def _copy_of(document: Document, options: CloneOptions, hosts: Mapping[str, str]
         _keep_ingress_rules(manifest["spec"], options)
     elif kind == "RoleBinding":
         _keep_own_accounts(manifest, options)
-    elif kind == "Secret" and (manifest.get("type") == _CHANNEL_TYPE or _ISSUED_MARKS & metadata["annotations"].keys()):
+    elif kind == "Secret" and manifest.get("type") == _CHANNEL_TYPE:
+        raise _LeftOut("it would send the copy's alerts to production's channel")
+    elif kind == "Secret" and _ISSUED_MARKS & metadata["annotations"].keys():
         raise _LeftOut
     return manifest
 
@@ -247,7 +275,7 @@ def _make_internal(spec: Document) -> None:
 def _keep_ingress_rules(spec: Document, options: CloneOptions) -> None:
     """Policies add up, so any egress rule would reopen the copy."""
     if "Ingress" not in spec["policyTypes"]:
-        raise _LeftOut
+        raise _LeftOut("it has only egress rules")
     spec["policyTypes"] = ["Ingress"]
     spec.pop("egress", None)
     for peer in (peer for rule in spec.get("ingress", ()) for peer in rule.get("from", ())):

@@ -8,13 +8,13 @@ from urllib.parse import quote
 
 import click
 
+from orchestr8.api.well_known import ISOLATION_POLICY
 from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.volumes.common import run_with_progress
 from orchestr8.errors import Forbidden, NotFound
-from orchestr8.manifests.clone import ISOLATION_POLICY
 from orchestr8.util.terminal_text import sanitized
 
 _CLONES_PATH = "/orchestr8/v1/clones"

@@ -16,7 +16,8 @@ from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
-from orchestr8.api.operation import BACKUP, NOTE, WARNING
+from orchestr8.api.encoding import codec
+from orchestr8.api.operation import BACKUP, WARNING
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
@@ -70,7 +71,7 @@ async def _perform(run: OperationRun) -> None:
         if options.host and not plan.hosts:
             raise OperationFailed(f"namespace {session.source} has no Ingress with a host name", "omit --host")
         check_volumes(session, claims)
-        run.print(NOTE, *plan.notes, *_uncopied_kinds(session))
+        run.print(WARNING, *plan.notes, *_uncopied_kinds(session))
         await run.commit(_State(), lambda view: None)
     await _create_namespace(session, options)
     await session.create(clone.isolation_policy())
@@ -120,13 +121,21 @@ async def _wait_for_quiet(session: CloneSession) -> None:
 
 
 def _uncopied_kinds(session: CloneSession) -> Iterator[str]:
-    kinds = {each.name: each for each in KindCatalog().served(session.view).custom if each.kind not in RECORD_KINDS}
-    for name, kind in kinds.items():
+    view = session.view
+    for name, kind in {each.name: each for each in KindCatalog().served(view).kinds}.items():
+        if name in clone.COPIED_KINDS or name in RECORD_KINDS:
+            continue
+        documents = (
+            {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": codec.to_builtins(each.obj.metadata)}
+            for each in view.stored_list(name, session.source)
+        )
         permission = Attributes("list", kind.group, kind.plural, namespace=session.source)
-        if session.view.stored_list(name, session.source) and is_allowed(
-            session.run.requester, permission, session.view
-        ):
-            yield f"{kind.plural}.{kind.group} are not copied: their controller could act on production"
+        resource, may_list = (
+            f"{kind.plural}.{kind.group}".rstrip("."),
+            is_allowed(session.run.requester, permission, view),
+        )
+        if note := clone.describe_uncopied_kind(resource, documents, may_list=may_list):
+            yield note
 
 
 def _references_to_source(session: CloneSession, objects: list[Document]) -> Iterator[str]:

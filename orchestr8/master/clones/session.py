@@ -45,6 +45,8 @@ class CloneSession:
         self.run.check_cancelled()
         kind, name = document["kind"], document["metadata"]["name"]
         target = self._client.target(document["apiVersion"], kind, self.copy, name)
+        if kind != "ServiceAccount" and self.view.stored(*target.key) is not None:
+            return  # a full quota would reject the request before the name is checked
         try:
             await self._client.create(target, document)
         except RequestRejected as error:

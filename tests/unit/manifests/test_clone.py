@@ -67,7 +67,8 @@ def test_claims_and_their_templates_get_new_local_volumes_without_backups(origin
 
 @pytest.mark.parametrize(("owner", "is_copied"), [("StatefulSet", True), ("PersistentVolumeClaim", False)])
 def test_only_temporary_claims_are_left_out(owner, is_copied):
-    claim = obj("PersistentVolumeClaim", {"ownerReferences": [{"kind": owner, "controller": True}]}, spec={})
+    reference = {"apiVersion": "v1", "kind": owner, "controller": True}
+    claim = obj("PersistentVolumeClaim", {"ownerReferences": [reference]}, spec={})
     assert (copied(claim) is not None) == is_copied
 
 
