@@ -29,6 +29,7 @@ from orchestr8.master.databases.upgrade import DATABASE_OPERATIONS
 from orchestr8.master.drain.maintenance import MAINTENANCE_JOBS
 from orchestr8.master.drain.operation import DRAIN_OPERATIONS
 from orchestr8.master.ingress.acme.issuer import run_issuer
+from orchestr8.master.nodes.heartbeats import StallAwareHeartbeats
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.operations.requested import requested_operations
@@ -105,8 +106,9 @@ def leader_tasks(
             if context.ping is not None:
                 hosts = prober = HostProber(store, nodes.heartbeats, nodes.workers, context.ping, context.rng)
                 nursery.start_soon(prober.run)
+            heartbeats = StallAwareHeartbeats(nodes.heartbeats, trio.current_time)
             await run_controllers(
-                leadership, store, context.clock, context.names, nodes.heartbeats, ranges, admission.admit_plan, hosts
+                leadership, store, context.clock, context.names, heartbeats, ranges, admission.admit_plan, hosts
             )
 
     return lead

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -103,6 +105,55 @@ def test_stateful_pod_is_replaced_only_after_its_node_is_fenced(cluster: Cluster
     here.live_pods("db", 2)
 
 
+@contextmanager
+def frozen(cluster: Cluster, *names: str) -> Iterator[None]:
+    """Stop these processes for the duration of the block. Their hosts' kernels keep responding."""
+    try:
+        for name in names:
+            cluster.processes[name].send_signal(signal.SIGSTOP)
+        yield
+    finally:
+        for name in names:
+            cluster.processes[name].send_signal(signal.SIGCONT)
+
+
+@contextmanager
+def busy_lease(cluster: Cluster, duration: str) -> Iterator[None]:
+    def put(value: str | None) -> None:
+        cluster.kubectl(
+            "patch",
+            "clustersettings",
+            "cluster",
+            "--type=merge",
+            "-p",
+            json.dumps({"spec": {"nodes": {"busyLeaseDuration": value}}}),
+        )
+
+    put(duration)
+    try:
+        yield
+    finally:
+        put(None)
+
+
+def test_nodes_stay_ready_while_their_workers_and_masters_are_starved(cluster: Cluster, here: Space) -> None:
+    def ready_conditions() -> list[tuple[str, str]]:
+        found = [condition(node(cluster, each.name), "Ready") for each in cluster.workers]
+        return [(each["status"], each["lastTransitionTime"]) for each in found]
+
+    before = ready_conditions()
+    with busy_lease(cluster, "5m"):  # so that a slow machine cannot fail the test
+        with frozen(cluster, *(f"{each.name}-worker" for each in cluster.workers)):
+            for _ in range(5):  # too briefly for the masters to restart the leases, and together longer than a lease
+                with frozen(cluster, *(f"{each.name}-master" for each in cluster.masters)):
+                    time.sleep(0.8)
+                time.sleep(1.0)
+        here.create(*(pod(each.name, nodeName=each.name) for each in cluster.workers))
+        for each in cluster.workers:
+            here.pod_when(each.name, "runs", is_live)
+        assert ready_conditions() == before
+
+
 def test_frozen_worker_keeps_its_pods(cluster: Cluster, here: Space) -> None:
     """The kernel still responds. A dead host would lose its pods before the short toleration here expires."""
     starved, _ = cluster.workers
@@ -112,9 +163,7 @@ def test_frozen_worker_keeps_its_pods(cluster: Cluster, here: Space) -> None:
     pods = {each["metadata"]["uid"] for each in here.live_pods("web", 2)}
     here.pod_when("gives-up", "runs", is_live)
     running = containers.running(starved)
-    worker = cluster.processes[f"{starved.name}-worker"]
-    worker.send_signal(signal.SIGSTOP)
-    try:
+    with busy_lease(cluster, "8s"), frozen(cluster, f"{starved.name}-worker"):
         until("the node is not ready", lambda: node(cluster, starved.name), holds=lambda n: not is_ready(n))
         until(
             "the pod with the short toleration is evicted",
@@ -122,8 +171,6 @@ def test_frozen_worker_keeps_its_pods(cluster: Cluster, here: Space) -> None:
             holds=lambda remaining: len(remaining) == len(pods),
         )
         assert {each["metadata"]["uid"] for each in here.pods("web")} == pods
-    finally:
-        worker.send_signal(signal.SIGCONT)
     until("the node is ready again", lambda: node(cluster, starved.name), holds=is_ready)
     assert {each["metadata"]["uid"] for each in here.live_pods("web", 2)} == pods
     assert {each for each in running if each.pod_uid in pods} <= containers.running(starved)

@@ -1,9 +1,9 @@
-"""The ``nodes`` section of ClusterSettings: eviction, reserved resources, log rotation and graceful shutdown.
+"""The ``nodes`` section of ClusterSettings: leases, eviction, reserved resources, log rotation and graceful shutdown.
 
 Fields and defaults follow Kubernetes' KubeletConfiguration, so its documentation applies: "Node-pressure Eviction",
 "Reserve Compute Resources", "Logging Architecture" and "Node Shutdowns". There are three differences: the reserve
 scales with the host, pods stopped by a shutdown restart with the same UIDs, and hostPath volumes can be restricted to
-certain directories.
+certain directories. The two lease settings take the place of the controller manager's --node-monitor-grace-period.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated
 
+from orchestr8 import limits
 from orchestr8.api.fields import ApiStruct, Int32, about
 from orchestr8.api.machinery import durations, quantity
 from orchestr8.api.validation.field_errors import FieldErrors
@@ -27,6 +28,8 @@ DEFAULT_EVICTION_HARD = {
 DEFAULT_THRESHOLD_CAP_BYTES = {"nodefs.available": 10 * 1024**3, "imagefs.available": 15 * 1024**3}
 DEFAULT_DELETED_LOG_RETENTION = "168h"
 DEFAULT_DELETED_LOG_BUDGET = "1Gi"
+DEFAULT_LEASE = f"{limits.NODE_LEASE_SECONDS:g}s"
+DEFAULT_BUSY_LEASE = "40s"  # the duration of a kubelet's Lease
 SIGNALS = tuple(DEFAULT_EVICTION_HARD)
 NO_PIDS_LIMIT = -1
 RESERVABLE = ("cpu", "memory", "ephemeral-storage")
@@ -103,6 +106,17 @@ class NodeSettings(ApiStruct, frozen=True, kw_only=True):
         tuple[ShutdownGracePeriodByPodPriority, ...],
         about("Grace periods by pod priority, lowest stopped first. Replaces the other two shutdown settings."),
     ] = ()
+    lease_duration: Annotated[
+        str | None,
+        about("How long a node stays Ready without a heartbeat if its host is unreachable: 5s (the default) to 5m."),
+    ] = None
+    busy_lease_duration: Annotated[
+        str | None,
+        about(
+            "How long a node stays Ready without a heartbeat while its host responds to probes, as an overloaded host "
+            "does: 5s to 5m. Defaults to 40s. A longer leaseDuration takes precedence."
+        ),
+    ] = None
     volume_rebuild_delay: Annotated[
         str | None,
         about("How long a replicated volume waits for a lost copy before another node builds one. Defaults to 10m."),
@@ -120,6 +134,15 @@ class NodeSettings(ApiStruct, frozen=True, kw_only=True):
 
 
 _LOG_BYTES_MIN = 4096  # per file; conmon writes entries of up to 8 KiB at once
+_LEASE_SECONDS_MAX = 300
+
+
+def lease_seconds(nodes: NodeSettings) -> float:
+    return durations.parse_seconds(nodes.lease_duration or DEFAULT_LEASE)
+
+
+def busy_lease_seconds(nodes: NodeSettings) -> float:
+    return max(lease_seconds(nodes), durations.parse_seconds(nodes.busy_lease_duration or DEFAULT_BUSY_LEASE))
 
 
 def check_node_settings(errors: FieldErrors, nodes: NodeSettings, path: str) -> None:
@@ -154,6 +177,8 @@ def check_node_settings(errors: FieldErrors, nodes: NodeSettings, path: str) -> 
     ):
         if value is not None:
             _check_duration(errors, f"{path}.{field}", value)
+    _check_lease(errors, f"{path}.leaseDuration", nodes.lease_duration)
+    _check_lease(errors, f"{path}.busyLeaseDuration", nodes.busy_lease_duration)
     errors.at_least(f"{path}.evictionMaxPodGracePeriod", nodes.eviction_max_pod_grace_period, 0)
     if nodes.pod_pids_limit != NO_PIDS_LIMIT:
         errors.at_least(f"{path}.podPidsLimit", nodes.pod_pids_limit, 16)
@@ -198,6 +223,14 @@ def _check_amount(errors: FieldErrors, path: str, text: str) -> None:
 def _check_duration(errors: FieldErrors, path: str, text: str) -> None:
     try:
         durations.parse_seconds(text)
+    except ValueError as error:
+        errors.invalid(path, text, str(error))
+
+
+def _check_lease(errors: FieldErrors, path: str, text: str | None) -> None:
+    try:
+        if text is not None and not limits.NODE_LEASE_SECONDS <= durations.parse_seconds(text) <= _LEASE_SECONDS_MAX:
+            errors.invalid(path, text, f"must be between {DEFAULT_LEASE} and {_LEASE_SECONDS_MAX // 60}m")
     except ValueError as error:
         errors.invalid(path, text, str(error))
 

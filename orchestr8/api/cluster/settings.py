@@ -29,9 +29,11 @@ from orchestr8.api.cluster.network_settings import (
     check_overlay_crosses_nat,
 )
 from orchestr8.api.cluster.node_settings import (
+    DEFAULT_BUSY_LEASE,
     DEFAULT_DELETED_LOG_BUDGET,
     DEFAULT_DELETED_LOG_RETENTION,
     DEFAULT_EVICTION_HARD,
+    DEFAULT_LEASE,
     NodeSettings,
     check_node_settings,
 )
@@ -109,6 +111,8 @@ _IMPLICIT_DEFAULTS: dict[str, dict[str, Any]] = {
         "deletedPodLogBudget": DEFAULT_DELETED_LOG_BUDGET,
         "shutdownGracePeriod": "30s",
         "shutdownGracePeriodCriticalPods": "10s",
+        "leaseDuration": DEFAULT_LEASE,
+        "busyLeaseDuration": DEFAULT_BUSY_LEASE,
         "volumeTrashRetention": "168h",
     },
     "network": {

@@ -18,7 +18,7 @@ Pure: the time is passed in, in monotonic seconds.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from orchestr8 import limits
 from orchestr8.raft.core.quorum import is_majority
@@ -150,8 +150,9 @@ class Heartbeats:
         period.
         """
         has_majority = self.may_reach_majority(now)
-        if now - self._last_tick > limits.NODE_LEASE_SECONDS / 2 or (has_majority and not self._had_majority):
+        if has_majority and not self._had_majority:
             self.restart_leases(now)
+        self.notice_stall(now)
         self._last_tick, self._had_majority = now, has_majority
         for node in [
             node for node, at in self._last_seen.items() if now - at > _FORGET_SECONDS and node not in self._connected
@@ -159,6 +160,26 @@ class Heartbeats:
             del self._last_seen[node]
             self._expected_until.pop(node, None)
 
+    def notice_stall(self, now: float) -> None:
+        """Restart the leases if the periodic ``tick`` is overdue, because this master could not receive heartbeats."""
+        if now - self._last_tick > limits.NODE_LEASE_SECONDS / 2:
+            self.restart_leases(now)
+
     def restart_leases(self, now: float) -> None:
         """Restart every node's lease, so that earlier missed heartbeats are ignored."""
         self._listening_since = now
+
+
+class StallAwareHeartbeats:
+    """The heartbeats as controllers read them. After a stall, a controller may run before the next ``tick``."""
+
+    def __init__(self, heartbeats: Heartbeats, current_time: Callable[[], float]) -> None:
+        self._heartbeats = heartbeats
+        self._current_time = current_time
+
+    def last_seen(self, node: str) -> float:
+        self._heartbeats.notice_stall(self._current_time())
+        return self._heartbeats.last_seen(node)
+
+    def expected_until(self, node: str) -> float:
+        return self._heartbeats.expected_until(node)

@@ -1,7 +1,7 @@
 """Ping the hosts of nodes that have stopped sending heartbeats, for controllers/node/failure_detector.py.
 
 Runs on the leader. The leader and two other nodes ping the host concurrently, and repeat this while the result can
-affect eviction. One reply is enough. Nodes that run an older version cannot ping and are ignored.
+affect readiness or eviction. One reply is enough. Nodes that run an older version cannot ping and are ignored.
 
 Only nodes of the same site are asked, because the host's address may belong to a stranger elsewhere. If no node of a
 remote site responds, the site's connection is probably down, and nothing is known about the host.
@@ -17,22 +17,24 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.cluster.node_settings import busy_lease_seconds
 from orchestr8.api.network.sites import is_remote, site_of
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.controllers.node.failure_detector import HostEvidence
 from orchestr8.master.nodes.heartbeats import Heartbeats
 from orchestr8.master.nodes.sessions import WorkerSessions
+from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.methods.workers import HOST_PING, PingParams
 from orchestr8.rpc.ping import reachable_address
-from orchestr8.util.wakeup import next_tick
+from orchestr8.util.wakeup import cancel_after_running, next_tick
 
 Ping = Callable[[str], Awaitable[bool]]  # returns whether the host at this address replies
 
 _PROBING_PEERS = 2
 _ROUND_SECONDS = limits.PING_SECONDS + 0.5  # includes the round trip to the probing nodes
-# After this time, pods that have a controller are evicted whatever the probes find.
-_PROBED_SECONDS = limits.NODE_LEASE_SECONDS + limits.ANSWERING_EVICTION_SECONDS + 2 * _ROUND_SECONDS
+# By this time after the busy lease, pods that have a controller are evicted whatever the probes find.
+_PROBED_SECONDS = limits.ANSWERING_EVICTION_SECONDS + 2 * _ROUND_SECONDS
 
 
 class HostProber:
@@ -81,11 +83,12 @@ class HostProber:
     def _silent_and_healthy(self) -> tuple[list[Node], list[Node]]:
         """Return the unresponsive nodes that are still worth probing, and the healthy nodes."""
         now, silent, healthy = trio.current_time(), [], []
-        for node in self._store.view().list(Node):
+        view = self._store.view()
+        for node in view.list(Node):
             seconds = now - max(self._heartbeats.last_seen(node.metadata.name), self._leading_since)
             if seconds <= limits.PING_AFTER_SECONDS:
                 healthy.append(node)
-            elif seconds <= _PROBED_SECONDS:
+            elif seconds <= busy_lease_seconds(cluster_settings(view).spec.nodes) + _PROBED_SECONDS:
                 silent.append(node)
         return silent, healthy
 
@@ -111,12 +114,14 @@ class HostProber:
             except (Orchestr8Error, trio.EndOfChannel):
                 return  # the peer has disconnected or runs an older version: ignore it
 
-        with trio.move_on_after(_ROUND_SECONDS):
-            async with trio.open_nursery() as nursery:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cancel_after_running, nursery.cancel_scope, _ROUND_SECONDS)
+            async with trio.open_nursery() as pings:
                 for peer in others:
-                    nursery.start_soon(ping_from_peer, peer)
+                    pings.start_soon(ping_from_peer, peer)
                 if address:
-                    nursery.start_soon(ping_directly)
+                    pings.start_soon(ping_directly)
+            nursery.cancel_scope.cancel()
         if self._answered.get(name, -math.inf) < started:
             self._unanswered[name] = started
             if is_remote(node) and not witnesses:

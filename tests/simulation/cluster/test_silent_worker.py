@@ -7,6 +7,9 @@ from collections.abc import Awaitable, Callable
 import trio
 from trio.testing import MockClock
 
+from orchestr8.api.cluster.node import Node
+from orchestr8.api.machinery.conditions import find_condition
+from orchestr8.api.pods.pod import Pod
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, deployment, service
 from tests.simulation.cluster.queries import live_on, readiness, until, view_of, whole
@@ -40,9 +43,10 @@ async def test_starved_or_killed_worker_keeps_its_pods_until_power_loss(
         w1 = world.workers["w1"]
         for ends, comes_back in ((w1.starve, world.heal), (w1.kill, w1.start)):
             await _call(ends)
-            await until(world, 6.5, "NotReady within its lease", lambda view: readiness(view, "w1") == "Unknown")
+            seconds = await until(world, 42, "NotReady", lambda view: readiness(view, "w1") == "Unknown")
+            assert seconds > 38, "a host that responds has the busy lease"
             assert not live_on(view_of(world), "web", "w1"), "its pods are out of Services"
-            await trio.sleep(30)
+            await trio.sleep(10)
             await _call(comes_back)
             await until(world, 10, "Ready again", lambda view: readiness(view, "w1") == "True")
             await whole(world)
@@ -50,13 +54,36 @@ async def test_starved_or_killed_worker_keeps_its_pods_until_power_loss(
             assert await started(world, "w1") == containers
 
         await w1.lose_power()
+        await until(world, 5.2, "NotReady within its lease", lambda view: readiness(view, "w1") == "Unknown")
         elsewhere = ("w2", "w3")
         await until(
             world,
-            10,
+            5,
             "its pods run elsewhere",
             lambda view: sum(len(live_on(view, "web", on)) for on in elsewhere) == 3,
         )
+
+
+async def test_nodes_stay_ready_while_workers_and_masters_stall(autojump_clock: MockClock) -> None:
+    async with world_of(9, workers=3) as world:
+        for wanted in (deployment("web", 3), service("web")):
+            await Client(world).create(wanted)
+        await whole(world)
+
+        def transitions() -> list[object]:
+            view = view_of(world)
+            return [find_condition(each, "Ready").last_transition_time for each in (*view.list(Node), *view.list(Pod))]
+
+        before = transitions()
+        for _ in range(6):
+            for worker in world.random.sample(list(world.workers.values()), 2):
+                worker.starve()
+            for _ in range(2):
+                await trio.sleep(world.random.uniform(3, 8))
+                autojump_clock.jump(world.random.uniform(0.5, 6))  # every process stalls, including the leader
+            world.heal()
+            await trio.sleep(5)
+        assert transitions() == before
 
 
 async def test_a_host_that_boots_later_than_the_rest_of_its_site_keeps_its_pods(autojump_clock: MockClock) -> None:

@@ -1,11 +1,12 @@
 """Monitor node health, and evict the pods of lost nodes.
 
-When a node sends no heartbeat for limits.NODE_LEASE_SECONDS, its Ready condition becomes Unknown and its pods become
-unready, which removes them from Services. A pod is deleted, so that its owner replaces it, once its node has been
-silent or tainted NoExecute for longer than the pod tolerates. On a silent node it is force-deleted. For pods without
-their own toleration, failure_detector.py derives the delay from host probes. A node that reports NotReady, for example
-because Podman is down, still runs its pods, so they get a much longer delay. A node whose Podman is merely slow only
-stops receiving new pods.
+When a node sends no heartbeat for a lease, its Ready condition becomes Unknown and its pods become unready, which
+removes them from Services. A node whose host responds to probes has a longer lease (leases.py).
+
+A pod is deleted, so that its owner replaces it, once its node has been silent or tainted NoExecute for longer than the
+pod tolerates. On a silent node it is force-deleted. For pods without their own toleration, failure_detector.py derives
+the delay from host probes. A node that reports NotReady, for example because Podman is down, still runs its pods, so
+they get a much longer delay. A node whose Podman is merely slow only stops receiving new pods.
 
 StatefulSet pods are deleted gracefully. Their name can be reused only after the node confirms that the pod has stopped,
 or after an operator confirms it with the out-of-service taint (``orchestr8 node fence``) or by deleting the node.
@@ -41,6 +42,7 @@ from orchestr8.api.well_known import (
 )
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.node.failure_detector import FailureDetector
+from orchestr8.master.controllers.node.leases import LeaseDetector, with_leases
 from orchestr8.master.policy.disruption import with_disruption_target
 from orchestr8.master.volume_rules.replicated_pods import Standby, standby_of
 from orchestr8.store.command import Key
@@ -64,10 +66,11 @@ _DISRUPTION_NODES, _DISRUPTION_PERCENT = 3, 55
 
 def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan:
     """Reconcile one node, or the pods that are still bound to a deleted node."""
-    node = view.get(Node, "", key.name)
+    node, detector = view.get(Node, "", key.name), with_leases(detector, view)
     if node is None:
         return _delete_orphaned_pods(view, key.name, now, detector)
-    silent = detector.is_silent(key.name, now)
+    is_overdue = detector.is_silent(key.name, now)
+    silent = is_overdue and not detector.keeps_readiness(view, node, now)
     silence = _silence_message(key.name, now, detector) if silent else None
     is_mass = (silent or not node.is_ready) and is_mass_failure(view, key.name, now, detector)
     updated = _updated_node(node, silence, detector.has_heartbeat(key.name), is_mass, now.wall)
@@ -91,7 +94,8 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     )
     if updated != node and updated.is_ready != node.is_ready:
         events.append(_readiness_event(updated))
-    return Plan(tuple(writes), tuple(events), _wake_at(key.name, silent or not updated.is_ready, due_at, now, detector))
+    is_watched = silent or not updated.is_ready or (is_overdue and detector.host_answers(key.name, now))
+    return Plan(tuple(writes), tuple(events), _wake_at(key.name, is_watched, due_at, now, detector))
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
@@ -113,7 +117,7 @@ def all_keys(view: View) -> Iterable[Key]:
 
 def is_mass_failure(view: View, name: str, now: Moment, detector: FailureDetector) -> bool:
     """Return whether so many nodes are unhealthy that evictions from the unhealthy node ``name`` are suspended."""
-    nodes = view.list(Node)
+    nodes, detector = view.list(Node), with_leases(detector, view)
     unhealthy = sum(not node.is_ready or detector.is_silent(node.metadata.name, now) for node in nodes)
     if not detector.is_silent(name, now):
         # its pods are known to be running, so waiting costs less than for a silent node
@@ -122,34 +126,32 @@ def is_mass_failure(view: View, name: str, now: Moment, detector: FailureDetecto
     return unhealthy == len(nodes) or is_disruption or _fell_silent_together(view, name, now, detector)
 
 
-def _fell_silent_together(view: View, name: str, now: Moment, detector: FailureDetector) -> bool:
+def _fell_silent_together(view: View, name: str, now: Moment, detector: LeaseDetector) -> bool:
     """Return whether more than half of the live nodes stopped sending heartbeats within one lease of ``name``."""
     silences = {node.metadata.name: _silent_seconds(node, now, detector) for node in view.list(Node)}
     own_silence = silences[name]
-    alive = [each for each in silences.values() if each <= own_silence + limits.NODE_LEASE_SECONDS]
-    together = [
-        each for each in alive if each >= max(limits.NODE_LEASE_SECONDS, own_silence - limits.NODE_LEASE_SECONDS)
-    ]
+    alive = [each for each in silences.values() if each <= own_silence + detector.lease]
+    together = [each for each in alive if each >= max(detector.lease, own_silence - detector.lease)]
     return 2 * len(together) > len(alive)
 
 
-def _silent_seconds(node: Node, now: Moment, detector: FailureDetector) -> float:
+def _silent_seconds(node: Node, now: Moment, detector: LeaseDetector) -> float:
     """Return how many seconds the node has been silent, including silence recorded in an earlier term."""
     seconds = detector.silent_seconds(node.metadata.name, now)
     ready = find_condition(node, "Ready")
     silent_since: datetime | None = (
         ready.last_transition_time if ready is not None and ready.status == "Unknown" else None
     )
-    if silent_since is None or seconds < limits.NODE_LEASE_SECONDS:
+    if silent_since is None or seconds < detector.lease:
         return seconds
-    return max(seconds, (now.wall - silent_since).total_seconds() + limits.NODE_LEASE_SECONDS)
+    return max(seconds, (now.wall - silent_since).total_seconds() + detector.lease)
 
 
 # -- Node status --
 
 
 def _silence_message(name: str, now: Moment, detector: FailureDetector) -> str:
-    message = f"no heartbeat for {limits.NODE_LEASE_SECONDS:g} s"
+    message = f"no heartbeat for {int(detector.silent_seconds(name, now))} s"
     responds = detector.host_answers(name, now)
     return (
         f"{message}, but the host responds to probes: it is overloaded, or its worker is not running"
@@ -212,7 +214,7 @@ def _with_pod_ready(pod: Pod, value: str, reason: str | None, now: datetime) -> 
 
 
 def _evictions(
-    view: View, node: Node, pods: list[Pod], silent: bool, held: bool, now: Moment, detector: FailureDetector
+    view: View, node: Node, pods: list[Pod], silent: bool, held: bool, now: Moment, detector: LeaseDetector
 ) -> tuple[list[Pod], float | None]:
     """Return the pods to evict now, and the seconds until the next eviction."""
     evicted: list[Pod] = []
@@ -232,6 +234,7 @@ def _evictions(
 
 def seconds_until_eviction(view: View, node: Node, pod: Pod, now: Moment, detector: FailureDetector) -> float | None:
     """Return when the pod is evicted if its unhealthy node does not recover, or None if it never is."""
+    detector = with_leases(detector, view)
     held = is_mass_failure(view, node.metadata.name, now, detector)
     spec = msgspec.structs.replace(node.spec, taints=desired_taints(node, now.wall, held=held))
     return _seconds_left(msgspec.structs.replace(node, spec=spec), pod, standby_of(view, pod), held, now, detector)
@@ -249,7 +252,7 @@ def _should_force_delete(node: Node, pod: Pod, silent: bool) -> bool:
 
 
 def _seconds_left(
-    node: Node, pod: Pod, standby: Standby, held: bool, now: Moment, detector: FailureDetector
+    node: Node, pod: Pod, standby: Standby, held: bool, now: Moment, detector: LeaseDetector
 ) -> float | None:
     """Return the seconds until a NoExecute taint evicts the pod, or None if it tolerates them all indefinitely."""
     remaining: list[float] = []
@@ -265,7 +268,7 @@ def _seconds_left(
             # the default toleration assumes a dead host
             if has_default_tolerations(pod.spec, detector.eviction_seconds):
                 tolerated = max(tolerated, default_delays[UNREACHABLE_TAINT])
-            elapsed = detector.silent_seconds(node.metadata.name, now) - limits.NODE_LEASE_SECONDS
+            elapsed = detector.silent_seconds(node.metadata.name, now) - detector.lease
         else:
             elapsed = (now.wall - (taint.time_added or now.wall)).total_seconds()
         remaining.append(tolerated - elapsed)
@@ -308,14 +311,14 @@ def _delete_orphaned_pods(view: View, name: str, now: Moment, detector: FailureD
 
 
 def _wake_at(
-    name: str, is_unhealthy: bool, due_seconds: float | None, now: Moment, detector: FailureDetector
+    name: str, is_watched: bool, due_seconds: float | None, now: Moment, detector: FailureDetector
 ) -> datetime:
     """Return when to requeue the node.
 
-    A healthy node is checked when its lease would expire. An unhealthy one is checked soon, to detect recovery and
-    evict on time.
+    A healthy node is checked when its lease would expire, and then until its host has been probed. An unhealthy or
+    overloaded one is checked soon, to detect recovery and evict on time.
     """
-    seconds = _POLL_SECONDS if is_unhealthy else detector.lease_seconds(name, now)
+    seconds = _POLL_SECONDS if is_watched else detector.lease_seconds(name, now)
     if due_seconds is not None:
         seconds = min(seconds, due_seconds)
     return now.wall + timedelta(seconds=max(0.05, seconds))

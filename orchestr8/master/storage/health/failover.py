@@ -11,7 +11,6 @@ import math
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.devices.claims import ResourceClaim, ResourceClaimStatus
 from orchestr8.api.devices.pod_claims import claim_names
@@ -28,6 +27,7 @@ from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.node import host_loss, node_lifecycle
 from orchestr8.master.controllers.node.failure_detector import FailureDetector, HostEvidence
 from orchestr8.master.controllers.node.host_loss import MasterRows
+from orchestr8.master.controllers.node.leases import with_leases
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.storage.health.backups import ClaimedVolume, claimed_volumes
 from orchestr8.master.volume_rules.csi_volumes import bound_csi_volumes
@@ -141,8 +141,8 @@ def blocked_warning(claimed: ClaimedVolume, pod: Pod, obstacle: FailoverObstacle
 def lose_host(view: View, node: Node, now: dt.datetime) -> HostLoss:
     """Ask the node controller which pods it would have deleted once the node had been silent for long enough."""
     name, heartbeats, moment = node.metadata.name, host_loss.SimulatedHeartbeats(view), Moment(now, 0.0)
-    heartbeats.silent_since[name] = -host_loss.REST_SECONDS
-    detector = FailureDetector(heartbeats, host_loss.LONG_AGO_SECONDS)
+    detector = with_leases(FailureDetector(heartbeats, host_loss.LONG_AGO_SECONDS), view)
+    heartbeats.silent_since[name] = -host_loss.REST_SECONDS - detector.lease
     writes = node_lifecycle.decide(view, Key("Node", "", name), moment, detector).writes
     evicted = {each.obj.metadata.uid for each in writes if isinstance(each, Remove)}
     lost = next((each.obj for each in writes if isinstance(each, Update) and isinstance(each.obj, Node)), node)
@@ -168,9 +168,9 @@ class _Unheard:
 def seconds_until_failover(view: View, node: Node, pods: Iterable[Pod], down_seconds: float, now: dt.datetime) -> float:
     """Return the longest time until the pods have left a node that is not ready, or infinity if they never do."""
     heartbeats, name = host_loss.SimulatedHeartbeats(view), node.metadata.name
-    if name in heartbeats.silent_since:
-        heartbeats.silent_since[name] = -down_seconds - limits.NODE_LEASE_SECONDS
     detector, longest = FailureDetector(heartbeats, host_loss.LONG_AGO_SECONDS, hosts=_Unheard()), 0.0
+    if name in heartbeats.silent_since:
+        heartbeats.silent_since[name] = -down_seconds - with_leases(detector, view).lease
     for pod in (each for each in pods if each.spec.node_name == name):
         seconds = node_lifecycle.seconds_until_eviction(view, node, pod, Moment(now, 0.0), detector)
         if needs_fencing(view, pod) or (seconds is None and is_active(pod)):

@@ -33,6 +33,7 @@ from orchestr8.worker.agent.masters.link import MASTERS_FILE, MasterLink
 
 _CALL_SECONDS = 10.0
 _HEARTBEAT_TIMEOUT_SECONDS = 3.0
+_STALL_SECONDS = 0.5  # a timeout that fires this late shows that the worker itself was stalled
 _BACKOFF = Backoff(0.1, 2.0)  # short enough to reach recovering masters well before they consider this node lost
 _STABLE_SESSION_SECONDS = 5.0
 _PROBE_SECONDS = 2.0
@@ -171,8 +172,7 @@ class Session:
         while True:
             started_at, due = self._context.clock.monotonic_seconds(), next_tick(limits.HEARTBEAT_SECONDS)
             try:
-                with trio.fail_after(_HEARTBEAT_TIMEOUT_SECONDS):
-                    response = await self._send_heartbeat(connection)
+                response = await self._send_heartbeat_in_time(connection)
                 self._update_addresses(response)
                 self._link.answered(started_at)
                 if response.apart:
@@ -191,6 +191,19 @@ class Session:
                     self._status_scope.cancel()
                 await self._check_other_masters()
             await trio.sleep_until(due)
+
+    async def _send_heartbeat_in_time(self, connection: RpcConnection) -> node_rpc.HeartbeatResult:
+        """Raise trio.TooSlowError if the master does not respond. After a stall of this process, try once more.
+
+        A new session costs a handshake and a report of every pod, which an overloaded host can least afford.
+        """
+        deadline = trio.current_time() + _HEARTBEAT_TIMEOUT_SECONDS
+        with trio.move_on_at(deadline):
+            return await self._send_heartbeat(connection)
+        if trio.current_time() < deadline + _STALL_SECONDS:
+            raise trio.TooSlowError
+        with trio.fail_after(_HEARTBEAT_TIMEOUT_SECONDS):
+            return await self._send_heartbeat(connection)
 
     async def leave(self) -> None:
         """Notify the masters that this worker is only restarting and that the node is healthy."""

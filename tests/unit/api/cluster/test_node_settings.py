@@ -27,6 +27,7 @@ def causes(**nodes: Any) -> list[str]:
         {"shutdownGracePeriodByPodPriority": [{"priority": 0, "shutdownGracePeriodSeconds": 10}]},
         {"containerLogMaxSize": "1Mi", "containerLogMaxFiles": 3, "podPidsLimit": 64},
         {"deletedPodLogRetention": "0s", "deletedPodLogBudget": "5Gi"},
+        {"leaseDuration": "5s", "busyLeaseDuration": "5m"},
         {"hostPathPrefixes": ["/srv/shared", "/var/log/"]},
     ],
 )
@@ -46,6 +47,9 @@ def test_good_settings_pass(nodes: dict[str, Any]) -> None:
         ({"evictionPressureTransitionPeriod": "soon"}, "evictionPressureTransitionPeriod"),
         ({"systemReserved": {"pods": "1"}}, "systemReserved"),
         ({"systemReserved": {"cpu": "-1"}}, "systemReserved[cpu]"),
+        ({"leaseDuration": "4s"}, "leaseDuration"),
+        ({"busyLeaseDuration": "40"}, "busyLeaseDuration"),
+        ({"busyLeaseDuration": "1h"}, "busyLeaseDuration"),
         ({"podPidsLimit": 1}, "podPidsLimit"),
         ({"hostPathPrefixes": ["/srv", "data"]}, "hostPathPrefixes[1]"),
         ({"hostPathPrefixes": ["/srv/../etc"]}, "hostPathPrefixes[0]"),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from orchestr8 import limits
-from orchestr8.master.nodes.heartbeats import Heartbeats
+from orchestr8.master.nodes.heartbeats import Heartbeats, StallAwareHeartbeats
 
 MEMBERS = ("m1", "m2", "m3")
 
@@ -83,6 +83,14 @@ def test_paused_master_resets_last_seen() -> None:
         keep_in_touch(beats, 100.0 + second)
     keep_in_touch(beats, 140.0)
     assert beats.last_seen("w1") == 140.0
+
+
+def test_controller_that_runs_before_the_tick_does_not_count_a_pause() -> None:
+    beats = listening(100.0)
+    beats.record_heartbeat("w1", 101.0)
+    keep_in_touch(beats, 101.0)
+    assert StallAwareHeartbeats(beats, lambda: 102.0).last_seen("w1") == 101.0
+    assert StallAwareHeartbeats(beats, lambda: 200.0).last_seen("w1") == 200.0
 
 
 def test_running_master_keeps_last_seen_of_a_silent_node() -> None:

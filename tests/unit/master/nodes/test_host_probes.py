@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
 from orchestr8.master.controllers.node.failure_detector import is_dead
 from orchestr8.master.nodes.host_probes import HostProber
@@ -95,3 +96,22 @@ async def test_only_its_own_site_judges_a_host_behind_nat(has_neighbour: bool, a
             await trio.sleep(7.9)
             assert is_dead(opinion.evidence("w1"), started, trio.current_time())
             assert (opinion.evidence("w1").site_lost_at > started) != has_neighbour
+
+
+async def test_probe_does_not_fail_because_the_leader_was_stalled(autojump_clock: trio.testing.MockClock) -> None:
+    async def ping(ip: str) -> bool:
+        if not pinged.is_set():
+            autojump_clock.jump(10)
+        await trio.sleep(0.5)
+        pinged.set()
+        return True
+
+    pinged = trio.Event()
+    async with masters("m1") as made, trio.open_nursery() as nursery:
+        made.store.put(site_node("w1", "10.0.0.1", ""))
+        prober = HostProber(made.store, made.nodes["m1"].heartbeats, made.nodes["m1"].workers, ping, random.Random(1))
+        nursery.start_soon(prober.run)
+        with trio.fail_after(15):
+            await pinged.wait()
+        assert prober.evidence("w1").unanswered_at < 0
+        nursery.cancel_scope.cancel()

@@ -8,6 +8,8 @@ import pytest
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeCondition, Taint
+from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.cluster.settings import DEFAULTS, ClusterSettingsSpec
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.meta import OwnerReference, with_metadata
 from orchestr8.api.pods.default_tolerations import with_default_tolerations
@@ -22,6 +24,7 @@ from tests.support.problems.volumes import claimed, user
 from tests.support.volumes.replicated_states import in_state
 
 LEASE, EVICTION = limits.NODE_LEASE_SECONDS, limits.EVICTION_SECONDS
+BUSY_LEASE = 40
 
 
 class Cluster(World):
@@ -36,6 +39,7 @@ class Cluster(World):
         self.booting: set[str] = set()  # hosts whose worker has not been seen since all masters restarted
         self.answered: dict[str, float] = {}
         self.site_lost_at = -math.inf
+        self.is_probe_pending = False
         self.judge = FailureDetector(self, self.seconds, hosts=self)
         for name in nodes:
             self.put(node(name))
@@ -47,7 +51,11 @@ class Cluster(World):
         return self.expected.get(name, 0.0)
 
     def evidence(self, name: str) -> HostEvidence:
-        return HostEvidence(self.answered.get(name, 0.0), self.seconds, name not in self.booting, self.site_lost_at)
+        unanswered_at = -math.inf if self.is_probe_pending else self.seconds
+        return HostEvidence(self.answered.get(name, 0.0), unanswered_at, name not in self.booting, self.site_lost_at)
+
+    def set_leases(self, **leases: str) -> None:
+        self.put(msgspec.structs.replace(DEFAULTS, spec=ClusterSettingsSpec(nodes=NodeSettings(**leases))))
 
     def pass_time(self, seconds: float) -> None:
         """Advance time in one-second steps. In each, live nodes send a heartbeat and every node is reconciled."""
@@ -192,13 +200,79 @@ def test_silent_node_whose_host_responds_keeps_its_pods_for_a_minute():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
     cluster.dead, cluster.answering = {"n1"}, {"n1"}
-    cluster.pass_time(LEASE)
+    revision = cluster.state.revision
+    cluster.pass_time(BUSY_LEASE - 1)
+    assert cluster.state.revision == revision
+    cluster.pass_time(1)
     assert cluster.ready("n1") == "Unknown" and not cluster.get(Pod, "a").is_ready
-    assert "the host responds to probes" in find_condition(cluster.get(Node, "n1", ""), "Ready").message
-    cluster.pass_time(limits.ANSWERING_EVICTION_SECONDS - 1)
+    assert "40 s, but the host responds to probes" in find_condition(cluster.get(Node, "n1", ""), "Ready").message
+    cluster.pass_time(LEASE + limits.ANSWERING_EVICTION_SECONDS - BUSY_LEASE - 1)
     assert cluster.get(Pod, "a") is not None
     cluster.pass_time(1)
     assert cluster.get(Pod, "a") is None
+
+
+@pytest.mark.parametrize(
+    ("leases", "answers", "not_ready", "evicted"),
+    [
+        ({"lease_duration": "20s"}, False, 20, 23),
+        ({"lease_duration": "20s"}, True, 40, 80),
+        ({"lease_duration": "1m"}, True, 60, 120),
+        ({"busy_lease_duration": "5s"}, True, 5, 65),
+        ({"busy_lease_duration": "2m"}, True, 120, 120),
+        ({"busy_lease_duration": "2m"}, False, 5, 8),
+    ],
+)
+def test_settings_change_the_leases(leases, answers, not_ready, evicted):
+    cluster = Cluster("n1", "n2", "n3")
+    cluster.set_leases(**leases)
+    cluster.run_pod("a", "n1")
+    cluster.dead, cluster.answering = {"n1"}, {"n1"} if answers else set()
+    for second in range(1, evicted + 1):
+        cluster.pass_time(1)
+        assert (cluster.ready("n1") == "True", cluster.untouched_pods() == {"a"}) == (
+            second < not_ready,
+            second < evicted,
+        )
+
+
+def test_mass_failure_is_judged_by_the_configured_lease():
+    cluster = Cluster("n1", "n2", "n3")
+    cluster.set_leases(lease_duration="20s")
+    cluster.run_pod("a", "n1")
+    cluster.dead = {"n1"}
+    cluster.pass_time(10)
+    cluster.dead = {"n1", "n2"}
+    cluster.pass_time(20 + EVICTION - 10)
+    assert cluster.untouched_pods() == set(), "n2 has been silent for less than a lease"
+
+
+def test_host_that_responds_again_after_a_reboot_is_not_ready_before_its_heartbeat():
+    cluster = Cluster("n1", "n2", "n3")
+    cluster.pass_time(1)
+    cluster.dead = {"n1"}
+    cluster.pass_time(LEASE)
+    cluster.answering = {"n1"}
+    cluster.pass_time(LEASE)
+    assert cluster.ready("n1") == "Unknown"
+
+
+def test_responding_host_has_the_short_lease_until_its_worker_was_heard():
+    cluster = Cluster("n1", "n2", "n3")
+    cluster.dead = cluster.answering = cluster.booting = {"n1"}
+    cluster.pass_time(LEASE)
+    assert cluster.ready("n1") == "Unknown"
+
+
+def test_lease_expires_only_after_a_probe_has_failed():
+    cluster = Cluster("n1", "n2", "n3")
+    cluster.dead, cluster.is_probe_pending = {"n1"}, True
+    cluster.pass_time(2 * LEASE)
+    plan = node_lifecycle.decide(cluster.view, Key("Node", "", "n1"), cluster.now, cluster.judge)
+    assert cluster.ready("n1") == "True" and plan.wake_at <= cluster.now.wall + timedelta(seconds=0.1)
+    cluster.is_probe_pending = False
+    cluster.look()
+    assert cluster.ready("n1") == "Unknown"
 
 
 @pytest.mark.parametrize(
@@ -209,7 +283,8 @@ def test_silent_node_whose_host_responds_keeps_its_pods_for_a_minute():
         ((), 20, False, 20),  # the setting was different when the pod was created
         ((), 20, True, limits.ANSWERING_EVICTION_SECONDS),
         ((Toleration(key=NOT_READY_TAINT, operator="Exists"),), EVICTION, True, limits.ANSWERING_EVICTION_SECONDS),
-        ((Toleration(key=UNREACHABLE_TAINT, operator="Exists", effect="NoExecute", toleration_seconds=6),), 3, True, 6),
+        ((Toleration(key=UNREACHABLE_TAINT, operator="Exists", toleration_seconds=45),), 3, True, 45),
+        ((Toleration(key=UNREACHABLE_TAINT, operator="Exists", toleration_seconds=6),), 3, True, BUSY_LEASE - LEASE),
     ],
 )
 def test_default_tolerations_do_not_shorten_the_wait_for_a_responding_host(own, given_seconds, answers, seconds):
@@ -229,7 +304,7 @@ def test_pods_are_evicted_one_lease_after_the_host_stops_responding():
     cluster.pass_time(LEASE + 20)
     cluster.answering = set()
     cluster.pass_time(LEASE - 1)
-    assert cluster.get(Pod, "a") is not None
+    assert cluster.get(Pod, "a").is_ready
     cluster.pass_time(1)
     assert cluster.get(Pod, "a") is None
 
