@@ -31,6 +31,7 @@ from orchestr8.raft import faultpoints
 from orchestr8.raft.core.messages import take_batch
 from orchestr8.raft.core.proposals import BATCH_BYTES, AppliedEntry, LeadershipLost, Proposal, ProposalOutcome
 from orchestr8.raft.driver import Driver
+from orchestr8.raft.leader_probe import LeaderProbe
 from orchestr8.raft.share_admission import ShareAdmission
 from orchestr8.raft.timeouts import NO_LIMIT, Answer, TimeLimit, Waits
 from orchestr8.raft.transport import PeerTransport
@@ -188,7 +189,10 @@ class _QueuedCommand(NamedTuple):
 class LeaderForwarder:
     """Forwards commands and other requests to the current leader."""
 
-    def __init__(self, transport: PeerTransport, leader: Callable[[], str | None], waits: Waits) -> None:
+    def __init__(
+        self, transport: PeerTransport, leader: Callable[[], str | None], waits: Waits, probe: LeaderProbe
+    ) -> None:
+        self._probe = probe
         self._waits = waits
         self._transport = transport
         self._leader = leader
@@ -233,12 +237,14 @@ class LeaderForwarder:
             raise Unavailable(f"{leader or 'a leader'} cannot be reached")
         with trio.CancelScope() as scope:
             self._calls[scope] = leader
+            self._probe.call_started()
             try:
                 return await method.call(connection, params)
             except Forbidden as error:  # the caller is not at fault: this master is no longer a member
                 raise Unavailable(f"{leader} rejects requests that this master forwards: {error.message}") from error
             finally:
                 del self._calls[scope]
+                self._probe.call_ended()
         raise OutcomeUnknown(f"{leader} lost leadership before it responded")
 
     def leader_changed(self) -> None:

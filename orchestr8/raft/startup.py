@@ -26,6 +26,7 @@ from orchestr8.raft.driver import Driver
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.files.recovery import RecoveredMaster, recover
 from orchestr8.raft.health import audit, disk_reserve, longer_log, stale_disks
+from orchestr8.raft.leader_probe import PROBE_LEADER
 from orchestr8.raft.membership import founding as foundings
 from orchestr8.raft.membership import members, rejoin
 from orchestr8.raft.membership.founding import Founding
@@ -92,6 +93,7 @@ async def open_store(
     raft = RpcService(
         proposer.PROPOSE.handled_by(store.proposer.serve_propose),
         proposer.BARRIER.handled_by(store.proposer.serve_read_index),
+        PROBE_LEADER.handled_by(store.probe.serve),
         CHANGE.handled_by(store.serve_change),
         audit.DIGEST.handled_by(store.auditor.serve_digest),
         audit.RESULT.handled_by(store.auditor.serve_result),

@@ -37,6 +37,7 @@ from orchestr8.raft.health.kept_logs import KeptLogs
 from orchestr8.raft.health.longer_log import LongerLogFinder
 from orchestr8.raft.health.stale_disks import StaleDisks
 from orchestr8.raft.health.stats import RaftStatus
+from orchestr8.raft.leader_probe import LeaderProbe
 from orchestr8.raft.leadership import Leadership, LeadershipTracker
 from orchestr8.raft.membership.changes import MembershipManager
 from orchestr8.raft.membership.members import MemberChange, Members, RaftSettings, RemoveMember
@@ -80,7 +81,8 @@ class ReplicatedStore:
         driver.free_space = self.disk_reserve.free_space
         self._sync_latency = stats.SyncLatency()
         driver.on_sync = self._sync_latency.add
-        self._forwarder = proposer.LeaderForwarder(transport, lambda: driver.replica.leader, self._waits)
+        self.probe = LeaderProbe(driver, transport)
+        self._forwarder = proposer.LeaderForwarder(transport, lambda: driver.replica.leader, self._waits, self.probe)
         self._changes = MembershipManager(driver, transport, self.transfer_leadership)
         self.write_pauses = WritePauses(
             driver, transport, self._forwarder, lambda: self.proposer.commit(encode_command(Txn("", (), ())))
@@ -326,6 +328,7 @@ class ReplicatedStore:
             nursery.start_soon(self._waits.run)
             nursery.start_soon(self._leadership.run)
             nursery.start_soon(self._forwarder.run)
+            nursery.start_soon(self.probe.run)
             nursery.start_soon(self._changes.run)
             nursery.start_soon(self.auditor.run)
             nursery.start_soon(self.disk_reserve.run)

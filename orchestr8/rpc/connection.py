@@ -23,6 +23,7 @@ from orchestr8.rpc.network import Network
 from orchestr8.rpc.protocol import RpcProtocol
 from orchestr8.rpc.service import Handlers, RpcPeer, RpcService
 from orchestr8.rpc.streams import Stream
+from orchestr8.rpc.tcp_state import ReportsTcpState, TcpState
 from orchestr8.rpc.tls import TlsStream
 from orchestr8.util.wakeup import next_tick
 
@@ -37,6 +38,7 @@ class RpcConnection:
         self.peer = peer
         self._transport = transport
         self._tls = transport if isinstance(transport, TlsStream) else None
+        self._tcp = transport if isinstance(transport, ReportsTcpState) else None
         self._protocol = RpcProtocol(frame_bytes)
         self._waiting: dict[int, trio.lowlevel.Task] = {}
         self._streams: dict[int, Stream] = {}
@@ -107,6 +109,15 @@ class RpcConnection:
             self._protocol.cancel(number)
             self._wake_writer()
             self._outbox_space.unpark_all()
+
+    def ping(self) -> None:
+        """Send a few bytes for the peer's kernel to acknowledge."""
+        self._protocol.ping()
+        self._write_now()
+
+    def tcp_state(self) -> TcpState | None:
+        """Return the kernel's counters of this connection, or None if it is closed or has none."""
+        return self._tcp.tcp_state() if self._tcp is not None and self._reason is None else None
 
     async def wait_closed(self) -> None:
         await self._closed.wait()

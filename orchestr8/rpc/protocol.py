@@ -157,6 +157,9 @@ class RpcProtocol:
                 f"the peer has not responded for {(self._pings + 1) * limits.RPC_KEEPALIVE_SECONDS} s"
             )
         self._pings += 1
+        self.ping()
+
+    def ping(self) -> None:
         self._queue(encode([PING, 0]))
 
     def goodbye(self, error: Orchestr8Error) -> None:

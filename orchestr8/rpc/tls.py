@@ -16,6 +16,7 @@ from typing import Any
 import trio
 
 from orchestr8.rpc.service import PeerCertificate, issue_time_in_serial
+from orchestr8.rpc.tcp_state import TcpState, read_tcp_state
 from orchestr8.util.clock import Clock
 
 _READ_BYTES = 64 * 1024
@@ -83,6 +84,9 @@ class TlsStream(trio.abc.Stream):
     def protocol(self) -> str | None:
         """Return the ALPN protocol that both sides agreed on, or None."""
         return self._tls.selected_alpn_protocol()
+
+    def tcp_state(self) -> TcpState | None:
+        return read_tcp_state(self.transport_stream)
 
     def getpeercert(self) -> dict[str, Any] | None:
         return self._tls.getpeercert()

@@ -4,7 +4,7 @@
 whose peer identity is (name, roles). It uses trio's clock, so delays take no real time under a MockClock. Like TCP, a
 partition holds bytes back and delivers them after ``heal``, unless the connection was reset in the meantime. A
 connection is reset by ``reset`` or by a partition that lasts ``silence_seconds``. ``cut(a, b)`` blocks both directions,
-and ``cut_one_way(a, b)`` blocks only traffic from a to b.
+and ``cut_one_way(a, b)`` blocks only traffic from a to b. With ``reports_tcp``, streams count TCP segments.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import trio
 from orchestr8.errors import Unavailable
 from orchestr8.rpc.network import StreamHandler
 from orchestr8.rpc.service import RpcPeer
+from orchestr8.rpc.tcp_state import TcpState
 
 _BUFFER_BYTES = 256 * 1024  # a sender blocks when this much is in flight
 
@@ -30,12 +31,15 @@ class SimNetwork:
         delay_seconds: tuple[float, float] = (0.0005, 0.002),
         dial_seconds: float = 3.0,
         silence_seconds: float = 15.0,
+        reports_tcp: bool = False,
     ) -> None:
         """``delay_seconds`` bounds the one-way delay. Connecting across a partition hangs for ``dial_seconds``."""
         self.random = random
         self.delay_seconds = delay_seconds
         self.dial_seconds = dial_seconds
         self.silence_seconds = silence_seconds
+        self.reports_tcp = reports_tcp
+        self.stopped: set[str] = set()  # processes that read and send nothing, although their kernel acknowledges
         self._cut: dict[tuple[str, str], float] = {}  # direction -> time of the cut
         self._listeners: dict[str, tuple[SimHost, StreamHandler, trio.Nursery]] = {}
         self._streams: list[_Connection] = []
@@ -106,6 +110,11 @@ class SimNetwork:
         for address, (host, _, _) in list(self._listeners.items()):
             if host.name == name:
                 del self._listeners[address]
+
+    def resume(self, name: str) -> None:
+        self.stopped.discard(name)
+        for connection in self._streams:
+            connection.nudge()
 
     def passes(self, sender: str, receiver: str) -> bool:
         return (sender, receiver) not in self._cut
@@ -186,7 +195,7 @@ class _Connection:
         there = _Pipe(network, dialer, listener)
         back = _Pipe(network, listener, dialer)
         self._pipes = (there, back)
-        self.ends = (_End(self, back, there), _End(self, there, back))
+        self.ends = (_End(network, self, back, there), _End(network, self, there, back))
 
     def reset(self) -> None:
         for pipe in self._pipes:
@@ -213,6 +222,10 @@ class _Pipe:
         self._bytes = 0
         self._arrival = 0.0
         self._changed = trio.lowlevel.ParkingLot()
+        self._acks: deque[float] = deque()  # arrival times of the acknowledgements in flight
+        self._acknowledged = 0
+        self.sent = 0
+        self.delivered = 0
         self.broken = False
         self.ended = False  # the sender has closed
         self.closed = False  # the receiver has closed
@@ -238,7 +251,19 @@ class _Pipe:
         self._arrival = max(self._arrival, trio.current_time() + self._network.delay(self._way))
         self._chunks.append((self._arrival, data))
         self._bytes += len(data)
+        self.sent += 1
+        if self._network.passes(*self._way):
+            self.delivered += 1
+            if self._network.passes(*self._way[::-1]):
+                self.count_acknowledgements()
+                self._acks.append(2 * self._arrival - trio.current_time())
         self.nudge()
+
+    def count_acknowledgements(self) -> int:
+        while self._acks and self._acks[0] <= trio.current_time():
+            self._acks.popleft()
+            self._acknowledged += 1
+        return self._acknowledged
 
     async def receive(self) -> bytes:
         await trio.lowlevel.checkpoint()
@@ -247,7 +272,8 @@ class _Pipe:
                 raise trio.ClosedResourceError
             if self.broken:
                 raise trio.BrokenResourceError("connection reset")
-            if not self._chunks or not self._network.passes(*self._way):
+            is_stopped = not self._network.stopped.isdisjoint(self._way)
+            if not self._chunks or is_stopped or not self._network.passes(*self._way):
                 await self._changed.park()
             elif self._chunks[0][0] > trio.current_time():
                 with trio.move_on_at(self._chunks[0][0]):
@@ -262,11 +288,18 @@ class _Pipe:
 
 
 class _End(trio.abc.Stream):
-    def __init__(self, connection: _Connection, inbound: _Pipe, outbound: _Pipe) -> None:
+    def __init__(self, network: SimNetwork, connection: _Connection, inbound: _Pipe, outbound: _Pipe) -> None:
+        self._network = network
         self._connection = connection
         self._inbound = inbound
         self._outbound = outbound
         self._closed = False
+
+    def tcp_state(self) -> TcpState | None:
+        if not self._network.reports_tcp:
+            return None
+        received = self._inbound.delivered + self._outbound.count_acknowledgements()
+        return TcpState(self._outbound.sent, received, 2 * self._network.delay_seconds[0])
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         if self._closed:

@@ -6,7 +6,8 @@ timeout. When it reconnects, its higher term forces a working leader to step dow
 With pre-vote, a follower whose election timeout expires first asks the other voters whether they would vote for it. It
 increments its term and becomes a candidate only if a majority would. With leader stickiness, a voter denies its vote
 while it is receiving messages from a leader. Stickiness ends as soon as the connection to the leader breaks, so a
-crashed leader is replaced without waiting for the election timeout.
+crashed leader is replaced without waiting for the election timeout. The same applies when its host stops acknowledging
+packets (raft/leader_probe.py).
 
 Source: Raft thesis, 4.2.3 and 9.6. This module does no I/O.
 """
@@ -24,6 +25,7 @@ from orchestr8.raft.core.quorum import is_majority
 # A failed pre-vote is retried sooner than a real election would be, because a pre-vote disrupts nothing.
 _PRE_VOTE_RETRY_SECONDS = (0.25, 0.5)
 _LEADER_LOST_SECONDS = (0.05, 0.3)
+_HOST_LOST_SECONDS = (0.06, 0.15)  # the other followers reach their verdicts one ping later
 _TIE_SECONDS = 0.05
 
 
@@ -73,9 +75,15 @@ class Election:
 
         Messages that it sent earlier may still arrive.
         """
+        self._give_up_leader(now + self._uniform(*_LEADER_LOST_SECONDS))
+
+    def leader_host_lost(self, now: float) -> None:
+        """Stop treating the leader as alive, because its host acknowledges nothing. Its next message undoes this."""
+        self._give_up_leader(now + self._uniform(*_HOST_LOST_SECONDS))
+
+    def _give_up_leader(self, campaign_at: float) -> None:
         self._connected_leader_seen_at = float("-inf")
-        delay = self._uniform(*_LEADER_LOST_SECONDS)
-        self._core.election_deadline = min(self._core.election_deadline, now + delay)
+        self._core.election_deadline = min(self._core.election_deadline, campaign_at)
 
     def request_pre_votes(self, now: float) -> list[tuple[str, Message]]:
         """Start a pre-vote round and return its requests.

@@ -172,8 +172,9 @@ async def running(
     size: int = 3, seed: int = 0, random: Random | None = None, keys: EncryptionKeys | None = None, **network: object
 ) -> AsyncIterator[Cluster]:
     random = random or Random(seed)
+    simulated = SimNetwork(random, reports_tcp=True, **network)  # type: ignore[arg-type]
     async with trio.open_nursery() as nursery:
-        cluster = Cluster(size, random, nursery, SimNetwork(random, **network), keys)  # type: ignore[arg-type]
+        cluster = Cluster(size, random, nursery, simulated, keys)
         await cluster.start()
         yield cluster
         nursery.cancel_scope.cancel()

@@ -6,6 +6,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from orchestr8.errors import OutcomeUnknown, Unavailable
+from orchestr8.raft.leader_probe import LeaderProbe
 from orchestr8.raft.proposer import LeaderForwarder
 from orchestr8.raft.timeouts import Waits
 
@@ -29,7 +30,7 @@ class SlowLeader:
 
 
 async def _one_reader_then_thirty(leader, nursery):
-    forwarder, indexes = LeaderForwarder(leader, lambda: "m1", Waits(lambda: True)), []
+    forwarder, indexes = LeaderForwarder(leader, lambda: "m1", Waits(lambda: True), LeaderProbe(None, leader)), []
     nursery.start_soon(forwarder.run)
 
     async def read():
