@@ -26,6 +26,7 @@ from orchestr8.worker.agent.pods.node_resources import NodeResources
 from orchestr8.worker.agent.pods.observed import ObservedChange, ObservedPod, PodEnding, ProbeState
 from orchestr8.worker.agent.pods.probes import STARTING, ContainerProbes, ProbeErrored, run_handler
 from orchestr8.worker.agent.pods.status import new_backoffs, pod_status, with_foreign_conditions
+from orchestr8.worker.agent.pods.stop_delay import StopDelay
 from orchestr8.worker.agent.volumes.content import follows_pod_fields
 from orchestr8.worker.agent.volumes.plan import follows_configuration
 from orchestr8.worker.runtime.base import LABEL_POD_IP, ContainerPhase, Sandbox
@@ -73,8 +74,7 @@ class PodTask:
         self._changed_at = -math.inf
         # None once its start is timed
         self._admitted_at = context.clock.monotonic_seconds() if sandbox is None else None
-        self._serving_until = -math.inf  # a deleted pod keeps serving until this time
-        self._holds_deadline, self._awaits_holds = math.inf, False  # and at most this long for the proxies
+        self._stop_delay = StopDelay(self.name.uid, lambda: context.assignments().slices(), self._wait_for_holds)
         if sandbox is not None:
             since = pod.status.start_time or sandbox.created_at.replace(microsecond=0)
             self._status = msgspec.structs.replace(pod.status, start_time=since)
@@ -126,9 +126,7 @@ class PodTask:
             self._accept_final_phase(pod)
         if pod.metadata.deletion_timestamp is not None:
             now, grace_seconds = self._context.clock.monotonic_seconds(), sync.grace_seconds(pod)
-            latest = termination.serves_at_most_until(now, grace_seconds)
-            self._holds_deadline = min(self._holds_deadline, termination.awaits_holds_until(now, grace_seconds))
-            self._serving_until = latest if self._desired.stop_deadline is None else min(self._serving_until, latest)
+            self._stop_delay.record_deletion(now, grace_seconds, is_first=not self.is_terminating)
             self._stop_within(grace_seconds)
         elif self.is_abandoned:
             self._context.outbox.forget(self.name)
@@ -261,7 +259,7 @@ class PodTask:
         left_seconds = termination.active_seconds_left(desired.pod, self._context.clock.now())
         if left_seconds <= 0:
             self.fail(termination.DEADLINE_REASON, termination.DEADLINE_MESSAGE, sync.spec_grace_seconds(desired.pod))
-        serves_until = self._serves_until(now, nursery)
+        serves_until = self._stop_delay.advance(now, nursery)
         if serves_until > now:
             desired = msgspec.structs.replace(desired, stop_deadline=None)
         decided = sync.decide(desired, self._observed, self._busy, now)
@@ -287,20 +285,9 @@ class PodTask:
             wake_at = min(wake_at, serves_until, now + termination.POLL_SECONDS)
         return min(wake_at, now + left_seconds) if left_seconds > 0 else wake_at
 
-    def _serves_until(self, now: float, nursery: trio.Nursery) -> float:
-        """Return until when a deleted pod keeps serving its Services. Any other terminating pod stops now."""
-        if self._serving_until > now:
-            slices = self._context.assignments().slices()
-            self._serving_until = termination.serves_until(self._serving_until, self.name.uid, slices, now)
-        if self._serving_until > now and not self._awaits_holds:
-            self._awaits_holds = True
-            nursery.start_soon(self._wait_for_holds)
-        return max(self._serving_until, self._holds_deadline if self._awaits_holds else -math.inf)
-
     async def _wait_for_holds(self) -> None:
-        with trio.move_on_at(self._holds_deadline), self.error_boundary("the wait for the proxies"):
+        with self.error_boundary("the wait for the proxies"):
             await self._node.wait_for_holds(self.name)
-        self._holds_deadline = -math.inf
 
     async def _run_step(self, step: decision.PodStep) -> None:
         task = f"the pod step {type(step).__name__}"
@@ -335,7 +322,7 @@ class PodTask:
         pod = self.allocated_pod
         if sync.is_queued_start(pod, step):
             async with self._node.steps.start_slot(self.name.namespace):
-                if self.is_terminating and self._serving_until <= self._context.clock.monotonic_seconds():
+                if self.is_terminating and not self._stop_delay.is_serving(self._context.clock.monotonic_seconds()):
                     return lambda now: now  # the pod was deleted while it waited
                 return await self._executor.execute(step, pod, observed)
         if isinstance(step, decision.StopContainer) and self.is_terminating:
