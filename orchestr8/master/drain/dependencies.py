@@ -7,27 +7,9 @@ from __future__ import annotations
 
 from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import controller_of
-from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.ingress.gateway import objects
 from orchestr8.store.view import View
-
-
-def site_services(view: View, namespace: str) -> set[str]:
-    """Return the names of the Services that are backends of an Ingress, an HTTPRoute or a GRPCRoute."""
-    backends = []
-    for ingress in view.list(Ingress, namespace):
-        paths = (path for rule in ingress.spec.rules if rule.http is not None for path in rule.http.paths)
-        backends += [ingress.spec.default_backend, *(path.backend for path in paths)]
-    return {each.service.name for each in backends if each is not None and each.service is not None} | {
-        reference.name
-        for route in objects.routes(view)
-        if route.kind in ("HTTPRoute", "GRPCRoute")
-        for rule in route.spec.rules
-        for reference in rule.backend_refs
-        if (reference.namespace or route.namespace) == namespace
-    }
 
 
 def service_pods(view: View, namespace: str, name: str) -> list[Pod]:

@@ -1,7 +1,8 @@
 """Move the last pods of a namespace's Services while the proxies hold the requests for its sites.
 
 The pods of the sites move first and the others afterwards, so that no application starts while its database is away.
-A site's own requests are held without the drain (controllers/network/request_holds.py).
+Any eviction starts a hold (controllers/network/request_holds.py). The drain's own hold begins before it, so that it
+does not depend on the pod's grace period, and also covers sites that call each other.
 """
 
 from __future__ import annotations
@@ -13,20 +14,19 @@ from dataclasses import dataclass
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
+from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, RULES_SECONDS, UNSCHEDULED_SECONDS_MAX
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import NOTE, WARNING
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.controllers.network.request_holds import expects_pod
-from orchestr8.master.drain.dependencies import interrupted_services, ready_pods, service_pods, site_services
-from orchestr8.master.drain.hosts import is_pinned
+from orchestr8.master.controllers.network.request_holds import expects_pod, may_hold_sites
+from orchestr8.master.drain.dependencies import interrupted_services, ready_pods, service_pods
 from orchestr8.master.drain.session import DrainSession
 from orchestr8.master.ingress.holds import holding_sites
 from orchestr8.master.state.proxy_pods import proxy_nodes
+from orchestr8.master.state.sites import site_services
+from orchestr8.master.volume_rules.pod_volumes import is_pinned
 
 _POLL_SECONDS, _RETRY_SECONDS = 0.1, 2.0
-_UNSCHEDULED_SECONDS = 10.0  # after this, the pod is assumed to fit on no other node
-_RULES_SECONDS = 1.0  # for the nodes to load the Service rules for the new pod
 _BACKLOG_SECONDS = 4.0  # for the held requests to be sent, before the next hold would stop them again
 
 
@@ -90,6 +90,8 @@ async def _move_group(
 ) -> None:
     view = session.view
     dependents = {name for name in site_services(view, namespace) - names if ready_pods(view, namespace, name)}
+    if not any(map(may_hold_sites, filter(None, (view.get(Service, namespace, name) for name in names)))):
+        dependents = set()
     if dependents and any(is_pinned(view, each.pod, view.list(Node)) for each in group):
         reason = "a pod's volume is only on this node"
         session.run.print(WARNING, f"requests for namespace {namespace} may fail until the node is back: {reason}")
@@ -116,10 +118,10 @@ async def _wait_until_ready(session: DrainSession, namespace: str, names: Collec
                 service, pods = session.view.get(Service, namespace, name), service_pods(session.view, namespace, name)
                 if not pods or any(pod.spec.node_name for pod in pods):
                     scheduled_at[name] = trio.current_time()
-                is_stuck = trio.current_time() > scheduled_at[name] + _UNSCHEDULED_SECONDS
+                is_stuck = trio.current_time() > scheduled_at[name] + UNSCHEDULED_SECONDS_MAX
                 if service is None or is_stuck or not expects_pod(session.view, service):
                     return False
             await trio.sleep(_POLL_SECONDS)
-        await trio.sleep(_RULES_SECONDS)
+        await trio.sleep(RULES_SECONDS)
         return True
     return False

@@ -13,12 +13,11 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.meta import controller_of
 from orchestr8.api.pods.pod import Pod
-from orchestr8.api.storage.redundancy import ReplicatedVolume, as_replicated, replicated_volumes
+from orchestr8.api.storage.redundancy import ReplicatedVolume, replicated_volumes
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.master.upgrade import record
-from orchestr8.master.volume_rules.matching import node_holding
-from orchestr8.master.volume_rules.pod_volumes import volumes_of_pod
+from orchestr8.master.volume_rules.pod_volumes import is_pinned
 from orchestr8.store.view import View
 
 Master = dict[str, Any]  # an item of /orchestr8/v1/masters
@@ -150,12 +149,6 @@ def _voters(masters: Sequence[Master]) -> list[Master]:
 
 def _is_current(master: Master) -> bool:
     return master["connected"] and (master.get("lagEntries") or 0) <= _LAG_ENTRIES_MAX
-
-
-def is_pinned(view: View, pod: Pod, nodes: Sequence[Node]) -> bool:
-    """Return whether the pod has a volume that exists on one node only."""
-    volumes = filter(None, volumes_of_pod(view, pod))
-    return any(as_replicated(each) is None and node_holding(each, nodes) is not None for each in volumes)
 
 
 def _count_pods(view: View, owner_uid: str) -> Counter[bool]:

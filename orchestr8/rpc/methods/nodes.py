@@ -166,8 +166,10 @@ class MirrorPodsResult(msgspec.Struct, frozen=True):
 
 
 class AwaitHoldParams(msgspec.Struct, frozen=True):
+    """Without ``services``, the wait is for all Services of the namespace."""
+
     namespace: str
-    services: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=limits.RPC_MAX_ARRAY_ITEMS)]
+    services: Annotated[tuple[str, ...], msgspec.Meta(max_length=limits.RPC_MAX_ARRAY_ITEMS)]
 
 
 class KubeletCertificateParams(msgspec.Struct, frozen=True):

@@ -21,6 +21,7 @@ from tests.cluster.lab.lab import REGISTRY_HOST
 from tests.cluster.manifests import pod, service
 from tests.cluster.services.conftest import POOL, use_pools
 from tests.support.cluster.ingress.ingress import AUTHORITY, ingress, wait_for_response, web
+from tests.support.cluster.ingress.visitors import DATABASE, SITE, Visitors, restart, wait_until_stored, workload
 from tests.support.ingress.gateway.manifests import GROUP, backend, gateway, https, listener, route, rule
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -148,6 +149,19 @@ def test_gateways_get_pool_addresses_and_reach_every_service_type(gateways_on, h
         assert wait_for_response(second, "own.lab", WHO, trust=authority.issuer).startswith("a-")
     kubectl.until(("describe", "gateway", "second"), lambda text: "CertificateObtained" in text)
     assert ask(second, "a.lab")[0] == 404
+
+
+def test_requests_for_a_route_are_held_while_its_pod_or_database_restarts(gateways_on, here, kubectl):
+    use_pools(gateways_on, POOL)
+    port = {"name": "http", "port": 80, "targetPort": 8080}
+    here(service("db", port), service("site", port), gateway(), route(to("site"), parents=["main"]))
+    here(workload("db", DATABASE), workload("site", SITE))
+    (address,) = addresses_of(kubectl, "main")
+    wait_until_stored(address, "held.lab")
+    with Visitors([address], "held.lab") as visitors:
+        for name in ("site", "db"):
+            restart(kubectl, name)
+            visitors.wait_for_all_so_far()
 
 
 def ask_by_udp(address, port):

@@ -8,59 +8,53 @@ from pathlib import Path
 
 import pytest
 
+from orchestr8.api.cluster.ingress_settings import READY_PATH
 from orchestr8.api.network.request_holds import HELD_SINCE
 from tests.cluster.api import until
 from tests.cluster.clients.programs import Program
 from tests.cluster.cluster import Cluster
 from tests.cluster.ingress.conftest import apply
 from tests.cluster.lab.registry import WEB
-from tests.cluster.manifests import container, deployment, service
+from tests.cluster.manifests import service
 from tests.support.cluster.ingress.ingress import ingress, wait_for_response
-from tests.support.cluster.ingress.visitors import Visitors
+from tests.support.cluster.ingress.visitors import (
+    DATABASE,
+    SERVER,
+    SITE,
+    Visitors,
+    restart,
+    wait_until_stored,
+    workload,
+)
 
 _IMAGES = "/apis/orchestr8.io/v1/loadedimages?labelSelector=orchestr8.io/build"
-# Both servers die at once on SIGTERM, with their open requests, and do not retry.
-_SERVER = """mkdir -p /tmp/cgi-bin; cd /tmp; printf '#!/bin/sh\\n%s\\n' "$PAGE" >cgi-bin/row; chmod +x cgi-bin/row
-trap 'exit 0' TERM; httpd -f -p 8080 & wait"""
-_DATABASE = "echo; echo stored"
-_SITE = "row=$(wget -qO- http://$DB_SERVICE_HOST/cgi-bin/row); echo; echo $row"
+_PORT = {"name": "http", "port": 80, "targetPort": 8080}
 
 
-def workload(name: str, page: str) -> dict:
-    probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1}
-    server = container(_SERVER, env=[{"name": "PAGE", "value": page}], readinessProbe=probe)
-    made = deployment(name, replicas=1, containers=[server], terminationGracePeriodSeconds=30)
-    made["spec"]["strategy"] = {"type": "Recreate"}
-    return made
-
-
-def test_no_request_fails_during_a_recreate_and_a_drain(ingress_on: Cluster, kubectl: Program) -> None:
-    host, port = "held.lab", {"name": "http", "port": 80, "targetPort": 8080}
-    apply(kubectl, service("db", port), service("site", port), ingress("site", (host, "/", "site")))
-    apply(kubectl, workload("db", _DATABASE), workload("site", _SITE))
+def test_no_request_fails_during_restarts_and_drains(ingress_on: Cluster, kubectl: Program) -> None:
+    host = "held.lab"
+    apply(kubectl, service("db", _PORT), service("site", _PORT), ingress("site", (host, "/", "site")))
+    apply(kubectl, workload("db", DATABASE), workload("site", SITE))
     addresses = [worker.ip for worker in ingress_on.workers]
     for address in addresses:
-        until(
-            "the site reaches its database",
-            lambda address=address: wait_for_response(address, host, "/cgi-bin/row"),
-            holds=lambda body: body == "stored\n",
-        )
+        wait_until_stored(address, host)
 
     def pod_field(app: str, field: str) -> str:
         return kubectl("get", "pods", f"--selector=app={app}", f"--output=jsonpath={{.items[0].{field}}}").stdout
 
     with Visitors(addresses, host) as visitors:
         visitors.wait_for_all_so_far()
-        kubectl("rollout", "restart", "deployment/site")
-        kubectl("rollout", "status", "deployment/site", "--timeout=120s")
-        visitors.wait_for_all_so_far()
-        node = pod_field("db", "spec.nodeName")
-        try:
-            ingress_on.cli("drain", node, "--pod-selector=app in (db, site)", "--ignore-daemonsets")
-        finally:
-            kubectl("uncordon", node)
-        assert pod_field("db", "spec.nodeName") != node
-        visitors.wait_for_all_so_far()
+        for app in ("site", "db"):
+            restart(kubectl, app)
+            visitors.wait_for_all_so_far()
+        for drain in (ingress_on.cli, kubectl):
+            node = pod_field("db", "spec.nodeName")
+            try:
+                drain("drain", node, "--pod-selector=app in (db, site)", "--ignore-daemonsets")
+            finally:
+                kubectl("uncordon", node)
+            assert pod_field("db", "spec.nodeName") != node
+            visitors.wait_for_all_so_far()
     assert {each.result() for each in visitors.answers} == {(200, b"stored\n")}
 
     kubectl("scale", "deployment/site", "--replicas=0")
@@ -72,11 +66,55 @@ def test_no_request_fails_during_a_recreate_and_a_drain(ingress_on: Cluster, kub
     assert HELD_SINCE not in slices
 
 
+def test_requests_are_held_once_the_node_of_a_site_and_a_database_has_lost_power(
+    ingress_on: Cluster, cluster: Cluster, kubectl: Program, namespace: str
+) -> None:
+    """The site ``slow`` returns after the database, so it needs its own hold.
+
+    The test evicts the lost pods itself, so that a slow machine cannot miss the hold.
+    """
+    survivor, lost = cluster.workers
+    sites = ingress("sites", ("site.lab", "/", "site"), ("slow.lab", "/", "slow"))
+    apply(kubectl, *(service(name, _PORT) for name in ("db", "site", "slow")), sites)
+    workloads = {
+        survivor: [workload("site", SITE)],
+        lost: [workload("db", DATABASE), workload("slow", DATABASE, initialDelaySeconds=4)],
+    }
+    for host, deployments in workloads.items():
+        (other,) = (each.name for each in cluster.workers if each is not host)
+        kubectl("cordon", other)
+        try:
+            for each in deployments:
+                each["spec"]["template"]["spec"]["tolerations"] = [{"operator": "Exists", "effect": "NoExecute"}]
+                apply(kubectl, each)
+            kubectl("wait", "--for=condition=Available", "deployment", "--all", "--timeout=120s")
+        finally:
+            kubectl("uncordon", other)
+    for name in ("site.lab", "slow.lab"):
+        wait_until_stored(survivor.ip, name)
+    lost.power_off()
+    try:
+        read = ("exec", "-n", "kube-system", f"ingress-{survivor.name}", "--", "/usr/bin/cat", "/run/haproxy/holds")
+        until(
+            "the proxy holds all three Services",
+            lambda: kubectl.out(*read),
+            holds=lambda text: text.split().count(namespace) == 3,
+        )
+        with Visitors([survivor.ip], "site.lab") as site, Visitors([survivor.ip], "slow.lab") as slow:
+            until("requests are waiting", lambda: site.answers and slow.answers, holds=bool)
+            kubectl("delete", "pods", "--selector=app in (db, slow)", "--wait=false")
+            slow.wait_for_all_so_far()
+            site.wait_for_all_so_far()
+    finally:
+        cluster.repair()
+        wait_for_response(lost.ip, "site.lab", READY_PATH)
+
+
 @pytest.fixture
 def source(ingress_on: Cluster, namespace: str) -> Iterator[Path]:
     directory = ingress_on.lab.directory / namespace
     directory.mkdir()
-    (directory / "Dockerfile").write_text(f"FROM {WEB}\nEXPOSE 8080\nCMD {json.dumps(['sh', '-c', _SERVER])}\n")
+    (directory / "Dockerfile").write_text(f"FROM {WEB}\nEXPOSE 8080\nCMD {json.dumps(['sh', '-c', SERVER])}\n")
     yield directory
     ingress_on.cli("delete", "deployment", "--all", "--cascade=foreground", "-n", namespace)
     for image in ingress_on.api.items(_IMAGES):

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
-from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
+from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, HOLDS_SITES
 from orchestr8.api.network.service import Service, ServiceSpec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import PROXY_LABEL
@@ -111,6 +111,15 @@ async def test_nothing_is_held_for_a_database_whose_volume_cannot_move(nursery, 
     drain.world.change(drain.world.get(Pod, "web"), spec={"node_name": "n2"})
     drain.in_flight = []
     await drain.perform(nursery, destination=None)
+    assert drain.log == ["evict db"]
+
+
+async def test_nothing_is_held_for_a_service_that_has_opted_out(nursery, autojump_clock):
+    drain = Drain()
+    drain.world.change(drain.world.get(Pod, "web"), spec={"node_name": "n2"})
+    drain.world.put(with_metadata(drain.world.get(Service, "db"), annotations={HOLDS_SITES: "false"}))
+    drain.in_flight = []
+    await drain.perform(nursery)
     assert drain.log == ["evict db"]
 
 

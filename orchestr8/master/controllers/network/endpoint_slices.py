@@ -16,7 +16,7 @@ import msgspec
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import ObjectMeta, owner_reference
-from orchestr8.api.network.request_holds import HELD_SINCE
+from orchestr8.api.network.request_holds import HOLD_MARKS
 from orchestr8.api.network.service import (
     SERVICE_NAME,
     Endpoint,
@@ -41,13 +41,13 @@ _SAME_ZONE = ("PreferClose", "PreferSameZone", "PreferSameNode")
 
 
 def slice_writes(
-    service: Service, slices: list[EndpointSlice], desired: dict[Group, dict[str, Endpoint]], held_since: str
+    service: Service, slices: list[EndpointSlice], desired: dict[Group, dict[str, Endpoint]], marks: dict[str, str]
 ) -> Iterator[Write]:
     """Yield the writes that bring the existing ``slices`` to ``desired``, which maps group -> pod UID -> endpoint.
 
-    ``held_since`` is the mark of request_holds.py, or "".
+    ``marks`` are the annotations from request_holds.py.
     """
-    meta = ObjectMeta(labels=_labels(service), annotations={HELD_SINCE: held_since} if held_since else {})
+    meta = ObjectMeta(labels=_labels(service), annotations=marks)
     taken = {each.metadata.name for each in slices}
     # A Service without endpoints gets one empty slice, which shows that it has been reconciled.
     no_endpoints: dict[Group, dict[str, Endpoint]] = {((service.spec.ip_families or ("IPv4",))[0], ()): {}}
@@ -83,7 +83,7 @@ def _group_writes(
         if (each, members) not in used:
             yield Remove(each)
             continue
-        others = {key: value for key, value in each.metadata.annotations.items() if key != HELD_SINCE}
+        others = {key: value for key, value in each.metadata.annotations.items() if key not in HOLD_MARKS}
         own = msgspec.structs.replace(each.metadata, labels=meta.labels, annotations=others | meta.annotations)
         changed = msgspec.structs.replace(each, metadata=own, endpoints=tuple(members))
         if changed != each:

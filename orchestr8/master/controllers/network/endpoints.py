@@ -82,9 +82,9 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     for each in pod_endpoints:
         desired.setdefault((each.family, each.ports), {})[each.pod.metadata.uid] = each.endpoint
     primary = [each for each in pod_endpoints if each.family == _families(service)[0]]
-    held_since = request_holds.held_since(view, service, slices, (each.endpoint for each in pod_endpoints), now.wall)
-    writes = (*slice_writes(service, slices, desired, held_since), *_endpoints_writes(service, existing, primary))
-    return Plan(writes, wake_at=now.wall + request_holds.RECHECK if held_since else None)
+    marks = request_holds.hold_marks(view, service, slices, (each.endpoint for each in pod_endpoints), now.wall)
+    writes = (*slice_writes(service, slices, desired, marks), *_endpoints_writes(service, existing, primary))
+    return Plan(writes, wake_at=now.wall + request_holds.RECHECK if marks else None)
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:

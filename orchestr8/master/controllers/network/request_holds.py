@@ -3,17 +3,29 @@
 A hold begins only at the moment when the Service loses that pod to a deletion or a node's failure. It ends when a pod
 is ready, when none is expected any more, or after a time limit, and cannot begin again before a pod has been ready. An
 application that crashes, is scaled to zero or has never worked is therefore not held.
+
+The cluster does not know which pod calls which, so the sites of a namespace are assumed to depend on its other
+Services, and are held with them. Sites do not hold each other, because unrelated sites often share a namespace.
 """
 
 from __future__ import annotations
 
 import datetime as dt
+import math
 from collections.abc import Iterable, Sequence
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import controller_of
-from orchestr8.api.network.request_holds import HELD_SINCE, HOLD_SECONDS_MAX
+from orchestr8.api.network.request_holds import (
+    HELD_SINCE,
+    HOLD_MARKS,
+    HOLD_SECONDS_MAX,
+    HOLDS_SITES,
+    SITES_HELD,
+    UNSCHEDULED_SECONDS_MAX,
+    held_namespaces,
+)
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service
 from orchestr8.api.operation import RELEASE
 from orchestr8.api.pods.pod import Pod
@@ -22,32 +34,79 @@ from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.master.access.operation_requests import deployment_operations
 from orchestr8.master.state.proxy_pods import proxy_nodes
+from orchestr8.master.state.sites import site_services
+from orchestr8.master.volume_rules.pod_volumes import is_pinned
 from orchestr8.store.view import View
 
 RECHECK = dt.timedelta(seconds=1)  # a hold also depends on objects that the controller does not watch
+_NO_DEADLINE = "true"
 _FAILURES = ("CrashLoopBackOff", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 
 
-def held_since(
+def hold_marks(
     view: View, service: Service, slices: Sequence[EndpointSlice], desired: Iterable[Endpoint], now: dt.datetime
-) -> str:
-    """Return the annotation for the Service's slices, or "". ``slices`` are the stored ones."""
-    if service.spec.is_headless or any(each.is_ready for each in desired):
+) -> dict[str, str]:
+    """Return the annotations for the Service's slices. ``slices`` are the stored ones."""
+    if any(each.is_ready for each in desired):
+        return {}
+    stored = {key: text for part in slices for key, text in part.metadata.annotations.items() if key in HOLD_MARKS}
+    since = stored.get(HELD_SINCE) or _hold_start(view, service, slices, now)
+    if abs(_seconds_since(since, now)) >= HOLD_SECONDS_MAX or not expects_pod(view, service):
+        return {}
+    before = stored.get(SITES_HELD) if HELD_SINCE in stored else _NO_DEADLINE
+    if before and (mark := _sites_mark(view, service, before, now)):
+        return {HELD_SINCE: since, SITES_HELD: mark}
+    return {} if service.spec.is_headless else {HELD_SINCE: since}
+
+
+def _hold_start(view: View, service: Service, slices: Sequence[EndpointSlice], now: dt.datetime) -> str:
+    """Return the start of a new hold, or "" if the Service has not just lost its last ready pod or is not held."""
+    were_ready = [each for part in slices for each in part.endpoints if each.is_ready]
+    if not were_ready or not proxy_nodes(view):
         return ""
-    since = min(filter(None, (part.metadata.annotations.get(HELD_SINCE) for part in slices)), default="")
-    if not since:
-        were_ready = [each for part in slices for each in part.endpoints if each.is_ready]
-        if not any(_was_taken_away(view, service, each) for each in were_ready) or not proxy_nodes(view):
-            return ""
-        since = now.isoformat(timespec="milliseconds")
-    return since if _is_recent(since, now) and expects_pod(view, service) else ""
+    if any(_was_taken_away(view, service, each) for each in were_ready):
+        return now.isoformat(timespec="milliseconds")
+    # A readiness probe may fail while the database is away. With the same start, failing pods cannot renew the hold.
+    namespace = service.metadata.namespace
+    return held_namespaces(view.list(EndpointSlice, namespace)).get(namespace, "")
 
 
-def _is_recent(since: str, now: dt.datetime) -> bool:
+def _sites_mark(view: View, service: Service, before: str, now: dt.datetime) -> str:
+    """Return the value of SITES_HELD, or "" if the sites do not depend on the Service or would wait in vain."""
+    pods = _unfinished_pods(view, service)
+    if not _is_dependency(view, service, pods) or any(_is_stranded(view, pod) for pod in pods):
+        return ""
+    if not pods or any(pod.spec.node_name for pod in pods):
+        return _NO_DEADLINE
+    if before == _NO_DEADLINE:
+        return (now + dt.timedelta(seconds=UNSCHEDULED_SECONDS_MAX)).isoformat(timespec="milliseconds")
+    return before if _seconds_since(before, now) < 0 else ""
+
+
+def may_hold_sites(service: Service) -> bool:
+    return service.metadata.annotations.get(HOLDS_SITES) != "false"
+
+
+def _is_dependency(view: View, service: Service, pods: Iterable[Pod]) -> bool:
+    """A second Service for the pods of a site, such as one for its metrics, is not a dependency."""
+    namespace = service.metadata.namespace
+    sites = site_services(view, namespace)
+    related = [service, *(each for pod in pods for each in view.services_selecting(namespace, pod.metadata.labels))]
+    return bool(sites) and may_hold_sites(service) and sites.isdisjoint(each.metadata.name for each in related)
+
+
+def _is_stranded(view: View, pod: Pod) -> bool:
+    """Return whether the pod was lost with a cordoned or failed node that has the only copy of its volume."""
+    node = view.get(Node, "", pod.spec.node_name or "")
+    return node is not None and bool(node.spec.unschedulable or not node.is_ready) and is_pinned(view, pod, [node])
+
+
+def _seconds_since(text: str, now: dt.datetime) -> float:
+    """Return infinity unless ``text`` is a time. Users can edit the annotations."""
     try:
-        return abs((now - dt.datetime.fromisoformat(since)).total_seconds()) < HOLD_SECONDS_MAX
-    except (TypeError, ValueError):  # users can edit the annotation
-        return False
+        return (now - dt.datetime.fromisoformat(text)).total_seconds()
+    except (TypeError, ValueError):
+        return math.inf
 
 
 def _was_taken_away(view: View, service: Service, endpoint: Endpoint) -> bool:
@@ -64,8 +123,7 @@ def _was_taken_away(view: View, service: Service, endpoint: Endpoint) -> bool:
 def expects_pod(view: View, service: Service) -> bool:
     """Return whether a pod of the Service is starting without failing, or will be created."""
     namespace, selector = service.metadata.namespace, service.spec.selector
-    pods = view.matching(Pod, namespace, selectors.from_labels(selector))
-    successors = [pod for pod in pods if pod.metadata.deletion_timestamp is None and not pod.has_finished]
+    successors = [pod for pod in _unfinished_pods(view, service) if pod.metadata.deletion_timestamp is None]
     if successors:
         return not all(map(_is_failing, successors))
     workloads: list[Deployment | StatefulSet | DaemonSet | ReplicaSet] = [
@@ -77,6 +135,11 @@ def expects_pod(view: View, service: Service) -> bool:
     return any(
         selector.items() <= each.spec.template.metadata.labels.items() and _wants_pods(view, each) for each in workloads
     )
+
+
+def _unfinished_pods(view: View, service: Service) -> list[Pod]:
+    pods = view.matching(Pod, service.metadata.namespace, selectors.from_labels(service.spec.selector))
+    return [pod for pod in pods if not pod.has_finished]
 
 
 def _wants_pods(view: View, workload: Deployment | StatefulSet | DaemonSet | ReplicaSet) -> bool:

@@ -1,8 +1,9 @@
 """Tells this node's proxies which Services' requests to hold, and reports the requests that are still in flight.
 
-A Service is held while its EndpointSlices are marked, or while the leader has a lease on its namespace. A mark counts
-until the Service rules without it are loaded, so that no released request meets an outdated rule. Every hold expires on
-this node's clock, and in the proxy too, in case the worker stops. The proxy's hold_map.lua describes the files.
+A Service is held while its EndpointSlices are marked, or while a mark or a lease of the leader covers its namespace. A
+mark counts until the Service rules without it are loaded, so that no released request meets an outdated rule. Every
+hold expires on this node's clock, and in the proxy too, in case the worker stops. The proxy's hold_map.lua describes
+the files.
 """
 
 from __future__ import annotations
@@ -12,7 +13,14 @@ from collections.abc import Callable, Iterable, Mapping
 
 import trio
 
-from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, ServiceName, held_services, service_name
+from orchestr8.api.network.request_holds import (
+    HOLD_SECONDS_MAX,
+    RULES_SECONDS,
+    ServiceName,
+    held_namespaces,
+    held_services,
+    service_name,
+)
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.rpc.methods.workers import PROXY_HOLD, HoldParams, HoldState
@@ -24,6 +32,7 @@ from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.proxy_files import ProxyReport
 from orchestr8.worker.network.families import valid_address
 
+_ALL = ""  # in place of a Service's name: the whole namespace
 _REFRESH_SECONDS = 1.0
 _WATCH_SECONDS = 5.0  # after a master's last question, the proxies stop counting
 _REPORT_SECONDS = 2.0  # an older report is from a process that has exited
@@ -47,7 +56,7 @@ class RequestHolds:
 
     def rules_loaded(self, assignments: Assignments) -> None:
         """Record that the kernel has the Service rules for these assignments."""
-        if (marks := held_services(assignments.slices())) != self._loaded_marks:
+        if (marks := _marks(assignments)) != self._loaded_marks:
             self._loaded_marks = marks
             self._woken.set()
 
@@ -59,7 +68,8 @@ class RequestHolds:
                 if self._written.get(uid) != text and await self._host.write_proxy_holds(uid, text):
                     self._written[uid] = text
             is_idle = not text and self._written.keys() >= set(self._proxies())
-            with trio.move_on_after(math.inf if is_idle else _REFRESH_SECONDS):
+            next_end = min(self._lease_ends.values(), default=math.inf) - self._clock.monotonic_seconds()
+            with trio.move_on_after(math.inf if is_idle else max(0.0, min(next_end, _REFRESH_SECONDS))):
                 await self._woken.wait()
 
     def _proxies(self) -> list[str]:
@@ -68,13 +78,18 @@ class RequestHolds:
     def _current_holds(self) -> dict[ServiceName, float]:
         """Return when the hold of each held Service ends, and forget everything that has ended."""
         assignments, now = self._assignments(), self._clock.monotonic_seconds()
-        marks = {**self._loaded_marks, **held_services(assignments.slices())}
+        marks = {**self._loaded_marks, **_marks(assignments)}
+        for ((namespace, name), _), end in self._mark_ends.items():
+            if name == _ALL and (namespace, name) not in marks:  # the sites' own nodes may load their rules later
+                self._lease_ends[namespace, ""] = min(end, now + RULES_SECONDS)
         self._mark_ends = {mark: self._mark_ends.get(mark, now + HOLD_SECONDS_MAX) for mark in marks.items()}
         self._lease_ends = {key: end for key, end in self._lease_ends.items() if end > now}
-        holds = {name: end for (name, _), end in self._mark_ends.items() if end > now}
-        for (namespace, _), end in self._lease_ends.items():
-            for name in self._services_in(namespace):
-                holds[name] = max(end, holds.get(name, end))
+        ends = [(name, end) for (name, _), end in self._mark_ends.items() if end > now]
+        ends += [((namespace, _ALL), end) for (namespace, _), end in self._lease_ends.items()]
+        holds: dict[ServiceName, float] = {}
+        for held, end in ends:
+            for each in self._services_in(held[0]) if held[1] == _ALL else [held]:
+                holds[each] = max(end, holds.get(each, end))
         self._watch_ends = {name: end for name, end in self._watch_ends.items() if end > now and name in holds}
         self._watched_since = {name: self._watched_since[name] for name in self._watch_ends}
         return holds
@@ -131,6 +146,11 @@ def hold_state(proxies: Iterable[list[ProxyReport]], addresses: set[str], settle
         is_in_force &= all(each.in_flight.keys() >= addresses for each in recent)
         in_flight += sum(each.in_flight.get(address, 0) for each in recent for address in addresses)
     return HoldState(is_in_force=is_in_force, in_flight=in_flight)
+
+
+def _marks(assignments: Assignments) -> dict[ServiceName, str]:
+    namespaces = {(namespace, _ALL): since for namespace, since in held_namespaces(assignments.slices()).items()}
+    return held_services(assignments.slices()) | namespaces
 
 
 def _is_proxy(pod: Pod) -> bool:

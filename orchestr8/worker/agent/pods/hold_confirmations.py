@@ -1,4 +1,4 @@
-"""Delays the stop of a Service's last pod until the proxies of all nodes hold the Service's requests.
+"""Delays the stop of a Service's last pod until the proxies of all nodes hold the requests that need it.
 
 This covers every way to delete a pod. The caller bounds the wait. Without a master, or with one of an earlier release,
 only the fixed delay in termination.py applies.
@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import trio
 
-from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX, held_services
+from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX, held_namespaces, held_services
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.errors import Orchestr8Error
 from orchestr8.rpc.methods import RpcCaller
@@ -32,18 +32,20 @@ async def wait_for_holds(
     while _slices_with(assignments(), pod, is_terminating=False):  # noqa: ASYNC110 (slices have no event)
         await trio.sleep(POLL_SECONDS)
 
-    def held_names() -> tuple[str, ...]:
-        return tuple(name for _, name in held_services(_slices_with(assignments(), pod, is_terminating=True)))
+    def awaited_hold() -> AwaitHoldParams | None:
+        slices = _slices_with(assignments(), pod, is_terminating=True)
+        names = tuple(sorted(name for _, name in held_services(slices)))
+        return AwaitHoldParams(pod.namespace, () if held_namespaces(slices) else names) if names else None
 
     async def ask_master(params: AwaitHoldParams) -> None:
         with contextlib.suppress(Orchestr8Error):
             await call_master(connection(), NODE_AWAIT_HOLD, params, CONFIRM_SECONDS_MAX)
         nursery.cancel_scope.cancel()
 
-    if names := held_names():
+    if awaited := awaited_hold():
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(ask_master, AwaitHoldParams(pod.namespace, names))
-            while held_names():  # noqa: ASYNC110 (another pod may become ready first)
+            nursery.start_soon(ask_master, awaited)
+            while awaited_hold() == awaited:  # noqa: ASYNC110 (another pod may become ready first)
                 await trio.sleep(POLL_SECONDS)
             nursery.cancel_scope.cancel()
 

@@ -1,4 +1,4 @@
-"""Clients of a site that stores each request."""
+"""A site with a database, and its clients."""
 
 from __future__ import annotations
 
@@ -8,6 +8,36 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.cluster.api import until
+from tests.cluster.clients.programs import Program
+from tests.cluster.manifests import container, deployment
+from tests.support.cluster.ingress.ingress import wait_for_response
+
+# Both servers die at once on SIGTERM, with their open requests, and do not retry.
+SERVER = """mkdir -p /tmp/cgi-bin; cd /tmp; printf '#!/bin/sh\\n%s\\n' "$PAGE" >cgi-bin/row; chmod +x cgi-bin/row
+trap 'exit 0' TERM; httpd -f -p 8080 & wait"""
+DATABASE = "echo; echo stored"
+SITE = "row=$(wget -qO- http://$DB_SERVICE_HOST/cgi-bin/row); echo; echo $row"
+
+
+def workload(name: str, page: str, **probe_fields: int) -> dict:
+    probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1, **probe_fields}
+    server = container(SERVER, env=[{"name": "PAGE", "value": page}], readinessProbe=probe)
+    made = deployment(name, replicas=1, containers=[server], terminationGracePeriodSeconds=30)
+    made["spec"]["strategy"] = {"type": "Recreate"}
+    return made
+
+
+def wait_until_stored(address: str, host: str) -> None:
+    until(
+        "the site reaches its database",
+        lambda: wait_for_response(address, host, "/cgi-bin/row"),
+        holds=lambda body: body == "stored\n",
+    )
+
+
+def restart(kubectl: Program, name: str) -> None:
+    kubectl("rollout", "restart", f"deployment/{name}")
+    kubectl("rollout", "status", f"deployment/{name}", "--timeout=120s")
 
 
 class Visitors:

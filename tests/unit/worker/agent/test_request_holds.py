@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.api.network.request_holds import HELD_SINCE, HOLD_SECONDS_MAX
+from orchestr8.api.network.request_holds import HELD_SINCE, HOLD_SECONDS_MAX, RULES_SECONDS, SITES_HELD
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service, ServiceSpec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import PROXY_LABEL
@@ -22,10 +22,9 @@ from orchestr8.worker.agent.node.request_holds import RequestHolds, hold_state
 ADDRESSES = {("shop", "web"): "10.96.0.1", ("shop", "db"): "10.96.0.2", ("blog", "web"): "10.96.0.3"}
 
 
-def assignments(*, is_marked):
-    meta = ObjectMeta(
-        namespace="shop", labels={SERVICE_NAME: "web"}, annotations={HELD_SINCE: "x"} if is_marked else {}
-    )
+def assignments(*, is_marked, holds_sites=False):
+    marks = ({HELD_SINCE: "x"} if is_marked else {}) | ({SITES_HELD: "true"} if holds_sites else {})
+    meta = ObjectMeta(namespace="shop", labels={SERVICE_NAME: "web"}, annotations=marks)
     proxy = Pod(metadata=ObjectMeta(namespace="kube-system", labels={PROXY_LABEL: "proxy"}))
     services = [
         Service(metadata=ObjectMeta(namespace=namespace, name=name), spec=ServiceSpec(cluster_ip=address))
@@ -64,6 +63,18 @@ async def test_hold_lasts_until_the_rules_for_the_new_pod_are_loaded(nursery, au
     assert await node.held() == ["10.96.0.1"]
     node.holds.rules_loaded(node.assignments)
     assert await node.held() == []
+
+
+@pytest.mark.parametrize("has_masters", [True, False])
+async def test_mark_holds_its_namespace_until_all_nodes_can_have_the_rules(nursery, autojump_clock, has_masters):
+    node = HoldingNode(nursery)
+    node.assignments = assignments(is_marked=True, holds_sites=True)
+    assert await node.held() == ["10.96.0.2", "10.96.0.1"]
+    if has_masters:
+        node.assignments = assignments(is_marked=False)
+    assert await node.held() == ["10.96.0.2", "10.96.0.1"]
+    await trio.sleep((RULES_SECONDS if has_masters else HOLD_SECONDS_MAX) + 0.1)
+    assert node.text == ""
 
 
 async def test_mark_and_lease_expire_without_the_masters(nursery, autojump_clock):

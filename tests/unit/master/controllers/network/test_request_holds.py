@@ -7,16 +7,25 @@ from msgspec.structs import replace
 
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.namespace import Namespace
+from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, with_metadata
-from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, held_services
+from orchestr8.api.network.request_holds import (
+    HOLD_SECONDS_MAX,
+    HOLDS_SITES,
+    UNSCHEDULED_SECONDS_MAX,
+    held_namespaces,
+    held_services,
+)
 from orchestr8.api.network.service import EndpointSlice, Service, ServicePort, ServiceSpec
-from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.pod import Pod, Volume
 from orchestr8.api.pods.status import ContainerState, ContainerStateWaiting, ContainerStatus
+from orchestr8.api.pods.volumes import PersistentVolumeClaimVolumeSource
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.controllers.network import endpoints
 from orchestr8.store.command import Key
 from tests.support.controllers.cluster import World, deployment, node, pod
+from tests.support.volumes.objects import claim, volume
 
 WEB = Key("Service", "default", "web")
 
@@ -104,3 +113,83 @@ def test_hold_ends_and_does_not_begin_again(world, reason):
     assert not is_held(world)
     running(world, "next", ready=False)
     assert not is_held(world)
+
+
+def add_site(world, app="site"):
+    """Add an Ingress for the Service ``site``, which makes ``web`` a Service that the site may depend on."""
+    backend = b'{"service": {"name": "site", "port": {"number": 80}}}'
+    meta = b'{"name": "site", "namespace": "default"}'
+    world.put(codec.decode("Ingress", b'{"metadata": %b, "spec": {"defaultBackend": %b}}' % (meta, backend)))
+    world.put(replace(with_metadata(service(), name="site"), spec=replace(service().spec, selector={"app": app})))
+
+
+def are_sites_held(world):
+    is_held(world)
+    return bool(held_namespaces(world.list(EndpointSlice)))
+
+
+@pytest.mark.parametrize("cluster_ip", ["10.96.0.9", "None"])
+def test_sites_are_held_while_another_service_of_their_namespace_is_replaced(world, cluster_ip):
+    add_site(world)
+    world.change(world.get(Service, "web"), spec={"cluster_ip": cluster_ip})
+    delete_old_pod(world)
+    assert are_sites_held(world)
+    world.remove(world.get(Pod, "old"))
+    assert are_sites_held(world)
+    running(world, "new")
+    assert not are_sites_held(world) and not is_held(world)
+
+
+@pytest.mark.parametrize("reason", ["no site", "the same pods", "opted out"])
+def test_sites_are_not_held_for_a_service_that_they_do_not_depend_on(world, reason):
+    if reason != "no site":
+        add_site(world, app="web" if reason == "the same pods" else "site")
+    if reason == "opted out":
+        world.put(with_metadata(world.get(Service, "web"), annotations={HOLDS_SITES: "false"}))
+    delete_old_pod(world)
+    assert is_held(world) and not are_sites_held(world)
+
+
+@pytest.mark.parametrize("is_cordoned", [False, True])
+def test_sites_are_not_held_for_a_pod_whose_only_volume_is_on_a_drained_node(world, is_cordoned):
+    add_site(world)
+    world.put(volume("data", on="n1"))
+    world.put(claim(volume="data"))
+    source = PersistentVolumeClaimVolumeSource(claim_name="data")
+    world.change(world.get(Pod, "old"), spec={"volumes": (Volume(name="data", persistent_volume_claim=source),)})
+    world.change(world.get(Node, "n1", ""), spec={"unschedulable": is_cordoned})
+    delete_old_pod(world)
+    assert are_sites_held(world) != is_cordoned
+
+
+def test_sites_are_released_if_the_new_pod_fits_nowhere_after_the_old_one_is_gone(world):
+    add_site(world)
+    delete_old_pod(world)
+    new = world.put(pod("new"))
+    assert are_sites_held(world)
+    world.seconds += 2 * UNSCHEDULED_SECONDS_MAX
+    world.remove(world.get(Pod, "old"))
+    assert are_sites_held(world)
+    world.seconds += UNSCHEDULED_SECONDS_MAX
+    assert not are_sites_held(world)
+    world.change(new, spec={"node_name": "n1"})
+    assert not are_sites_held(world)
+
+
+def test_site_whose_probe_fails_without_its_database_stays_held_within_the_same_time_limit(world):
+    def is_site_held():
+        world.step(endpoints.decide, Key("Service", "default", "site"))
+        return ("default", "site") in held_services(world.list(EndpointSlice))
+
+    add_site(world)
+    site = world.set_ready(world.put(pod("site", on="n1", labels={"app": "site"})))
+    assert not is_site_held()
+    delete_old_pod(world)
+    assert are_sites_held(world)
+    world.seconds += HOLD_SECONDS_MAX / 2
+    world.set_ready(site, ready=False)
+    assert is_site_held()
+    running(world, "new")
+    assert not are_sites_held(world) and is_site_held()
+    world.seconds += HOLD_SECONDS_MAX / 2
+    assert not is_site_held()
