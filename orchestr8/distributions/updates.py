@@ -38,17 +38,24 @@ def read_output(command: Sequence[str]) -> str:
 
 def reboot_reason(distribution: Distribution, kernel: str, root: Path, run: ReadOutput = read_output) -> str:
     """Return why the host, which is running ``kernel``, needs a reboot, or "". Raises OSError."""
+    if reason := reboot_reason_from_files(kernel, root):
+        return reason
+    if distribution.manager == "dnf":
+        lines = run(["rpm", "--query", "--queryformat", "%{NAME} %{INSTALLTIME}\\n", *_CORE_PACKAGES])
+        times, booted = re.findall(r"(?m)^(\S+) (\d+)$", lines), _boot_seconds(root)
+        if updated := [name for name, seconds in times if int(seconds) > booted]:
+            return _describe_updates(updated)
+    return ""
+
+
+def reboot_reason_from_files(kernel: str, root: Path) -> str:
+    """Check only for a newer kernel and for /run/reboot-required. Raises OSError."""
     installed = [path.name.removeprefix("vmlinuz-") for path in (root / "boot").glob("vmlinuz-*")]
     installed += [path.parent.name for path in (root / "usr/lib/modules").glob("*/vmlinuz")]
     if newer := newer_kernel(kernel, installed):
         return f"kernel {newer} is installed, but {kernel} is running"
     if (root / "run/reboot-required").exists():
         return _describe_updates(_read(root / "run/reboot-required.pkgs").split())
-    if distribution.manager == "dnf":
-        lines = run(["rpm", "--query", "--queryformat", "%{NAME} %{INSTALLTIME}\\n", *_CORE_PACKAGES])
-        times, booted = re.findall(r"(?m)^(\S+) (\d+)$", lines), _boot_seconds(root)
-        if updated := [name for name, seconds in times if int(seconds) > booted]:
-            return _describe_updates(updated)
     return ""
 
 

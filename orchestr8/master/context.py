@@ -15,6 +15,7 @@ from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.status.cluster_status import PortProbe
+from orchestr8.master.status.reboot_check import RebootReason
 from orchestr8.master.trust.keeper import TrustStorage
 from orchestr8.raft.files.disk import Disk
 from orchestr8.raft.files.encrypted import EncryptedDisk
@@ -49,3 +50,4 @@ class MasterContext:
     read_commit: ReadCommit | None = None  # None: git sources are not synced
     deliver: Deliver | None = None  # None: no notifications are sent
     history: EncryptedDisk | None = None  # None: history only goes back as far as the watch window
+    reboot_reason: RebootReason | None = None  # None: the host's updates are not checked

@@ -67,6 +67,7 @@ from orchestr8.master.status.cluster_status import ApiPortChecks, ClockChecks, C
 from orchestr8.master.status.doctor import ClusterDoctor
 from orchestr8.master.status.issuer_checks import IssuerChecks
 from orchestr8.master.status.membership import MasterMembership
+from orchestr8.master.status.reboot_check import read_reboot_reason
 from orchestr8.master.status.store_health import record_lost_writes, record_store_events
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.master.storage.health.metrics import volume_series
@@ -159,6 +160,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 read_commit=read_commit,
                 deliver=deliver,
                 history=EncryptedDisk(history, keys),
+                reboot_reason=read_reboot_reason,
             )
             await serve_master(settings, context, tls.trust, lifetime, api=api)
 
@@ -360,6 +362,7 @@ def _api_deps(
         keeper,
         context.ping,
         failover,
+        context.reboot_reason,
     )
     rpc_service.include(cluster_status.service())
     return ApiDeps(

@@ -137,6 +137,8 @@ def _print_window(cluster: Cluster, described: dict[str, Any]) -> None:
         f"{each['name']} needs a reboot: {each['rebootReason']}" for each in described["nodes"] if each["rebootReason"]
     ]
     lines += [] if lines[1:] else ["No node reports that it needs a reboot."]
+    if others := described["mastersWithoutWorker"]:
+        lines.append(f"Not covered, because they have no worker: {', '.join(others)}. For these, see orchestr8 status")
     for each in cluster.api.get(DRAINS_PATH)["items"]:
         if each["parameters"].get("reboot") and not each["isFinished"]:
             lines.append("Hosts are being rebooted. To follow or stop that: orchestr8 drain --follow, or --cancel")

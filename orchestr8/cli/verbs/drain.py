@@ -17,7 +17,7 @@ from orchestr8.cli.objects.evictions import Pod, PodRemoval, pods_to_remove, pri
 from orchestr8.cli.objects.volume_copies import CopyWaiter
 from orchestr8.cli.transport.http import STRATEGIC
 from orchestr8.cli.verbs.completion import complete_names
-from orchestr8.errors import BadRequest
+from orchestr8.errors import BadRequest, NotFound
 
 _nodes = click.argument("nodes", nargs=-1, metavar="NODE...", shell_complete=complete_names("nodes"))
 _selector = click.option("-l", "--selector", metavar="LABELS", help="Select nodes by label.")
@@ -123,7 +123,14 @@ def drain(
             raise click.UsageError("--follow and --cancel cannot be combined with each other, -l or --dry-run")
         drains.cancel_drains(cluster, nodes) if cancel else drains.follow_drains(cluster, nodes, sender)
         return
-    seconds, items = duration_seconds(timeout), _selected_nodes(cluster, nodes, selector)
+    try:
+        seconds, items = duration_seconds(timeout), _selected_nodes(cluster, nodes, selector)
+    except NotFound:
+        if reboot and nodes and drains.leader_runs_drains(cluster):  # it explains a master that is not a node
+            drains.check_drain(
+                cluster, DrainParameters(nodes=tuple(dict.fromkeys(map(_node_name, nodes))), reboot=True)
+            )
+        raise
     if not items:
         return
     options = DrainParameters(
@@ -193,10 +200,14 @@ def _selected_nodes(cluster: Cluster, names: Sequence[str], selector: str | None
     if selector:
         nodes = cluster.list(resource, None, labelSelector=selector)
         return [ResourceRef(resource, node["metadata"]["name"]) for node in nodes]
-    items = [ResourceRef(resource, name.removeprefix("node/").removeprefix("nodes/")) for name in names]
+    items = [ResourceRef(resource, _node_name(name)) for name in names]
     for item in items:
         cluster.get(item)
     return items
+
+
+def _node_name(argument: str) -> str:
+    return argument.removeprefix("node/").removeprefix("nodes/")
 
 
 def _set_schedulable(

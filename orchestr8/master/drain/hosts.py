@@ -42,6 +42,26 @@ def master_on(node: Node, masters: Sequence[Master]) -> Master | None:
     return next(by_name, None) or next(by_address, None)
 
 
+def masters_without_worker(nodes: Sequence[Node], masters: Sequence[Master]) -> list[str]:
+    """Return the masters whose hosts the cluster cannot reboot, because only a worker has the privileges for that."""
+    covered = [master_on(node, masters) for node in nodes]
+    return [each["name"] for each in masters if each not in covered]
+
+
+def manual_reboot_advice(names: Sequence[str]) -> str:
+    return (
+        f"masters without a worker are not rebooted by a drain or the maintenance window: {', '.join(names)}. When "
+        "`orchestr8 status` shows that they need it, run `systemctl reboot` on them, one at a time and while no other "
+        "host reboots. To cover them instead: orchestr8 cluster add --workers HOST"
+    )
+
+
+def uncovered_warnings(nodes: Sequence[Node], masters: Sequence[Master], rebooted: Collection[str]) -> list[str]:
+    """Name the hosts that remain if ``rebooted`` are all nodes, which a user can mistake for all hosts."""
+    others = masters_without_worker(nodes, masters)
+    return [manual_reboot_advice(others)] if others and all(each.metadata.name in rebooted for each in nodes) else []
+
+
 def runs_drains(master: Master) -> bool:
     return not master.get("version", "").startswith(_WITHOUT_DRAINS)
 

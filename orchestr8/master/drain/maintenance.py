@@ -57,6 +57,7 @@ async def describe_window(deps: FeatureDeps, call: Call) -> Response:
     view, now = deps.store.view(), deps.clock.now()
     settings, nodes = maintenance_settings(view), view.list(Node)
     described: dict[str, Any] = {"window": "", "nodes": [_describe_node(each) for each in nodes], "warnings": []}
+    described["mastersWithoutWorker"] = hosts.masters_without_worker(nodes, masters)
     if (opening := next_opening(settings, now)) is not None:
         start, end = (each.astimezone(window_zone(settings.time_zone)) for each in opening)
         is_open = opening.start <= now
@@ -87,11 +88,7 @@ def _describe_node(node: Node) -> dict[str, Any]:
 
 
 def _warnings(view: View, nodes: list[Node], masters: list[hosts.Master], *, may_list_pods: bool) -> Iterator[str]:
-    covered = [hosts.master_on(node, masters) for node in nodes]
-    if others := [each["name"] for each in masters if each not in covered]:
-        yield (
-            f"the window does not reboot masters that have no worker: {', '.join(others)}. Reboot them yourself, "
-            "one at a time and outside the window"
-        )
+    if others := hosts.masters_without_worker(nodes, masters):
+        yield hosts.manual_reboot_advice(others)
     for node in nodes if may_list_pods else ():
         yield from hosts.outage_warnings(view, node, masters)

@@ -47,6 +47,7 @@ async def _check_later_nodes(session: DrainSession) -> None:
         if selection.refusal and not options.pod_selector:
             raise OperationFailed(selection.refusal)
         session.run.print(WARNING, *hosts.outage_warnings(session.view, session.node(name), masters))
+    session.run.print(WARNING, *hosts.uncovered_warnings(session.view.list(Node), masters, options.nodes))
 
 
 async def _drain_nodes(session: DrainSession) -> None:

@@ -47,9 +47,12 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
     options = call.request.json(DrainParameters)
     if options.window is not None or len(set(options.nodes)) < len(options.nodes):
         raise BadRequest("a drain cannot name a node twice, and only the leader sets its window")
-    nodes, view = [_find_node(deps, call, name) for name in options.nodes], deps.store.view()
+    view = deps.store.view()
     if options.reboot:
         check_may_reboot(call.identity, view)
+        if others := [each for each in hosts.masters_without_worker(view.list(Node), masters) if each in options.nodes]:
+            raise NotFound(f"nothing was changed, because {hosts.manual_reboot_advice(others)}")
+    nodes = [_find_node(deps, call, name) for name in options.nodes]
     if not is_supported:
         raise OlderMasters("nothing was changed, because the leader runs an earlier release: orchestr8 upgrade")
 
@@ -61,6 +64,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
     if call.request.query.text("dryRun"):
         check()
         warnings = [each for node in nodes if options.reboot for each in hosts.outage_warnings(view, node, masters)]
+        warnings += hosts.uncovered_warnings(view.list(Node), masters, options.nodes) if options.reboot else []
         refusals = [select_node_pods(view, name, options.rules, deps.clock.now()).refusal for name in options.nodes]
         return json_response({"warnings": warnings, "refusals": list(filter(None, refusals))})
     return start_operation(deps, call, DRAIN_NAMESPACE, drain_spec(options), check=check)

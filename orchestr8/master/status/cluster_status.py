@@ -3,8 +3,8 @@
 Some faults are only visible by comparing masters. Clock skew affects neither leadership nor pods, because no timer uses
 the wall clock, but certificates, tokens and schedules depend on it. A firewall that allows only the masters' RPC port
 makes every API client of that master time out, and nothing else detects it: nodes report on their own firewalls, but a
-master-only host lacks the privileges to read its rules. Masters also query each other for local problems (backups and
-disk), so that they all show the same list.
+master-only host lacks the privileges to read its rules. Masters also query each other for local problems (backups,
+disk and reboots), so that they all show the same list.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ from orchestr8.master.status.problems.absent_hosts import absent_addresses
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
 from orchestr8.master.status.proxy_checks import ProxyChecks
+from orchestr8.master.status.reboot_check import RebootCheck, RebootReason
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.master.storage.health.trash_checks import TrashChecks
 from orchestr8.master.trust.keeper import TrustKeeper
@@ -162,6 +163,7 @@ class ClusterStatus:
         keeper: TrustKeeper,
         ping: Ping | None,
         failover: FailoverChecks,
+        reboot_reason: RebootReason | None,
     ) -> None:
         self._store = store
         self._masters = masters
@@ -176,6 +178,7 @@ class ClusterStatus:
         self._proxies = ProxyChecks(nodes.workers)
         self._error_rates = ErrorRateChecks(nodes.workers)
         self._failover = failover
+        self._reboot = RebootCheck(store, reboot_reason)
         self._trash = TrashChecks(nodes.workers)
         # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.
         self._clock_problems: list[Problem] = []
@@ -227,6 +230,7 @@ class ClusterStatus:
                     measured.encryption = await self._encryption.status(store.node_id, store.view(), ask_masters)
         measured.problems += await self._proxies.problems(store.view(), self._clock.now())
         measured.problems += await self._error_rates.problems(store.view(), self._clock.now())
+        measured.problems += await self._reboot.problems()
         await warm_up(ingress.warm_caches, store.view(), self._clock)  # the status reports unserved Ingresses
         masters = status.master_list(store.status(), store.members(), measured.progress)["masters"]
         await self._failover.refresh(store.view(), masters)
@@ -250,7 +254,7 @@ class ClusterStatus:
 
     async def _handle_problems(self, _peer: RpcPeer, _params: None) -> OwnProblems:
         problems = (*disk_problems(self._masters.status()), *self._backup_problems(self._clock.now()))
-        return OwnProblems(self._store.node_id, problems)
+        return OwnProblems(self._store.node_id, (*problems, *await self._reboot.problems()))
 
     def _backup_problems(self, now: dt.datetime) -> list[Problem]:
         return backup_problems(self._backups.status, now) if self._backups is not None else []

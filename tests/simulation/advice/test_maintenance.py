@@ -234,3 +234,24 @@ async def test_status_shows_a_required_reboot_and_a_disabled_updater(running, au
         result = await operator.attempt(hosts.window(600, 60))
         assert "on m3, the updater is not enabled. Next: enable it" in result.stderr
         assert (await operator.problem("UpdatesMisconfigured"))["hosts"] == ["m3"]
+
+
+async def test_status_shows_the_reboot_of_a_master_without_a_worker(operating, autojump_clock):
+    def prepare(world):
+        world.workers["m3"] = world.workers.pop("w1")
+        world.workers["m3"].name = "m3"
+        for master in world.masters.values():
+            master.reboot_reason = "kernel 7 is installed"
+
+    async with operating(masters=3, prepare=prepare) as operator:
+        found = {each["hurts"]: each for each in await operator.problems() if each["reason"] == "RebootRequired"}
+        assert found.keys() == {"master m1", "master m2"}
+        problem = found["master m2"]
+        assert "kernel 7 is installed. It has no worker" in problem["cause"]
+        assert problem["remedy"].startswith("systemctl reboot") and problem["hosts"] == ["m2"]
+        assert "they have no worker: m1, m2" in await operator.run("cluster maintenance show")
+        warnings = (await operator.attempt("cluster maintenance set 'Sun 03:00-05:00'")).stderr
+        assert "not rebooted by a drain or the maintenance window: m1, m2" in warnings
+        for master in operator.world.masters.values():
+            master.reboot_reason = ""
+        await operator.until_healthy()

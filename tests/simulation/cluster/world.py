@@ -28,6 +28,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.context import MasterContext
 from orchestr8.master.main import serve_master
 from orchestr8.master.notifications.delivery import Deliver
+from orchestr8.master.sources.git import ReadCommit
 from orchestr8.pki import ca
 from orchestr8.pki.authorities import Authorities
 from orchestr8.pki.revocations import Revocations
@@ -109,6 +110,7 @@ class SimMaster:
         self.disk = SimDisk(world.random)
         self.keys = SimKeyFolder()
         self.has_power = True  # only affects pings
+        self.reboot_reason = ""
         self.backups: BackupLocation | None = None
         self.deps: ApiDeps | None = None
         self.clock = SteppedClock(EPOCH_SECONDS)
@@ -123,6 +125,9 @@ class SimMaster:
     async def start(self) -> None:
         self._scope = trio.CancelScope()
         await self._world.nursery.start(self._run, self._scope)
+
+    async def _read_reboot_reason(self) -> str:
+        return self.reboot_reason
 
     def launch(self) -> None:
         """Start without waiting, because a master that lost its data cannot open its store until it has rejoined."""
@@ -151,6 +156,8 @@ class SimMaster:
             trust_storage=self.keys,
             inbox=world.inbox("master", self.name),
             deliver=world.deliver,
+            read_commit=world.read_commit,
+            reboot_reason=self._read_reboot_reason,
         )
 
         async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
@@ -273,6 +280,7 @@ class World:
         self.instruments: Callable[[str], Instruments | None] = lambda name: None  # by host, for `doctor`
         self.inbox: Callable[[str, str], UpgradeHost | None] = lambda role, name: None  # for `upgrade`
         self.deliver: Deliver | None = None  # for notifications
+        self.read_commit: ReadCommit | None = None  # for git sources
         self.random = Random(seed)
         self.nursery = nursery
         self.clock = Clock(EPOCH_SECONDS)

@@ -65,6 +65,18 @@ def _required_reboot(node: Node, window: str, *, is_started: bool) -> Iterator[P
     )
 
 
+def master_reboot(name: str, reason: str) -> Problem:
+    """Return the problem of a master that has no worker and needs a reboot."""
+    return Problem(
+        reason="RebootRequired",
+        cause=f"master {name} needs a reboot: {reason}. It has no worker, so neither `drain --reboot` nor the "
+        "maintenance window reboots it",
+        hurts=f"master {name}",
+        remedy="systemctl reboot  # one host at a time, while `orchestr8 master list` shows all masters connected",
+        hosts=(name,),
+    )
+
+
 def _updater_problems(node: Node) -> Iterator[Problem]:
     name, condition = node.metadata.name, find_condition(node, AUTOMATIC_UPDATES)
     if condition is None or condition.status != "False":

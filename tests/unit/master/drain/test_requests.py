@@ -119,3 +119,14 @@ async def test_an_earlier_leader_drains_through_the_client_and_refuses_a_reboot(
         assert (refused.exit_code, hosts.cordoned()) == (6, []) and "orchestr8 upgrade" in refused.stderr
         assert (await hosts.cli("drain w1")).stdout.endswith("pod/web evicted\nnode/w1 drained\n")
         assert (await hosts.api.request("GET", DRAINS))["items"] == []
+
+
+async def test_a_master_without_a_worker_is_named_and_not_rebooted(tmp_path):
+    async with cluster(tmp_path) as hosts:
+        refused = await hosts.cli("drain w1 m1 --reboot")
+        assert (refused.exit_code, hosts.cordoned()) == (3, []) and "systemctl reboot" in refused.stderr
+        assert 'nodes "typo" not found' in (await hosts.cli("drain typo --reboot")).stderr
+        assert "m1" not in (await hosts.cli("drain w1 --reboot --dry-run")).stderr
+        for options in ("--dry-run", ""):
+            result = await hosts.cli(f"drain -l rack=1 --reboot {options}")
+            assert result.exit_code == 0 and "not rebooted by a drain or the maintenance window: m1" in result.stderr
