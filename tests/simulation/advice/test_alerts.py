@@ -1,13 +1,20 @@
-"""Tests of the log lines in alerts, and of the advice for a broken channel."""
+"""Tests of the delivery of alerts, of their log lines, and of the advice for a broken channel."""
 
 from __future__ import annotations
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import trio
 
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
+from orchestr8.api.pods.pod import Pod
 from orchestr8.master.notifications.channels import SECRET_TYPE
+from orchestr8.master.notifications.delivery import deliver
+from orchestr8.master.sources.record import SourceFailure
 from orchestr8.master.state.record_keys import CHANNEL_OWNER_PREFIX
+from tests.support.ingress.traffic import counts, line
+from tests.support.notifications.receivers import Webhook
 from tests.support.problems.advice import CRASH, fixes, workload
 
 
@@ -72,6 +79,46 @@ async def test_only_administrators_can_write_the_owner_of_a_channel(operating, a
         await operator.run("create rolebinding maps --role=maps --user=ann -n kube-system")
         result = await operator.attempt(f"create configmap {CHANNEL_OWNER_PREFIX}a -n kube-system --as ann")
         assert "only administrators" in result.stderr
+
+
+async def test_a_real_webhook_gets_the_alerts_that_no_user_is_watching_for(operating, autojump_clock):
+    async def deliver_in_real_time(*arguments):
+        with ThreadPoolExecutor() as pool:
+            return pool.submit(trio.run, deliver, *arguments).result()
+
+    async def read_commit(*_):
+        raise SourceFailure("the branch main does not exist", "create it")
+
+    def prepare(world):
+        world.deliver, world.read_commit = deliver_in_real_time, read_commit
+        world.workers["w1"].runtime.images.add(HAPROXY_IMAGE)
+
+    def received(path):
+        return {each["reason"]: each["cause"] for to, body in hook.got if to == path for each in body["opened"]}
+
+    with Webhook().serving() as hook:
+        async with operating(prepare=prepare) as operator:
+            run, world, host = operator.run, operator.world, operator.world.workers["w1"].host
+            await run(f"notify add all http://{hook.place}/all")
+            await run(f"notify add failures http://{hook.place}/failures --failures-only")
+            await operator.apply(workload())
+            await run("create service clusterip web --tcp=80")
+            await operator.patch("clustersettings cluster", ingress={"enabled": True})
+            await run("create ingress web --rule=a.test/=web:80")
+            await operator.attempt("source add https://git.test/shop.git")
+            await run("run alone --image=web")  # the window may not evict it
+            host.updated_in_boot = host.boot_id
+            await run("cluster maintenance set 'daily 00:00-23:59'")
+            (proxy,) = world.stores()[0].view().list(Pod, "kube-system")
+            for _ in range(6):
+                minute = int(world.clock.now().timestamp() // 60)
+                host.volumes.appended[proxy.metadata.uid] = line("default/a.test/web", minute, counts(100, 20))
+                await trio.sleep(60)
+    causes = received("/all")
+    assert "20% of the requests for a.test failed" in causes["HighErrorRate"]
+    assert "the branch main does not exist" in causes["SourceFailed"]
+    assert "default/alone" in causes["RebootFailed"]
+    assert received("/failures").keys() == {"RebootFailed"}
 
 
 @fixes("ChannelUnusable")
