@@ -62,7 +62,10 @@ class HostState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Observation(msgspec.Struct, frozen=True, kw_only=True):
-    """The leader's observation of the cluster: every host and replicated volume, and the feature level."""
+    """The leader's observation of the cluster: every host and replicated volume, and the feature level.
+
+    ``announcer`` is the node with the floating address, or "".
+    """
 
     leader: str
     leader_version: str
@@ -70,6 +73,7 @@ class Observation(msgspec.Struct, frozen=True, kw_only=True):
     level: int
     hosts: Mapping[Target, HostState]
     volumes: Sequence[ReplicatedVolume] = ()
+    announcer: str = ""
 
 
 class Copy(msgspec.Struct, frozen=True):
@@ -284,13 +288,16 @@ def _colocated_node(step: HostStep, observation: Observation) -> str:
 def _next_workers(upgrade: Upgrade, ready: list[HostStep], observation: Observation) -> list[HostStep]:
     """Return the next batch of workers: a single canary until one has succeeded, and none after ``pause_after``.
 
-    A batch ends before a worker that must wait for a volume, or that shares a volume with an earlier worker.
+    A batch ends before a worker that must wait for a volume, or that shares a volume with an earlier worker. The
+    node with the floating address restarts alone, so that the address does not move to a worker that is about to stop.
     """
     has_succeeded = any(step.role == WORKER and step.request for step in upgrade.having(DONE))
     chosen: list[HostStep] = []
     for step in ready[: upgrade.workers_at_once if has_succeeded else 1]:
         peers = {each.record.peer_of(step.name) for each in observation.volumes if step.name in each.record.nodes}
         if any(each.name in peers for each in chosen) or _replication_obstacle(upgrade, step.name, observation):
+            break
+        if chosen and observation.announcer in (chosen[0].name, step.name):
             break
         chosen.append(step)
         if step.name == upgrade.pause_after:

@@ -13,6 +13,7 @@ from orchestr8.api.storage.redundancy import replicated_volumes
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.nodes.sessions import WorkerSessions
+from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.upgrade.decide import Copy, HostState, Observation
 from orchestr8.master.upgrade.record import Target
 from orchestr8.raft.store import ReplicatedStore
@@ -91,6 +92,7 @@ class ClusterHosts:
             level=view.level,
             hosts=hosts,
             volumes=replicated_volumes(view.list(PersistentVolume)),
+            announcer=cluster_settings(view).status.api.node,
         )
 
 

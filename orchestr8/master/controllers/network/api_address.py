@@ -66,6 +66,10 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
     candidates = [node for name, node in eligible.items() if name in healthy.nodes and name not in restarting]
     if before.node in restarting and not any(map(_can_hand_over, candidates)):
         candidates = []  # an older worker would reset the connections
+    proxies = _ready_proxies(view, settings)
+    has_only_proxy = before.node in proxies and not any(node.metadata.name in proxies for node in candidates)
+    if has_only_proxy and before.node in eligible and not detector.is_silent(before.node, now):
+        candidates = []  # the proxy serves without its worker, whereas the other nodes would refuse connections
     preferred = _preferred_nodes(view, settings, candidates)
     chosen = choose_announcer(address, before.node if before.node in eligible else "", preferred)
     is_silent = impatient.silent_seconds(before.node, now) >= limits.ANNOUNCER_SILENCE_SECONDS
@@ -118,7 +122,7 @@ def _next_status(
 ) -> ApiStatus:
     """Return the status with ``chosen`` as the announcer, and with each previous announcer in its current phase.
 
-    A silent announcer is kept until its lease expires, because it may only have lost its master.
+    A silent announcer is kept while its host responds, because its proxy keeps serving without a master or a worker.
     """
     previous = list(before.previous)
     if before.node not in ("", chosen):
@@ -129,7 +133,7 @@ def _next_status(
     generation = before.proxy_generation
     for each in previous if target is not None and _can_hand_over(target) else ():
         node, seconds = view.get(Node, "", each.node), abs((now.wall - each.since).total_seconds())
-        if node is None or each.node == chosen or detector.is_silent(each.node, now) or seconds >= _FORWARD_SECONDS:
+        if node is None or each.node == chosen or seconds >= _FORWARD_SECONDS or detector.is_host_lost(each.node, now):
             continue
         phase = each.phase
         if seconds >= CLOSING_SECONDS or node.status.finished_handover == each.since:
@@ -145,8 +149,7 @@ def _next_status(
 def _preferred_nodes(view: View, settings: ClusterSettings, nodes: Collection[Node]) -> list[str]:
     """Return the best of ``nodes``. Masters win a tie, because they see the API clients' own addresses."""
     masters = host_reservations(settings, nodes, view.get(EndpointSlice, *API_SERVICE)).master_nodes
-    pods = view.matching(Pod, "kube-system", _PROXIES) if settings.spec.ingress.enabled else ()
-    proxies = {pod.spec.node_name: pod for pod in pods if pod.is_ready and not pod.metadata.deletion_timestamp}
+    proxies = _ready_proxies(view, settings)
     newest = max(proxies.values(), key=lambda pod: pod.metadata.created_seconds, default=None)
     nearby = {node.metadata.name for node in nodes if _shares_subnet(node, settings.spec.api.address)}
 
@@ -167,6 +170,11 @@ def _preferred_nodes(view: View, settings: ClusterSettings, nodes: Collection[No
     ranks = {node.metadata.name: rank(node) for node in nodes}
     best = max(ranks.values(), default=None)
     return [name for name in ranks if ranks[name] == best]
+
+
+def _ready_proxies(view: View, settings: ClusterSettings) -> dict[str, Pod]:
+    pods = view.matching(Pod, "kube-system", _PROXIES) if settings.spec.ingress.enabled else ()
+    return {pod.spec.node_name or "": pod for pod in pods if pod.is_ready and not pod.metadata.deletion_timestamp}
 
 
 def _can_hand_over(node: Node) -> bool:

@@ -105,6 +105,11 @@ class FailureDetector(msgspec.Struct, frozen=True):
         """Return whether the host has responded to a probe since the worker's last heartbeat."""
         return self.hosts.evidence(node).answered_at > now.monotonic_seconds - self.silent_seconds(node, now)
 
+    def is_host_lost(self, node: str, now: Moment) -> bool:
+        """Return whether the node's lease has expired, and its host does not respond either."""
+        silent_since = now.monotonic_seconds - self.silent_seconds(node, now)
+        return self.is_silent(node, now) and is_dead(self.hosts.evidence(node), silent_since, now.monotonic_seconds)
+
     def eviction_delay_seconds(self, node: str, pod: Pod, now: Moment, standby: Standby = Standby.NONE) -> int:
         """Return the delay between lease expiry and eviction, for a pod that does not set its own toleration."""
         evidence = self.hosts.evidence(node)

@@ -43,6 +43,7 @@ from orchestr8.master.ingress.routes.model import Routes
 from orchestr8.master.ingress.routes.size_limit import ConfigEntry
 from orchestr8.master.policy.host_names import records
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.state.record_keys import UPGRADE_KEY
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Create, Plan, PlannedEvent, UpdateStatus, Write
 from orchestr8.store.view import Change, View
@@ -153,6 +154,7 @@ def affected(change: Change, view: View) -> Iterator[Key]:
         or (kind in ("EndpointSlice", "Secret", "Service") and _may_be_referenced(change, view))
         or _is_auth_input(change, view)
         or records.is_record(change.key)
+        or change.key == UPGRADE_KEY  # outdated proxies wait for the end of an upgrade
         or (kind in objects.KINDS and view.count("Ingress"))  # they can own a host, and share it
     ):
         yield _ALL

@@ -19,6 +19,7 @@ from orchestr8.master.ingress.gateway.survey import Survey, SurveyedGateway
 from orchestr8.master.ingress.proxy import pods, secret
 from orchestr8.master.policy.host_names import records
 from orchestr8.master.state import cluster_settings
+from orchestr8.master.state.record_keys import UPGRADE_KEY
 from orchestr8.store.command import Key
 from orchestr8.store.plan import Plan
 from orchestr8.store.view import Change, View
@@ -78,6 +79,8 @@ def _is_generated(change: Change) -> bool:
 def _is_relevant(change: Change, view: View) -> bool:
     if change.key.kind == "Pod" or not cluster_settings.cluster_settings(view).spec.gateway.enabled:
         return False
+    if change.key == UPGRADE_KEY:  # outdated proxies wait for the end of an upgrade
+        return True
     if change.key.kind == "CustomResourceDefinition":
         return change.key.name in installation.NAMES
     if change.key.kind == "ResourceQuota":

@@ -1,7 +1,8 @@
 """Maintain one proxy pod on each selected node, with its configuration in a mounted Secret. Pure.
 
 Proxies are bound directly to their node, bypassing the scheduler. When the template changes they are replaced one node
-at a time, so that the others keep serving.
+at a time, so that the others keep serving. During an upgrade they wait, because a restarting worker can neither take
+over the floating address nor update its Service rules.
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ from orchestr8.api.pods.pod import (
 from orchestr8.master.controllers.network.api_address import handover_obstacle
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.state.cluster_settings import cluster_settings
+from orchestr8.master.upgrade import record
 from orchestr8.store.plan import Create, Remove, Write
 from orchestr8.store.view import View
 
@@ -116,18 +118,23 @@ def proxy_writes(view: View, proxy_set: ProxySet, nodes: Iterable[Node]) -> list
     stale = [pod for node, pod in sorted(by_node.items()) if _template_of(pod) != _template_of(desired[node])]
     broken = [pod for pod in stale if not pod.is_ready]
     others_serve = not writes and all(pod.is_ready and not pod.metadata.deletion_timestamp for pod in by_node.values())
-    for pod in broken or (_next_to_replace(view, proxy_set, stale) if others_serve else []):
-        writes += _removal(pod, _REPLACE_SECONDS)
+    for pod in broken or (_next_to_replace(view, proxy_set, stale, desired) if others_serve else []):
+        if not (proxy_set.host_network and handover_obstacle(view, pod.spec.node_name or "")):
+            writes += _removal(pod, _REPLACE_SECONDS)
     return writes
 
 
-def _next_to_replace(view: View, proxy_set: ProxySet, stale: list[Pod]) -> list[Pod]:
-    """Return at most one pod. The proxy behind the floating address is last, and waits for its handover."""
+def _next_to_replace(view: View, proxy_set: ProxySet, stale: list[Pod], node_names: Iterable[str]) -> list[Pod]:
+    """Return at most one pod. The proxy behind the floating address is last."""
+    if stale and (upgrade := record.read(view)[0]) is not None and upgrade.is_busy:
+        stale = [pod for pod in stale if not runs_haproxy(pod)]  # Caddy gets no route changes, so it cannot wait
     if not proxy_set.host_network:
         return stale[:1]
     announcer = cluster_settings(view).status.api.node
-    first = sorted(stale, key=lambda pod: pod.spec.node_name == announcer)[:1]
-    return [pod for pod in first if not handover_obstacle(view, pod.spec.node_name or "")]
+    others = [node for name in node_names if name != announcer and (node := view.get(Node, "", name)) is not None]
+    if others and all(node.spec.unschedulable for node in others):  # the address can move once a node is uncordoned
+        stale = [pod for pod in stale if pod.spec.node_name != announcer]
+    return sorted(stale, key=lambda pod: pod.spec.node_name == announcer)[:1]
 
 
 def haproxy_pod(proxy_set: ProxySet, node: str) -> Pod:

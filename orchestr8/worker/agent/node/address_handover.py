@@ -47,10 +47,14 @@ def ingress_ports(assignments: Assignments, node_name: str) -> tuple[ProxyPort, 
 
 
 def handover_route(assignments: Assignments, node_name: str) -> HandoverRoute | None:
-    """Return where this node sends the packets of connections that it does not know."""
+    """Return where this node sends the packets of connections that it does not know.
+
+    The ring is sorted by name. A move therefore does not reorder it, which a restarting worker could not follow.
+    """
     settings = assignments.settings()
     status = settings.status.api
-    ring = [name for name in (status.node, *(each.node for each in status.previous)) if _node_ip(assignments, name)]
+    names = (status.node, *(each.node for each in status.previous))
+    ring = sorted(name for name in names if _node_ip(assignments, name))
     if node_name not in ring or len(ring) < 2:
         return None
     following = ring[(ring.index(node_name) + 1) % len(ring)]

@@ -77,7 +77,8 @@ class NodeServices:
         self._on_loaded = on_loaded
         self._ssh_ports: frozenset[int] = frozenset()
         self._translation = ports.ProxyState(self._local_node())
-        self._external = ExternalTraffic(in_touch)
+        self._announces_api = False
+        self._external = ExternalTraffic(lambda: in_touch() and not self._is_announcement_stale())
         self._api_forwarder = ApiForwarder(host, woken.set)
         self.handover = address_handover.HandoverReporter(network, assignments, settings.node_name, on_handover)
 
@@ -132,6 +133,13 @@ class NodeServices:
                 await trio.sleep(_RETRY_SECONDS)
             await trio.sleep(LOAD_SECONDS)
 
+    def _is_announcement_stale(self) -> bool:
+        """Return whether the floating address has moved while the rules were loading, for example after a restart.
+
+        The node must not claim the address then, because it cannot yet pass on the new node's connections.
+        """
+        return self._announces_api and self._assignments().settings().status.api.node != self._settings.node_name
+
     async def _sync_handover(self, route: HandoverRoute | None) -> None:
         try:
             await self._network.sync_handover(route)
@@ -151,6 +159,7 @@ class NodeServices:
         slices = ports.with_api_relay(api, assignments.slices()) if api is not None else assignments.slices()
         self._translation = ports.translate(assignments.services(), slices, before, host_ports, self._report_error)
         announced = (*ports.announced_addresses(self._translation), *api_addresses)
+        self._announces_api = bool(api_addresses)
         self._external.update(announced, ports.health_checks(self._translation), api)
         return self._translation.ports
 

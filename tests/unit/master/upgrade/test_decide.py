@@ -34,6 +34,16 @@ def test_every_host_switches_once_whatever_roles_it_has(masters: str, workers: s
     assert all(host.history == [OLD, NEW] and not host.received for host in model.hosts.values())
 
 
+def test_the_node_with_the_floating_address_restarts_alone() -> None:
+    class WithAddress(Model):
+        def observe(self) -> Observation:
+            return replace(super().observe(), announcer="w3")
+
+    model = WithAddress(workers="w1 w2 w3 w4 w5")
+    assert model.run() == DONE
+    assert model.order()[3:] == [["w1"], ["w2"], ["w3"], ["w4", "w5"]]
+
+
 def test_the_two_nodes_of_a_replicated_volume_never_restart_together() -> None:
     model = Model(workers="w1 w2 w3 w4 w5")
     model.volumes = [in_state(volume("db"), "Protected", "w2 w3")]

@@ -17,12 +17,16 @@ from orchestr8.api.network.service import Endpoint, EndpointSlice
 from orchestr8.api.pods.pod import Pod
 from orchestr8.cli.deployment.site import site_summary
 from orchestr8.master.controllers.network import api_address
-from orchestr8.master.controllers.node.failure_detector import FailureDetector
-from orchestr8.master.ingress.classic.controller import site_addresses
+from orchestr8.master.controllers.node.failure_detector import FailureDetector, HostEvidence
+from orchestr8.master.controllers.node.host_loss import SimulatedHeartbeats
+from orchestr8.master.ingress.classic.controller import affected, site_addresses
 from orchestr8.master.ingress.host_route import host_report
 from orchestr8.master.ingress.proxy import pods
+from orchestr8.master.state.record_keys import UPGRADE_KEY
+from orchestr8.master.upgrade import record
 from orchestr8.store.command import Key
-from tests.support.controllers.cluster import World, node
+from orchestr8.store.view import Change
+from tests.support.controllers.cluster import EPOCH, World, node
 
 ADDRESS = "10.77.0.100"
 NODES = {"master": "10.77.0.1", "worker": "10.77.0.2", "distant-master": "10.88.0.1"}
@@ -134,6 +138,13 @@ class Serving(Floating):
     def obstacle(self, name: str) -> str:
         return api_address.handover_obstacle(self.view, name)
 
+    def outdate(self, *names: str) -> None:
+        for name in names:
+            self.change(self.proxy(name), metadata={"annotations": {TEMPLATE_ANNOTATION: "old"}})
+
+    def replaced(self) -> list[str]:
+        return [each.obj.spec.node_name for each in pods.proxy_writes(self.view, PROXIES, self.list(Node))]
+
 
 def test_cordoned_node_hands_over_and_may_stop_once_it_reports_no_connections():
     world = Serving()
@@ -196,18 +207,72 @@ def test_failover_does_not_wait_for_the_silent_node():
 
 def test_outdated_proxy_behind_the_address_is_replaced_after_its_handover():
     world = Serving()
-    world.change(world.proxy("master"), metadata={"annotations": {TEMPLATE_ANNOTATION: "old"}})
+    world.outdate("master")
     world.seconds += 10
     world.remove(world.proxy("worker"))
     replacement = pods.haproxy_pod(PROXIES, "worker")
     world.change(world.set_ready(world.put(replacement)), metadata={"creation_timestamp": world.now.wall})
+    assert world.replaced() == []
+    assert (world.announcer(), world.replaced()) == ("worker", [])
+    assert (world.phases(30), world.replaced()) == ({"master": "Idle"}, ["master"])
 
-    def replaced() -> list[str]:
-        return [each.obj.spec.node_name for each in pods.proxy_writes(world.view, PROXIES, world.list(Node))]
 
-    assert replaced() == []
-    assert (world.announcer(), replaced()) == ("worker", [])
-    assert (world.phases(30), replaced()) == ({"master": "Idle"}, ["master"])
+def test_outdated_proxy_that_is_not_ready_also_finishes_its_connections():
+    world = Serving()
+    world.outdate("master")
+    world.set_ready(world.proxy("master"), False)  # as when a slow restart makes its node NotReady
+    assert (world.announcer(), world.replaced()) == ("worker", [])
+    assert (world.phases(30), world.replaced()) == ({"master": "Idle"}, ["master"])
+
+
+def test_outdated_proxy_behind_the_address_waits_while_the_other_nodes_are_cordoned():
+    world = Serving()
+    world.outdate("master")
+    world.cordon("worker")
+    world.cordon("distant-master")
+    assert (world.announcer(), world.replaced()) == ("master", [])
+
+
+def test_outdated_proxies_wait_for_the_end_of_an_upgrade():
+    world = Serving()
+    world.outdate(*NODES)
+    for state, replaced in ((record.RUNNING, []), (record.DONE, ["distant-master"])):
+        upgrade = record.Upgrade(id="1", version="2", from_version="1", old_level=1, started_at=EPOCH, state=state)
+        world.apply(record.write(world.view, upgrade, record.read(world.view)[1], state))
+        assert world.replaced() == replaced
+    assert list(affected(Change(1, UPGRADE_KEY, None, world.view.stored(*UPGRADE_KEY)), world.view))
+
+
+def test_only_ready_proxy_keeps_the_address_until_the_lease_of_its_node_expires():
+    world = Serving()
+    for name in ("worker", "distant-master"):
+        world.set_ready(world.proxy(name), False)
+    world.restarting = ("master",)
+    assert world.announcer("master") == "master"
+    world.restarting = ()
+    assert world.announcer("master") == "master"
+    assert status_without_heartbeats(world, answered_seconds_ago=60).node == "worker"
+
+
+def test_silent_node_gets_its_connections_while_its_host_responds():
+    world = Serving()
+    assert [each.node for each in status_without_heartbeats(world, answered_seconds_ago=1).previous] == ["master"]
+    assert status_without_heartbeats(world, answered_seconds_ago=60).previous == ()
+
+
+def status_without_heartbeats(world: Serving, answered_seconds_ago: float) -> ApiStatus:
+    """Reconcile after the node "master" has been silent for a minute."""
+    heartbeats = SimulatedHeartbeats(world.view)
+    heartbeats.seconds, heartbeats.silent_since["master"] = world.seconds, world.seconds - 60
+
+    class Probes:
+        def evidence(self, node: str) -> HostEvidence:
+            return HostEvidence(answered_at=world.seconds - answered_seconds_ago)
+
+    world.step(
+        api_address.decide, Key("ClusterSettings", "", "cluster"), FailureDetector(heartbeats, 0, hosts=Probes())
+    )
+    return world.get(ClusterSettings, "cluster", "").status.api
 
 
 def test_sites_use_the_floating_address_only_if_it_leads_to_a_proxy():

@@ -10,8 +10,14 @@ from orchestr8.api.cluster.ingress_settings import IngressSettings
 from orchestr8.api.cluster.node import Node, NodeAddress, NodeStatus
 from orchestr8.api.cluster.settings import NAME, ClusterSettings, ClusterSettingsSpec, ClusterSettingsStatus
 from orchestr8.api.meta import ObjectMeta
+from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.assignments import Assignments
+from orchestr8.worker.agent.context import AgentSettings
 from orchestr8.worker.agent.node.address_handover import handover_route, ingress_ports, wait_for_clients_to_leave
+from orchestr8.worker.agent.node.services import NodeServices
+from orchestr8.worker.agent.pods.addresses import Addresses
+from tests.fakes.host import FakeHost
+from tests.fakes.network import FakeNetwork
 
 NODES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
 
@@ -33,9 +39,37 @@ def assigned(node: str = "", trusted: tuple[str, ...] = (), **phases: str) -> As
 def test_recent_announcers_form_a_ring_and_only_busy_ones_accept_connections():
     assignments = assigned("c", b="Closing", a="Idle")
     routes = {name: route.next_node_ip for name in NODES if (route := handover_route(assignments, name))}
-    assert routes == {"c": NODES["b"], "b": NODES["a"], "a": NODES["c"]}
+    assert routes == {"a": NODES["b"], "b": NODES["c"], "c": NODES["a"]}
     assert [name for name in NODES if ingress_ports(assignments, name)] == ["b", "c"]
     assert handover_route(assigned("c"), "c") is None
+
+
+def test_ring_reaches_every_node_although_the_restarting_one_keeps_its_route():
+    assert handover_route(assigned("b", a="Idle", c="Idle"), "b") == handover_route(
+        assigned("a", b="Moving", c="Idle"), "b"
+    )
+
+
+async def test_node_does_not_claim_an_address_that_has_moved_before_its_rules_are_updated(autojump_clock):
+    network, ready, current = FakeNetwork(), trio.Event(), assigned("a")
+    services = NodeServices(
+        AgentSettings(node_name="a", node_ip=NODES["a"], masters=()),
+        FakeHost(),
+        network,
+        Addresses(on_change=lambda: None),
+        lambda: current,
+        masters=tuple,
+        in_touch=lambda: True,
+        ready=ready,
+        woken=Wakeup(),
+    )
+    await network.open((NODES["a"],), (), ())
+    ready.set()
+    with trio.move_on_after(1):
+        await services.run()
+    assert (network.outside.addresses, network.outside.masters_reachable()) == (("10.0.0.100",), True)
+    current = assigned("b", a="Moving")
+    assert not network.outside.masters_reachable()
 
 
 @pytest.mark.parametrize(
