@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import atexit
+import dataclasses
+import gzip
 import shlex
 import tempfile
 from collections.abc import Sequence
@@ -11,8 +13,9 @@ from pathlib import Path
 
 from distribution import binary, signing
 from distribution.build_support import SOURCE, Cache
+from orchestr8.master.ingress.proxy.pods import SUPERVISOR
 from orchestr8.release import tree
-from orchestr8.release.archive import Entry, pack_part
+from orchestr8.release.archive import Entry, compressed, pack_part
 from orchestr8.release.keys import SigningKey
 from orchestr8.release.manifest import own_architecture, version_order
 from orchestr8.util.trees import remove_tree
@@ -57,13 +60,17 @@ def variant(
     other_key: bool = False,
     upgrades_from: str | None = None,
     failing_hosts: Sequence[str] = (),
+    other_proxy: bool = False,
     architecture: str = _OWN,
 ) -> Path:
     """Package the same code as another release, by default with the version ``later()``.
 
     On ``failing_hosts`` (host names, or "*" for all), its daemons exit with code 1. Its other commands still work.
+    With ``other_proxy``, a comment in the proxy's script differs, so an upgrade replaces the proxies.
     """
     parts, stamp = _built(architecture)
+    if other_proxy:
+        parts = _with_other_proxy(parts)
     version = version or later()
     signer = SigningKey.generate() if other_key else key()
     naming = binary.identity_files(stamp._replace(version=version), signer)
@@ -91,6 +98,14 @@ def released(commit: str) -> Path:
     naming, path = binary.identity_files(binary.Stamp(release.version, commit, ""), key()), directory / "binary"
     binary.write(path, parts, naming, key(), version=release.version, commit=commit)
     return path
+
+
+def _with_other_proxy(parts: binary.Parts) -> binary.Parts:
+    """The script keeps its size, so the archive needs no new headers or bytecode."""
+    bundled, own = parts.archives
+    comment, newline, rest = SUPERVISOR.partition(b"\n")
+    edited = gzip.decompress(own.content).replace(SUPERVISOR, comment.upper() + newline + rest)
+    return dataclasses.replace(parts, archives=[bundled, own._replace(content=compressed(edited))])
 
 
 @cache

@@ -19,6 +19,7 @@ from orchestr8.util.trees import remove_tree
 from tests.install import debian, dist
 from tests.install.looks import wait_for_leader
 from tests.install.machine import Machine, machines
+from tests.install.visited_site import visited_site
 
 HOSTS = {"m1": "10.9.0.1", "m2": "10.9.0.2", "m3": "10.9.0.3", "w1": "10.9.0.4", "w2": "10.9.0.5"}
 MASTERS = ("m1", "m2", "m3")  # m2 is also a worker; w2 is off until the last test
@@ -187,12 +188,16 @@ def test_upgrade_survives_client_and_leader_loss_stops_on_failure_and_rolls_back
 def test_upgrade_from_the_release_url_causes_no_downtime(cluster: Cluster) -> None:
     m1, new = cluster.m1, dist.later(2)
     m1.run("mkdir", "-p", f"/srv/releases/{new}")
-    m1.put(dist.variant(new), f"/srv/releases/{new}/orchestr8")
+    m1.put(dist.variant(new, other_proxy=True), f"/srv/releases/{new}/orchestr8")
     patch = {"spec": {"releases": {"url": "file:///srv/releases"}}}
     m1.run("orchestr8", "patch", "clustersettings", "cluster", "--type=merge", "-p", json.dumps(patch))
     m1.type("rm /etc/systemd/system/libpod-.scope.d/orchestr8.conf")
-    with cluster.under_load(_GET_PAGES, _WRITE_OBJECTS):
-        assert f"every host runs {new} except w2" in cluster.upgrade(new)
+    with visited_site(m1, [cluster.hosts["m2"], cluster.hosts["w1"]]) as site:
+        old_proxies = site.ready_proxies()
+        with site.visitors.during("upgrade"), cluster.under_load(_GET_PAGES, _WRITE_OBJECTS):
+            assert f"every host runs {new} except w2" in cluster.upgrade(new)
+        with site.visitors.during("replace the proxies"):
+            m1.wait_for("both proxies are replaced", lambda: len(site.ready_proxies() - old_proxies) == 2, _SECONDS)
     assert cluster.versions() == dict.fromkeys(HOSTS, new) | {"w2": dist.version()}
     assert m1.type(f"ls {DIRECTORY}").split() == [dist.version(), new, "current", "previous"]
     # the new version has reinstalled its unit files

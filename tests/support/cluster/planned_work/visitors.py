@@ -7,6 +7,8 @@ import http.client
 import itertools
 import os
 import select
+import socket
+import ssl
 import threading
 import time
 from collections import Counter, deque
@@ -55,15 +57,28 @@ def assert_no_violations(violations: list[str]) -> None:
     assert not violations, "\n".join([f"{len(violations)} violations", *violations[:_VIOLATIONS_SHOWN]])
 
 
+class _TlsConnection(http.client.HTTPConnection):
+    """Connects to an address, but verifies the certificate of a host name."""
+
+    def __init__(self, address: str, name: str, context: ssl.SSLContext) -> None:
+        super().__init__(address, http.client.HTTPS_PORT)
+        self._name, self._context = name, context
+
+    def connect(self) -> None:
+        plain = socket.create_connection((self.host, self.port), _TIMEOUT_SECONDS)
+        self.sock = self._context.wrap_socket(plain, server_hostname=self._name)
+
+
 class Visitors:
     """Sends requests on schedule, however long the earlier ones wait.
 
     Half of them are POSTs, and half of each kind use keep-alive connections. The caller must be in the lab's network
-    namespace, which the threads inherit.
+    namespace, which the threads inherit. With ``trust``, the certificate of a CA, the requests use HTTPS.
     """
 
-    def __init__(self, address: str, host: str) -> None:
+    def __init__(self, address: str, host: str, trust: str = "") -> None:
         self._address, self._host = address, host
+        self._tls = ssl.create_default_context(cadata=trust) if trust else None
         self._step = ""
         self._requests: list[Future[Visit]] = []
         self._idle: deque[http.client.HTTPConnection] = deque()
@@ -128,6 +143,8 @@ class Visitors:
         return Visit(number, step, due, time.monotonic() - due, problem, version)
 
     def _new_connection(self) -> http.client.HTTPConnection:
+        if self._tls is not None:
+            return _TlsConnection(self._address, self._host, self._tls)
         return http.client.HTTPConnection(self._address, timeout=_TIMEOUT_SECONDS)
 
     def _take_idle(self) -> http.client.HTTPConnection | None:
