@@ -43,8 +43,9 @@ core.register_action("hold", { "http-req" }, function(txn, address)
             return reject(txn)
         end
         core.msleep(math.min(delay, deadline - now))
-        if not limits:lookup(address) then
-            core.msleep(math.max(0, last_held_at[address] + delay - now_milliseconds()))
+        local remaining = last_held_at[address] + delay - now_milliseconds()
+        if remaining > 0 and not limits:lookup(address) then -- in HAProxy 3.0, a sleep of 0 ms never ends
+            core.msleep(remaining)
         end
         if has_client_left(txn) then
             return reject(txn)
