@@ -10,6 +10,7 @@ from orchestr8.api.well_known import ARCHITECTURE_LABEL, HOSTNAME_LABEL, OS_LABE
 from orchestr8.compose.objects import SPEC_DIGEST, Notes, Object, digest, filled, labels, new_object, object_name
 from orchestr8.compose.project import Project, Service
 
+UNREAD_ROUTES = "no proxy reads routes from labels: create an Ingress"
 _CONSTRAINT = re.compile(r"\s*([\w./-]+)\s*(==|!=)\s*(.*?)\s*")
 _NODE_FIELDS = {"node.hostname": HOSTNAME_LABEL, "node.platform.os": OS_LABEL, "node.platform.arch": ARCHITECTURE_LABEL}
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
@@ -120,7 +121,7 @@ def _update_strategy(kind: str, deploy: Object, replicas: int) -> Object:
 def as_annotations(key: str, written: dict[str, str | None], notes: Notes) -> dict[str, str]:
     """Convert Docker labels to annotations, which accept any value."""
     if any(name.startswith(("traefik.", "caddy")) for name in written):
-        notes.warn(key, "no proxy reads routes from labels: create an Ingress")
+        notes.warn(key, UNREAD_ROUTES)
     if invalid := [name for name in written if syntax.qualified_name(name)]:
         notes.ignore(
             key, f"{', '.join(invalid)}: too long for an annotation name, or contains punctuation other than . _ -"

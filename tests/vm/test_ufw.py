@@ -9,9 +9,20 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.compose.docker import PROGRAM as COMPOSE
+from tests.support.compose.docker_project import MOVE, DockerProject, root_archive
 from tests.vm import readme_checks, two_hosts, variants
-from tests.vm.qemu import until
+from tests.vm.qemu import Vm, until
 from tests.vm.two_hosts import TwoHosts
+
+
+class VmDockerHost:
+    def __init__(self, vm: Vm) -> None:
+        self._vm, self.attempt, self.until = vm, vm.attempt, until
+
+    def curl(self, *arguments: str) -> str:
+        options = ("--silent", "--noproxy", "*", "--max-time", "20", "--connect-to", f"::{self._vm.address}:")
+        return self._vm.network.run("curl", *options, *arguments, check=False).stdout.strip()
 
 
 @pytest.fixture(scope="module")
@@ -37,6 +48,24 @@ def test_ports_are_opened_only_with_consent_and_doctor_names_ufw(hosts: TwoHosts
     hosts.second.run("orchestr8 network open-ports")
     assert "master" not in hosts.second.run("ufw status")
     until("doctor finds no network problem", lambda: not hosts.doctor_remedies())
+
+
+def test_a_project_moves_in_from_docker_even_after_a_power_cut(hosts: TwoHosts) -> None:
+    vm = hosts.cluster.vm
+    vm.copy(COMPOSE, "/usr/local/bin/docker-compose")
+    vm.copy(root_archive(vm.network.directory / "root.tar.gz"), "/root/root.tar.gz")
+    shop = DockerProject(VmDockerHost(vm), "/root/root.tar.gz", traefik=None)
+    shop.start_hanging_move()
+    vm.power_off()
+    vm.power_on()
+    shop.assert_runs_in_docker()
+    hosts.cluster.wait_until_started()
+    with shop.under_writes():
+        shop.run(f"rm conf/hang; {MOVE} --yes --timeout 15m")
+    vm.run("systemctl restart docker")
+    shop.assert_moved()
+    assert vm.run("find /etc/systemd -name '*from-docker*'") == ""
+    vm.run("orchestr8 delete namespace shop")
 
 
 def test_pods_services_and_ingress_work_across_nodes(hosts: TwoHosts) -> None:

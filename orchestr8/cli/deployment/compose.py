@@ -22,6 +22,7 @@ from orchestr8.cli.deployment.site import HttpsSite
 from orchestr8.cli.deployment.writing import ensure_namespace, read_objects, write_objects
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.objects.changes import ChangeSender
+from orchestr8.cli.objects.compose_imported import ImportedImages
 from orchestr8.cli.objects.compose_project import CLAIM, WORKLOADS, ProjectObjects, key_of
 from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
 from orchestr8.compose import frontend as frontends
@@ -73,6 +74,8 @@ def deploy_project(
         project, images = build_project(
             objects, project, dry_run=sender.is_dry, local=options.local, no_cache=options.no_cache, waits_for_all=False
         )
+    imported = ImportedImages(objects, written.name)
+    project = imported.use_in(project)
     sources = BindSources(objects.bind_node(None), read_local)
     checks = image_checks(objects, written, frontend, images)
     monitor = ServiceMonitor(objects, written, checks)
@@ -105,6 +108,7 @@ def deploy_project(
         with monitor.blaming_crashes():
             up.run()
         if not sender.is_dry:
+            imported.forget_outdated()
             with up.explaining_interruption():
                 monitor.wait_until_stable(up.deadline)
     if plan and site and frontend:

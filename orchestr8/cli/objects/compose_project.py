@@ -147,13 +147,13 @@ class ProjectObjects:
         The default is the node of the previous run, so that pods are never separated from their data.
         """
         earlier = (annotation(each, BIND_NODE) for each in self.of_kinds(*WORKLOADS))
-        node = requested or next(filter(None, earlier), "") or self._this_node()
+        node = requested or next(filter(None, earlier), "") or self.this_node()
         if requested and requested != NO_NODE:
             with contextlib.suppress(Forbidden):
                 self.cluster.get(self.ref("Node", requested))
         return "" if node == NO_NODE else node
 
-    def _this_node(self) -> str:
+    def this_node(self) -> str:
         """Return the name of this machine's node, or "" if it is not a node or the user may not list nodes."""
         try:
             here = [path.read_text().strip() if path.exists() else "" for path in _IDS.values()]

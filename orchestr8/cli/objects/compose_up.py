@@ -22,6 +22,7 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import NOT_FOUND, Failure
 from orchestr8.cli.objects import files
 from orchestr8.cli.objects.compose_images import ImageFindings, ProjectImages
+from orchestr8.cli.objects.compose_imported import require_own_data
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, WORKLOADS, ProjectObjects, key_of
 from orchestr8.cli.objects.compose_waiting import ServiceWaiter
 from orchestr8.cli.objects.image_inspection import list_nodes
@@ -55,6 +56,7 @@ class UpOptions:
     dry_run: bool
     built_volumes: Mapping[str, Sequence[str]] = dataclasses.field(default_factory=dict)  # of each image just built
     check: Callable[[Sequence[str]], None] = lambda _: None  # raises Failure to end the wait for these services
+    shown_warnings: Sequence[str] = ()
     adjust: Callable[[ConvertedProject], None] = lambda _: None  # edits the objects before they are applied
     # Gets the names of the new claims, each with the function that creates it, before anything changes.
     prepare_claims: Callable[[Mapping[str, Callable[[], None]]], None] | None = None
@@ -77,27 +79,37 @@ class ComposeUp:
             digest_key=self._key,
         )
         self._nodes = list_nodes(self._cluster)
-        self._warned: set[str] = set()
+        self._warned = set(options.shown_warnings)
         self._changed: dict[str, bool] = {}  # the workloads that were written, and whether each has a new revision
 
     def run(self) -> None:
         """Validate everything, apply the changes, and wait until every service is running."""
+        require_own_data(each for each in self._live.values() if each["kind"] == CLAIM)
+        if (conversion := self.prepare()) is not None:
+            self.apply(conversion)
+
+    def prepare(self) -> ConvertedProject | None:
+        """Do everything that changes no service. Return the objects to apply, or None after a dry run."""
         conversion = self._convert()
         for external in conversion.externals:
             self._require_external(external)
         self._require_capable_nodes(conversion)
-        split = self._split_workloads(conversion)
+        self._split_workloads(conversion)
         has_namespace = self._objects.ensure_namespace(self._options.dry_run)
         if self._options.dry_run:
             self._prepare_claims(conversion)
             self._show_changes(self._convert(self._forced()), has_namespace)
-            return
+            return None
         validated = self._documents(conversion)
         self._validate(validated)
         conversion = self._with_images(conversion)
         self._validate([each for each in self._documents(conversion) if each not in validated])
         self._require_claims_together(conversion)
         self._prepare_claims(conversion)
+        return conversion
+
+    def apply(self, conversion: ConvertedProject) -> None:
+        split = self._split_workloads(conversion)
         self._live = {key: each for key, each in self._live.items() if each not in split}
         self._request_restore_point(conversion)
         with self.explaining_interruption():

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import click
 
-from orchestr8.api.well_known import ALL_PORTS
 from orchestr8.cli.builds.compose import build_project, keep_built_images
 from orchestr8.cli.builds.request import BuiltImage
 from orchestr8.cli.cluster import Cluster, F, duration_seconds, reporting_errors, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.compose_images import ProjectImages
+from orchestr8.cli.objects.compose_imported import ImportedImages
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, WORKLOADS, ProjectObjects
+from orchestr8.cli.objects.compose_status import require_services, service_containers, show_pods
 from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
 from orchestr8.cli.objects.image_inspection import list_nodes
 from orchestr8.cli.options import option_value, with_cluster_options
@@ -24,12 +25,11 @@ from orchestr8.cli.volumes.data_loss import announce_deletion
 from orchestr8.compose import convert as converter
 from orchestr8.compose.files import Options, ProjectFiles
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST
-from orchestr8.compose.live import LiveContainer, annotation, containers_of, service_of, services_in
-from orchestr8.compose.objects import Object, label_value, object_name
+from orchestr8.compose.live import service_of, services_in
+from orchestr8.compose.objects import Object, object_name
 from orchestr8.compose.project import load, read_local
 from orchestr8.compose.storage import BindSources
 from orchestr8.errors import BadRequest, NotFound
-from orchestr8.util.names import host_port
 
 # Docker Compose commands that we do not implement, and their replacements.
 _REPLACEMENTS = {
@@ -103,6 +103,7 @@ Examples:
   orchestr8 compose up                          # Run compose.yaml and wait until it is up
   orchestr8 compose -f a.yaml -f b.yaml up web  # Run one service and its dependencies
   orchestr8 compose up --pull always            # Update to the newest images
+  orchestr8 compose up --from-docker            # Take over a project that Docker runs here
   orchestr8 compose ps                          # List the pods and their ports
   orchestr8 compose logs -f web
   orchestr8 compose down                        # Remove the project but keep its volumes
@@ -140,6 +141,9 @@ def compose(**_: Any) -> None:
     metavar="NODE",
     help="Node with the bind mount sources, or `none` to copy them; default: the previous node, or this host.",
 )
+@click.option("--from-docker", is_flag=True, help="Move the project, with its data, from Docker on this node.")
+@click.option("--undo", is_flag=True, help="With --from-docker, stop the project here and start it in Docker again.")
+@click.option("--yes", is_flag=True, help="With --from-docker, do not ask for confirmation.")
 @_dry_run
 @_timeout
 @_with_project_options("-f")
@@ -150,6 +154,11 @@ def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str
         raise click.UsageError("--local and --no-cache require --build")
     if options["renew_anon_volumes"]:
         raise click.UsageError("--renew-anon-volumes is not supported: run `orchestr8 compose down -v SERVICE` first")
+    if options["from_docker"]:
+        _move_from_docker(cluster, duration_seconds(timeout), options | {"bind_node": bind_node}, services)
+        return
+    if options["undo"] or options["yes"]:
+        raise click.UsageError("--undo and --yes require --from-docker")
     flags = {name: options[name] for name in ("pull", "force_recreate", "allow_data_loss", "remove_orphans", "dry_run")}
     wait_seconds, built = duration_seconds(timeout), dict[str, BuiltImage]()
     project = load(_options(), services)
@@ -160,11 +169,30 @@ def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str
         )
     else:
         project = keep_built_images(objects, project)
+    imported = ImportedImages(objects, project.name)
+    project = imported.use_in(project, options["pull"])
     volumes = {each.name: each.volumes for each in built.values()}
     up_options = UpOptions(chosen=services, wait_seconds=wait_seconds, built_volumes=volumes, **flags)
     ComposeUp(objects, project, BindSources(objects.bind_node(bind_node), read_local), up_options).run()
     if not options["dry_run"]:
-        _show_pods(objects, services)
+        imported.forget_outdated()
+        show_pods(objects, services)
+
+
+def _move_from_docker(cluster: Cluster, seconds: float, options: dict[str, Any], services: Sequence[str]) -> None:
+    from orchestr8.cli.from_docker.command import MoveCommand  # imported late: it needs ctypes and a Linux host
+
+    others = ("bind_node", "build", "force_recreate", "allow_data_loss", "remove_orphans")
+    flags = [f"--{name.replace('_', '-')}" for name in others if options[name]]
+    if given := [*services, *flags, *(["--pull"] if options["pull"] != "policy" else [])]:
+        raise click.UsageError(f"--from-docker moves the whole project as it runs on this node: omit {given[0]}")
+    name = ProjectFiles(_options()).name
+    objects = _project_objects(cluster, name)
+    command = MoveCommand(objects, name, seconds, dry_run=options["dry_run"], yes=options["yes"])
+    if options["undo"]:
+        command.move_back()
+    else:
+        command.move(load(_options()))
 
 
 @compose.command(epilog="Example: orchestr8 compose pull && orchestr8 compose up")
@@ -181,10 +209,12 @@ def pull(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: s
     deadline = time.monotonic() + duration_seconds(timeout)
     project = load(_options(), services)
     objects = _project_objects(cluster, project.name)
-    project = keep_built_images(objects, project)
+    imported = ImportedImages(objects, project.name)
+    project = imported.use_in(keep_built_images(objects, project), "always")
     conversion = converter.convert(project, BindSources(objects.bind_node(bind_node), read_local))
     objects.ensure_namespace(dry_run=False)
     ProjectImages(objects, conversion, list_nodes(cluster), deadline).pull(services or project.services)
+    imported.forget_outdated()
 
 
 @compose.command(epilog="Example: orchestr8 compose ps web")
@@ -194,7 +224,7 @@ def pull(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: s
 @with_cluster
 def ps(cluster: Cluster, services: tuple[str, ...], **_: Any) -> None:
     """List the project's pods and their ports."""
-    _show_pods(_project_objects(cluster), services)
+    show_pods(_project_objects(cluster), services)
 
 
 @compose.command(epilog="Example: orchestr8 compose logs -f --tail 20 web db")
@@ -207,7 +237,7 @@ def ps(cluster: Cluster, services: tuple[str, ...], **_: Any) -> None:
 @with_cluster
 def logs(cluster: Cluster, services: tuple[str, ...], since: str | None, **options: Any) -> None:
     """Print the logs of the services, prefixed with the pod name."""
-    containers = _containers(_project_objects(cluster), services)
+    containers = service_containers(_project_objects(cluster), services)
     if not containers:
         raise NotFound(
             f"the project has no pods in namespace {cluster.namespace}: start it with `orchestr8 compose up`"
@@ -294,19 +324,10 @@ def convert(services: tuple[str, ...], bind_node: str | None, output_format: str
         output.show_yaml(document)
 
 
-def _require_services(wanted: Sequence[str], present: set[str]) -> set[str]:
-    """Return the label values of the wanted services. Raises NotFound."""
-    for name in wanted:
-        if label_value(name) not in present:
-            available = f"; available services: {', '.join(sorted(present))}" if present else ""
-            raise NotFound(f"the project has no service {name!r}{available}")
-    return set(map(label_value, wanted))
-
-
 def _filter_by_service(documents: list[Object], services: Sequence[str]) -> list[Object]:
     """Return the objects of the given services, and of the services in their pods. Raises NotFound or BadRequest."""
     pods = [services_in(each["spec"]["template"]) for each in documents if each["kind"] in WORKLOADS]
-    wanted = _require_services(services, {service_of(each) for each in documents}.union(*pods) - {""})
+    wanted = require_services(services, {service_of(each) for each in documents}.union(*pods) - {""})
     for owner, *others in pods:
         if owner in wanted:
             wanted.update(others)
@@ -315,62 +336,3 @@ def _filter_by_service(documents: list[Object], services: Sequence[str]) -> list
                 f"{min(shared)} runs in the pod of {owner}: remove both, or delete it from the file and run `up`"
             )
     return [each for each in documents if service_of(each) in wanted]
-
-
-def _containers(objects: ProjectObjects, services: Sequence[str]) -> list[LiveContainer]:
-    found = sorted(containers_of(objects.of_kinds("Pod")), key=lambda each: each.service)
-    if not services:
-        return found
-    # A finished service may have no pod left.
-    pods = (services_in(each["spec"]["template"]) for each in objects.of_kinds(*WORKLOADS))
-    wanted = _require_services(services, {each.service for each in found}.union(*pods))
-    return [each for each in found if each.service in wanted]
-
-
-def _show_pods(objects: ProjectObjects, services: Sequence[str]) -> None:
-    containers = _containers(objects, services)
-    published = [each for each in objects.of_kinds("Service") if not annotation(each, ALL_PORTS)]
-    if not containers:
-        click.echo(f"The project has no pods in namespace {objects.cluster.namespace}.", err=True)
-        return
-    output.TextTable(("service", "pod", "status", "restarts", "node", "ports")).show(
-        (
-            each.service,
-            each.pod["metadata"]["name"],
-            _status(each),
-            each.status.get("restartCount", 0),
-            each.pod["spec"].get("nodeName"),
-            ", ".join(_ports(each, published)),
-        )
-        for each in containers
-    )
-
-
-def _status(container: LiveContainer) -> str:
-    if container.is_terminating:
-        return "Terminating"
-    status, state = container.status, container.state
-    if "terminated" in state:
-        return f"Exited ({state['terminated'].get('exitCode', 0)})"
-    if "running" not in state:
-        return str(state.get("waiting", {}).get("reason") or container.pod.get("status", {}).get("phase", "Pending"))
-    if "readinessProbe" not in container.spec:
-        return "Running"
-    return f"Running ({'healthy' if status.get('ready') else 'unhealthy' if status.get('started') else 'starting'})"
-
-
-def _ports(container: LiveContainer, services: list[Object]) -> Iterator[str]:
-    """Yield the published ports of a container as ``ADDRESS:PORT->TARGET/tcp``."""
-    host = container.pod.get("status", {}).get("hostIP") or "<pending>"
-    for port in container.spec.get("ports") or ():
-        yield _format_port(port.get("hostIP") or host, port.get("hostPort"), port["containerPort"], port["protocol"])
-    for service in (each for each in services if service_of(each) == container.service):
-        addresses = [each["ip"] for each in service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()]
-        address = host if host in addresses else next(iter(addresses), "<pending>")
-        for port in service["spec"].get("ports") or ():
-            place = (host, port["nodePort"]) if port.get("nodePort") else (address, port["port"])
-            yield _format_port(*place, port["targetPort"], port["protocol"])
-
-
-def _format_port(address: str, number: int, target: int, protocol: str) -> str:
-    return f"{host_port(address, number)}->{target}/{protocol.lower()}"

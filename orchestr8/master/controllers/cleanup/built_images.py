@@ -34,14 +34,15 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     if key != _ALL_IMAGES:
         pod = view.get(Pod, key.namespace, key.name)
         return Plan((Remove(pod),)) if pod is not None and _is_finished_build(pod) else NOTHING
-    built = [each for each in view.list(LoadedImage) if BUILD_LABEL in each.metadata.labels]
-    if not built:
+    images = view.list(LoadedImage)
+    built = [each for each in images if BUILD_LABEL in each.metadata.labels]
+    if not built and not any(each.namespaces for each in images):
         return NOTHING
     cutoff = now.wall - timedelta(seconds=limits.BUILT_IMAGE_KEEP_SECONDS)
     old = [each for each in built if _last_requested(each, now) < cutoff]
     used = _images_in_use(view) if old else set()
     unused = [each for each in old if used.isdisjoint(each.spec.names)]
-    disowned = (_without_deleted_namespaces(view, each) for each in built if each not in unused)
+    disowned = (_without_deleted_namespaces(view, each) for each in images if each not in unused)
     return Plan((*map(Remove, unused), *map(Update, filter(None, disowned))), wake_at=now.wall + _CHECK_INTERVAL)
 
 

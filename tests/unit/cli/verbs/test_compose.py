@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -372,3 +373,32 @@ async def test_an_interrupted_update_says_what_has_changed(monkeypatch: pytest.M
         text = " ".join((await shop("up", code=1)).stderr.split())  # only the real entry point makes it 130
         assert "only partly updated" in text and "run the same command again" in text
         assert "orchestr8 rollback deployment.apps/web -n shop" in text and "setup" not in text.partition("Changed")[2]
+
+
+async def test_an_image_from_docker_is_kept_until_the_file_names_another() -> None:
+    def image() -> str:
+        return shop.state("shop")["Deployment/web"]["spec"]["template"]["spec"]["containers"][0]["image"]
+
+    imported = "localhost/shop/from-docker/web:0123456789ab"
+    data = {"web": json.dumps({"written": "web:1", "name": imported, "architecture": "amd64"}), "setup": "edited"}
+    async with running() as shop:
+        await shop("up")
+        await shop.api.request("POST", f"{SHOP}/configmaps", {"metadata": {"name": "shop-docker-images"}, "data": data})
+        await shop("up")
+        assert image() == imported
+        for name in ("web:2", "web:1"):
+            write({"compose.yaml": PROJECT.replace("web:1", name)})
+            await shop("up")
+            assert image() == name
+
+
+async def test_options_that_do_not_fit_a_move_from_docker_are_refused() -> None:
+    async with running() as shop:
+        for line, text in (
+            ("up --from-docker web", "omit web"),
+            ("up --from-docker --build", "omit --build"),
+            ("up --from-docker --pull always", "omit --pull"),
+            ("up --undo", "require --from-docker"),
+        ):
+            assert text in (await shop(line, code=2)).stderr
+        assert shop.names() == set()

@@ -5,6 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
+import pytest
+
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import BUILD_LABEL, REQUESTED_AT
 from orchestr8.api.images.loaded_image import PRIVATE_TO
@@ -16,9 +18,10 @@ from tests.support.apiserver.local_api import LocalStore
 NOW = datetime(2026, 2, 1, tzinfo=UTC)
 
 
-def test_deleted_namespace_loses_its_private_images() -> None:
+@pytest.mark.parametrize("labels", [{BUILD_LABEL: "true"}, {}], ids=["built", "copied from Docker"])
+def test_deleted_namespace_loses_its_private_images(labels: dict[str, str]) -> None:
     store = LocalStore()
-    metadata = {"name": "a", "labels": {BUILD_LABEL: "true"}, "annotations": {PRIVATE_TO: "copy,gone,leaving"}}
+    metadata = {"name": "a", "labels": labels, "annotations": {PRIVATE_TO: "copy,gone,leaving"}}
     store.put(
         codec.from_builtins("LoadedImage", {"metadata": metadata | {"creationTimestamp": "2026-02-01T00:00:00Z"}})
     )

@@ -1,0 +1,57 @@
+"""Copies images from Docker to the nodes."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+
+from orchestr8.api.images.loaded_image import LOADED, PRIVATE_TO, PUBLIC_LAYERS
+from orchestr8.cli.builds.distribution import LOADED_IMAGES, node_reports, upload_blobs, wait_for_nodes
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.failures import Failure
+from orchestr8.cli.from_docker.engine import EngineClient
+from orchestr8.client.image_archive import Archive, unique
+from orchestr8.compose.from_docker.containers import DockerImage
+from orchestr8.config import STATE_DIR
+from orchestr8.errors import NotFound
+from orchestr8.limits import BUILD_SECONDS
+from orchestr8.manifests.build_objects import short_digest
+from orchestr8.util.trees import temporary_directory
+
+
+def copy_image(cluster: Cluster, docker: EngineClient, name: str, image: DockerImage, node: str) -> None:
+    """Load an image for the current namespace, unless an earlier attempt has, and wait until the nodes have it."""
+    object_name, reports = f"docker-{short_digest(name)}", []
+    with contextlib.suppress(NotFound):
+        stored = cluster.api.get(f"{LOADED_IMAGES}/{object_name}")
+        owners = stored["metadata"].get("annotations", {}).get(PRIVATE_TO, cluster.namespace).split(",")
+        reports = node_reports(stored) if cluster.namespace in owners else []
+        if not any(each["state"] == LOADED for each in reports):
+            cluster.api.request("DELETE", f"{LOADED_IMAGES}/{object_name}")
+    if not any(each["state"] == LOADED for each in reports):
+        _upload(cluster, docker, object_name, name, image, node)
+    _, failed = wait_for_nodes(cluster, object_name, reports, time.monotonic() + BUILD_SECONDS)
+    if node in failed:
+        raise Failure(f"{node} cannot load the image {name}: {failed[node]}")
+    output.print_warnings(f"{other} cannot load the image {name}: {why}" for other, why in failed.items())
+    echo(f"image {name} copied")
+
+
+def _upload(cluster: Cluster, docker: EngineClient, object_name: str, name: str, image: DockerImage, node: str) -> None:
+    with temporary_directory("docker-image-", STATE_DIR) as directory:  # /tmp may be in memory
+        docker.save_image(image.id, directory / "image.tar")
+        with Archive(directory / "image.tar") as archive:
+            parts = archive.images()[0].parts
+            upload_blobs(cluster, unique(parts), archive.piece, node)
+    # If a layer of a public base image counted as private, other namespaces could not pull that base.
+    annotations = {PRIVATE_TO: cluster.namespace, PUBLIC_LAYERS: str(len(parts[2:]))}
+    blobs = [{"digest": each.digest, "sizeBytes": each.size_bytes} for each in parts]
+    document = {
+        "apiVersion": "orchestr8.io/v1",
+        "kind": "LoadedImage",
+        "metadata": {"name": object_name, "annotations": annotations},
+        "spec": {"names": [name], "blobs": blobs, "source": node},
+    }
+    cluster.api.request("POST", LOADED_IMAGES, document)

@@ -1,0 +1,106 @@
+"""The record of a project's switch, on the host's disk, because Docker must be able to return without the masters."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import time
+from collections.abc import Iterator
+from typing import Any, Literal
+
+import msgspec
+
+from orchestr8.cli.display import output
+from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.compose.from_docker.containers import DockerRestartPolicy
+from orchestr8.config import STATE_DIR
+from orchestr8.util.atomic_files import replace_file, sync_directory
+
+_DIRECTORY = STATE_DIR / "from-docker"
+_POLL_SECONDS = 0.2
+
+# Each stage is stored before its work begins. An interrupted "opening" is finished, and the others are undone.
+SwitchStage = Literal["stopping", "starting", "opening", "moved", "undoing", "undone"]
+
+
+class StoppedContainer(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A container as it was before the switch."""
+
+    id: str
+    name: str
+    was_running: bool
+    restart_policy: DockerRestartPolicy
+    is_proxy: bool
+
+
+class SwitchJournal(msgspec.Struct, kw_only=True, rename="camel"):
+    """``waves`` are in start order. ``entrances`` are the objects that let clients reach the services."""
+
+    project: str
+    namespace: str
+    node: str
+    kubeconfigs: list[str]
+    context: str
+    docker_socket: str
+    waves: list[list[StoppedContainer]]
+    claims: list[str]
+    host_paths: list[str]
+    entrances: list[dict[str, Any]]
+    enables_ingress: bool
+    has_host_ports: bool  # these are open as soon as their pod runs
+    stage: SwitchStage = "stopping"
+    has_started: bool = False
+    has_opened: bool = False
+    failure: str = ""
+
+    @property
+    def containers(self) -> list[StoppedContainer]:
+        return [each for wave in self.waves for each in wave]
+
+    @property
+    def is_finished(self) -> bool:
+        return self.stage in ("moved", "undone")
+
+    def enter(self, stage: SwitchStage) -> None:
+        """Store the next stage durably."""
+        self.stage = stage
+        self.has_started |= stage == "starting"
+        self.has_opened |= stage == "opening"
+        path = _DIRECTORY / f"{self.project}.json"
+        try:
+            replace_file(path, msgspec.json.encode(self), 0o600)
+        except OSError:
+            # A full disk must not keep Docker from returning. Before the opening, every stored stage leads to an undo.
+            if stage == "undone":
+                path.unlink(missing_ok=True)
+            elif stage != "undoing" or self.has_opened:
+                raise
+
+
+def read_journal(project: str) -> SwitchJournal | None:
+    path = _DIRECTORY / f"{project}.json"
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=SwitchJournal)
+    except FileNotFoundError:
+        return None
+    except msgspec.DecodeError as error:
+        raise Failure(f"{path} is corrupt: {error}", "check where the project runs, and delete that file") from error
+
+
+@contextlib.contextmanager
+def project_lock(project: str, seconds: float) -> Iterator[None]:
+    """Wait until no other process works on the project. The kernel releases the lock of a process that is killed."""
+    _DIRECTORY.mkdir(0o700, exist_ok=True)
+    sync_directory(STATE_DIR)
+    deadline = time.monotonic() + seconds
+    with (_DIRECTORY / f"{project}.lock").open("a") as file:
+        with output.ProgressLine() as progress:
+            while True:
+                with contextlib.suppress(BlockingIOError):
+                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    break
+                if time.monotonic() >= deadline:
+                    raise Failure(f"another command is still moving {project}", "try again later", TIMED_OUT)
+                progress.update(f"waiting for another command that is moving {project}")
+                time.sleep(_POLL_SECONDS)
+        yield

@@ -1,0 +1,215 @@
+"""Carries out a plan: copy while Docker runs the project, then switch."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+from pathlib import Path
+
+from orchestr8.api.well_known import HOSTNAME_LABEL
+from orchestr8.cli.deployment.reporting import showing_crash_logs
+from orchestr8.cli.deployment.services import ServiceMonitor
+from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.failures import CHECK_FAILED, Failure
+from orchestr8.cli.from_docker import claims, entrances
+from orchestr8.cli.from_docker.engine import EngineClient, listening_ports
+from orchestr8.cli.from_docker.images import copy_image
+from orchestr8.cli.from_docker.journal import StoppedContainer, SwitchJournal
+from orchestr8.cli.from_docker.mirror import MirrorRound, TreeMirror
+from orchestr8.cli.from_docker.recovery import stop_containers
+from orchestr8.cli.from_docker.survey import TakeoverSurvey
+from orchestr8.cli.objects.compose_imported import USED, ImportedImages
+from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects, key_of
+from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
+from orchestr8.compose.convert import ConvertedProject
+from orchestr8.compose.from_docker.traefik import ROUTE_LABEL, is_traefik, route_objects
+from orchestr8.compose.objects import Object, label_value
+from orchestr8.util.sizes import format_size
+
+_CONFLICT = 4
+_LIVE_ROUNDS = 3  # the first copies, the second verifies, and the third covers the files that had just changed
+
+
+class Takeover:
+    """Call ``prepare``, ``switch`` and ``open`` in this order. Only ``switch`` affects Docker's project."""
+
+    _up: ComposeUp
+    _conversion: ConvertedProject
+
+    def __init__(self, objects: ProjectObjects, docker: EngineClient, survey: TakeoverSurvey, seconds: float) -> None:
+        self._objects, self._cluster, self._docker = objects, objects.cluster, docker
+        self._survey, self._plan, self._seconds = survey, survey.plan, seconds
+        self._routing = route_objects(self._plan.project.name, self._plan.routes, self._plan.owners)
+        self._published: list[Object] = []
+        self._mirrors: dict[str, TreeMirror] = {}
+        self._listening: dict[str, set[int]] = {}
+        self._monitor = ServiceMonitor(objects, self._plan.project, {})
+
+    def prepare(self) -> SwitchJournal:
+        """Validate the objects and copy everything. Return the journal for the switch, which is not stored yet."""
+        plan, node = self._plan, self._survey.node
+        self._objects.ensure_namespace(dry_run=False)
+        self._validate_routes()
+        for name, image in plan.sources.items():
+            copy_image(self._cluster, self._docker, name, image, node)
+        self._create_claims()
+        self._validate_services()
+        directories = claims.mount(self._objects, plan.volumes, node, time.monotonic() + self._seconds)
+        self._mirrors = {
+            name: TreeMirror(Path(each.mountpoint), directories[name]) for name, each in plan.volumes.items()
+        }
+        for _ in range(_LIVE_ROUNDS):
+            for name in self._mirrors:
+                self._copy(name, is_live=True)
+        for name in self._mirrors:
+            echo(f"volume {plan.volumes[name].name} copied to the claim {name}")
+        ImportedImages(self._objects, plan.project.name).record(plan.images)
+        return self._new_journal()
+
+    def switch(self, journal: SwitchJournal) -> None:
+        """Stop the project in Docker, and start it here without its entrances."""
+        journal.enter("stopping")
+        echo("Stopping the containers in Docker")
+        stop_containers(self._docker, journal)
+        for name in self._mirrors:
+            self._copy(name, is_live=False)
+            if (check := self._copy(name, is_live=False)).changes:
+                message = f"the claim {name} differs from its volume after the last copy, at {check.example!r}"
+                raise Failure(message, "stop any other program that writes to that volume", CHECK_FAILED)
+            echo(f"claim {name} is up to date and verified")
+        self._require_stopped()
+        journal.enter("starting")
+        claims.set_state(self._objects, journal.claims, USED)
+        if journal.enables_ingress:
+            entrances.set_ingress_enabled(self._cluster, True)
+        entrances.apply_all(self._objects, [each for each in self._routing if not entrances.is_entrance(each)])
+        self._start_services()
+        self._require_stopped()
+
+    def open(self, journal: SwitchJournal) -> None:
+        """Let clients in, and check that they arrive."""
+        deadline = time.monotonic() + self._seconds
+        journal.enter("opening")
+        # A site can still fail, for example without a certificate, so the published ports stay closed until it works.
+        entrances.apply_all(self._objects, filter(entrances.is_entrance, self._routing))
+        for route, site in self._survey.sites.items():
+            entrances.wait_until_served(self._cluster, route, site, deadline)
+        entrances.apply_all(self._objects, self._published)
+        entrances.wait_until_published(self._objects, self._published, self._listening, deadline)
+
+    def _validate_routes(self) -> None:
+        for each in self._routing:
+            live = self._objects.get(*key_of(each))
+            if live is not None and ROUTE_LABEL not in (live["metadata"].get("labels") or {}):
+                raise Failure(f"{' '.join(key_of(each))} already exists", "choose another namespace with -n", _CONFLICT)
+        entrances.apply_all(self._objects, self._routing, dry_run=True)
+
+    def _create_claims(self) -> None:
+        survey = self._survey
+        outdated = [survey.existing[name] for name in survey.outdated]
+        for documents in (self._objects.inspection_pods(), outdated):
+            self._objects.delete(documents, time.monotonic() + self._seconds)
+        # An external volume's claim gets no labels, so that `down -v` keeps it, as Docker does.
+        labels = {key_of(each)[1]: each["metadata"]["labels"] for each in self._plan.conversion.claims}
+        for name, size in survey.sizes.items():
+            if name not in survey.existing or name in survey.outdated:
+                claims.create(self._objects, name, labels.get(name, {}), survey.node, size)
+
+    def _validate_services(self) -> None:
+        options = UpOptions(
+            chosen=(),
+            wait_seconds=self._seconds,
+            pull="missing",
+            force_recreate=False,
+            allow_data_loss=False,
+            remove_orphans=False,
+            dry_run=False,
+            built_volumes=self._plan.image_volumes,
+            shown_warnings=self._plan.conversion.warnings,
+            check=self._monitor.check_health,
+            adjust=self._keep_on_this_node,
+        )
+        self._up = ComposeUp(self._objects, self._plan.project, self._survey.target.sources, options)
+        conversion = self._up.prepare()
+        assert conversion is not None
+        self._conversion = conversion
+        for documents in conversion.services.values():
+            self._published += filter(entrances.is_entrance, documents)
+            documents[:] = [each for each in documents if not entrances.is_entrance(each)]
+
+    def _keep_on_this_node(self, conversion: ConvertedProject) -> None:
+        """Clients of a host port know only this node's address."""
+        for *_, workload in conversion.services.values():
+            pod = workload["spec"]["template"]["spec"]
+            if _has_host_ports(workload) and workload["kind"] != "DaemonSet":
+                pod["nodeSelector"] = pod.get("nodeSelector", {}) | {HOSTNAME_LABEL: self._survey.hostname}
+
+    def _copy(self, claim: str, *, is_live: bool) -> MirrorRound:
+        volume = self._plan.volumes[claim].name
+        with output.ProgressLine() as progress:
+            try:
+                return self._mirrors[claim].run_round(
+                    is_live=is_live, on_progress=lambda count: progress.update(f"{claim}: read {format_size(count)}")
+                )
+            except OSError as error:
+                raise Failure(f"cannot copy the volume {volume} to the claim {claim}: {error}") from error
+
+    def _new_journal(self) -> SwitchJournal:
+        """Read Docker again, because the copy may have taken hours. Raises Failure if the plan no longer fits."""
+        plan, survey = self._plan, self._survey
+        current = {each.id: each for each in self._docker.containers()}
+        own = {key for key, each in current.items() if each.belongs_to(plan.project.name)}
+        if not own <= {each.id for each in plan.containers} <= current.keys():
+            raise Failure("Docker's containers were replaced during the copy", "run the command again", _CONFLICT)
+        waves = [[current[each.id] for each in wave] for wave in plan.waves]
+        for each in (current[key] for key in own if current[key].service in plan.owners):
+            self._listening.setdefault(label_value(plan.owners[each.service]), set()).update(listening_ports(each))
+        return SwitchJournal(
+            project=plan.project.name,
+            namespace=self._cluster.namespace,
+            node=survey.node,
+            kubeconfigs=[str(each.absolute()) for each in self._cluster.paths],
+            context=self._cluster.access.context,
+            docker_socket=self._docker.socket_path,
+            waves=[
+                [
+                    StoppedContainer(
+                        id=each.id,
+                        name=each.name,
+                        was_running=each.state.running,
+                        restart_policy=each.host_config.restart_policy,
+                        is_proxy=is_traefik(each),
+                    )
+                    for each in wave
+                ]
+                for wave in waves
+            ],
+            claims=list(plan.volumes),
+            host_paths=plan.host_paths,
+            entrances=[*filter(entrances.is_entrance, self._routing), *self._published],
+            enables_ingress=survey.enables_ingress,
+            has_host_ports=any(map(_has_host_ports, plan.conversion.bare_workloads.values())),
+        )
+
+    def _require_stopped(self) -> None:
+        """Raise Failure if something, such as Watchtower or a timer, has started the project in Docker again."""
+        volumes = {each.name for each in self._plan.volumes.values()}
+        for each in self._docker.containers():
+            if each.state.running and (each.belongs_to(self._plan.project.name) or each.volume_names & volumes):
+                raise Failure(f"another program has started {each.name} in Docker", "stop that program", _CONFLICT)
+
+    def _start_services(self) -> None:
+        deadline = self._up.deadline = time.monotonic() + self._seconds
+        backends = [each for each in (*self._routing, *self._published) if each["kind"] == "Service"]
+        check = partial(self._monitor.check_health, list(self._plan.project.services))
+        with showing_crash_logs(self._cluster, partial(self._objects.of_kinds, *WORKLOADS)):
+            with self._monitor.blaming_crashes():
+                self._up.apply(self._conversion)
+                self._monitor.wait_until_stable(deadline)
+                entrances.wait_for_listeners(self._objects, backends, self._listening, check, deadline)
+
+
+def _has_host_ports(workload: Object) -> bool:
+    pod = workload["spec"]["template"]["spec"]
+    return bool(pod.get("hostNetwork")) or any(each.get("ports") for each in pod["containers"])

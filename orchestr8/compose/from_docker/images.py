@@ -1,0 +1,39 @@
+"""Name the images that are copied from Docker, and put them into a project.
+
+They do not keep their names, because a tag such as postgres:17 would change the image of every other namespace too.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Mapping
+
+import msgspec
+
+from orchestr8.compose.objects import object_name
+from orchestr8.compose.project import Project
+
+_ID_CHARS = 12
+
+
+class ImportedImage(msgspec.Struct, frozen=True):
+    """``written`` is the service's ``image`` at the time of the move, or "" if it had only ``build``."""
+
+    written: str
+    name: str
+    architecture: str
+
+
+def imported_name(namespace: str, docker_name: str, image_id: str) -> str:
+    repository = re.split("[:@]", docker_name.rpartition("/")[2])[0]
+    return f"localhost/{namespace}/from-docker/{object_name(repository)}:{image_id.partition(':')[2][:_ID_CHARS]}"
+
+
+def with_images(project: Project, images: Mapping[str, ImportedImage]) -> Project:
+    """Return the project with these services changed to use their imported images."""
+    services = dict(project.services)
+    for name, image in images.items():
+        kept = {key: value for key, value in services[name].items() if key not in ("build", "pull_policy")}
+        services[name] = kept | {"image": image.name, "platform": image.architecture}
+    return dataclasses.replace(project, services=services)

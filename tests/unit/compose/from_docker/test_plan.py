@@ -1,0 +1,174 @@
+"""The plan of a move from Docker, including Traefik's labels. The cluster tests use the real Docker and Traefik."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from orchestr8.compose.files import Options
+from orchestr8.compose.from_docker.containers import DockerContainer, DockerImage, DockerInventory, DockerVolume
+from orchestr8.compose.from_docker.plan import TakeoverPlan, TakeoverTarget, plan_takeover
+from orchestr8.compose.from_docker.traefik import route_objects
+from orchestr8.compose.project import load, read_local
+from orchestr8.compose.storage import BindSources
+from orchestr8.errors import Conflict, NotFound
+
+pytestmark = pytest.mark.usefixtures("directory")
+
+TARGET = TakeoverTarget(
+    namespace="shop",
+    sources=BindSources("w1", read_local),
+    proxy_ports=frozenset({80, 443}),
+    has_ingress=False,
+    has_acme=False,
+    claims={},
+)
+IMAGE = "sha256:" + "ab" * 32
+ROUTER = "traefik.http.routers.web"
+HOST = {f"{ROUTER}.rule": "Host(`shop.example.org`)"}
+
+
+def container(service: str, project: str = "shop", labels: dict | None = None, **fields: Any) -> DockerContainer:
+    own = {"com.docker.compose.project": project, "com.docker.compose.service": service, **(labels or {})}
+    config = {"Image": service, "Labels": own, "ExposedPorts": {"8080/tcp": {}}} | fields.pop("Config", {})
+    base = {"Id": project + service, "Name": f"/{project}-{service}-1", "Image": IMAGE, "State": {"Running": True}}
+    return msgspec.convert(base | {"Config": config} | fields, DockerContainer)
+
+
+def volume(name: str, target: str) -> dict[str, str]:
+    return {"Type": "volume", "Name": name, "Destination": target}
+
+
+def proxy(*arguments: str) -> DockerContainer:
+    ports = {"PortBindings": {"80/tcp": [{"HostPort": "80"}]}}
+    return container("traefik", "edge", Args=["--providers.docker", *arguments], HostConfig=ports)
+
+
+def plan(web: dict[str, Any], *containers: DockerContainer, more: dict | None = None, **target: Any) -> TakeoverPlan:
+    services = {"web": {"image": "web"} | web, **(more or {})}
+    Path("compose.yaml").write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
+    inventory = DockerInventory(
+        containers=containers,
+        volumes={name: DockerVolume(name=name) for each in containers for name in each.volume_names},
+        images={IMAGE: DockerImage(id=IMAGE, architecture="amd64")},
+    )
+    return plan_takeover(load(Options()), inventory, dataclasses.replace(TARGET, **target))
+
+
+def test_volumes_correspond_by_mount_and_containers_stop_in_order() -> None:
+    db = container("db", Mounts=[volume("renamed", "/data"), volume("f00", "/cache")])
+    more = {"db": {"image": "db", "volumes": ["data:/data/", "/cache"]}}
+    found = plan({"depends_on": ["db"], "labels": HOST}, container("web"), proxy(), db, more=more)
+    assert {claim: each.name for claim, each in found.volumes.items()} == {"data": "renamed", "db-cache": "f00"}
+    assert [[each.service for each in wave] for wave in found.waves] == [["db"], ["web"], ["traefik"]]
+    assert found.project.services["db"]["image"] == "localhost/shop/from-docker/db:abababababab"
+
+
+def test_an_unknown_project_lists_the_others() -> None:
+    with pytest.raises(NotFound, match="choose one of blog with -p"):
+        plan({}, container("web", "blog"))
+
+
+WITH_DATA = container("web", Mounts=[volume("data", "/data")])
+
+
+@pytest.mark.parametrize(
+    ("web", "containers", "message"),
+    [
+        ({}, [container("other")], "web has no container"),
+        ({}, [WITH_DATA], "has the volume data, which the files lack"),
+        ({"volumes": ["./data:/data"]}, [WITH_DATA], "has the volume data, which the files lack"),
+        (
+            {"volumes": ["data:/data"]},
+            [WITH_DATA, container("backup", "other", Mounts=[volume("data", "/x")])],
+            "also used by other-backup-1",
+        ),
+        (
+            {"volumes": ["/srv/new:/data"]},
+            [container("web", Mounts=[{"Type": "bind", "Source": "/srv/old", "Destination": "/data"}])],
+            "is /srv/old in Docker",
+        ),
+        ({}, [container("web", HostConfig={"AutoRemove": True})], "Docker would delete shop-web-1"),
+        ({"ports": ["127.0.0.1:8080:80"]}, [container("web")], "published on 127.0.0.1:8080"),
+        ({"ports": ["80:80"], "labels": HOST}, [container("web")], "port 80, which Ingress needs"),
+        ({"labels": HOST}, [container("web"), proxy(), container("web", "blog", HOST)], "also serves blog-web-1"),
+    ],
+)
+def test_a_move_that_would_lose_data_or_a_site_is_refused(web: dict, containers: list, message: str) -> None:
+    with pytest.raises(Conflict, match=message):
+        plan(web, *containers)
+
+
+def test_traefik_keeps_running_if_ingress_has_other_ports() -> None:
+    containers = (container("web"), proxy(), container("web", "blog", HOST))
+    found = plan({"labels": HOST}, *containers, proxy_ports=frozenset({8000, 8443}))
+    assert [each.name for each in found.containers] == ["shop-web-1"]
+    assert any("send the project's requests there yourself" in each for each in found.warnings)
+
+
+def test_a_variable_that_sudo_has_dropped_is_named_without_its_value() -> None:
+    found = plan({"environment": {"PASSWORD": ""}}, container("web", Config={"Env": ["PASSWORD=secret"]}))
+    assert found.warnings == ["web: these variables differ from those in Docker: PASSWORD"]
+
+
+def ingresses(labels: dict[str, str], *arguments: str, **target: Any) -> list[dict]:
+    found = plan({"labels": labels}, container("web"), proxy(*arguments), **target)
+    return [each for each in route_objects("shop", found.routes, found.owners) if each["kind"] == "Ingress"]
+
+
+def test_the_usual_pair_of_routers_becomes_one_ingress_for_each_host() -> None:
+    rule = "Host(`shop.example.org`) || Host(`www.example.org`)"
+    labels = {
+        f"{ROUTER}.rule": rule,
+        f"{ROUTER}.entryPoints": "websecure",
+        f"{ROUTER}.tls.certResolver": "le",
+        f"{ROUTER}.middlewares": "office@docker",
+        "traefik.http.middlewares.office.ipAllowList.sourceRange": "192.0.2.0/24, 198.51.100.7",
+        "traefik.http.routers.plain.rule": rule,
+        "traefik.http.routers.plain.entrypoints": "web",
+        "traefik.http.routers.plain.middlewares": "secure",
+        "traefik.http.middlewares.secure.redirectscheme.scheme": "https",
+    }
+    with pytest.raises(Conflict, match="the cluster has no ACME account"):
+        ingresses(labels)
+    first, second = ingresses(labels, has_acme=True)
+    assert [each["spec"]["tls"][0]["hosts"] for each in (first, second)] == [["shop.example.org"], ["www.example.org"]]
+    assert first["spec"]["rules"][0]["http"]["paths"][0]["backend"]["service"]["port"] == {"number": 8080}
+    assert first["metadata"]["annotations"] == {
+        "nginx.ingress.kubernetes.io/allowlist-source-range": "192.0.2.0/24,198.51.100.7",
+        "ingress.orchestr8.io/cluster-ca": "true",
+        "ingress.orchestr8.io/redirect-to-https": "true",
+    }
+
+
+def test_only_the_containers_that_traefik_exposes_get_an_ingress() -> None:
+    assert ingresses(HOST | {"traefik.enable": "false"}) == []
+    assert ingresses(HOST, "--providers.docker.exposedByDefault=false") == []
+    (ingress,) = ingresses(HOST, "--entrypoints.web.address=:80")
+    assert "tls" not in ingress["spec"]
+
+
+@pytest.mark.parametrize(
+    ("labels", "arguments", "message"),
+    [
+        ({f"{ROUTER}.rule": "Host(`a.org`) && ClientIP(`192.0.2.1`)"}, [], "is not Host"),
+        ({f"{ROUTER}.rule": "Host(`a.org`) || Host(`b.org`) && Path(`/x`)"}, [], "is not Host"),
+        ({f"{ROUTER}.rule": "Host(`a.org/x`)"}, [], "must be an ASCII host name"),
+        ({f"{ROUTER}.middlewares": "sso@file"}, [], "sso@file is not defined in labels"),
+        ({f"{ROUTER}.middlewares": "m", "traefik.http.middlewares.m.forwardauth.address": "x"}, [], "forwardauth"),
+        ({f"{ROUTER}.tls.options": "mutual@file"}, [], "tls.options cannot be translated"),
+        ({f"{ROUTER}.entrypoints": "vpn"}, [], "vpn may be private"),
+        ({f"{ROUTER}.entrypoints": "web"}, ["--entrypoints.web.address=192.0.2.1:80"], "web may be private"),
+        ({f"{ROUTER}.entrypoints": "web"}, ["--entrypoints.web.http.middlewares=sso@file"], "sso@file"),
+        ({f"{ROUTER}.service": "api@internal"}, [], "its service is not defined"),
+        ({"traefik.tcp.routers.db.rule": "HostSNI(`*`)"}, [], "only the HTTP routers"),
+    ],
+)
+def test_a_label_that_may_restrict_access_is_never_dropped(labels: dict, arguments: list, message: str) -> None:
+    with pytest.raises(Conflict, match=message):
+        ingresses(HOST | labels, *arguments)
