@@ -25,7 +25,7 @@ from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.object_client import RequestRejected
 from orchestr8.master.apiserver.pod_connections import PodStream
 from orchestr8.master.app_releases.session import ReleaseSession
-from orchestr8.master.controllers.loop import warm_up
+from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.classic import NAMESPACE, controller
 from orchestr8.master.ingress.host_route import host_report
 from orchestr8.master.ingress.proxy.pods import node_proxies, proxies

@@ -38,10 +38,12 @@ from orchestr8.errors import (
     TooManyRequests,
     Unavailable,
 )
-from orchestr8.master.controllers import Controller, Denial, Moment, WarmUp
+from orchestr8.master.controllers import Controller, Denial, Moment
 from orchestr8.master.controllers.denials import denial_event, denial_of
+from orchestr8.master.controllers.event_writer import EventWriter
 from orchestr8.master.controllers.key_queue import KeyQueue
 from orchestr8.master.controllers.transactions import lazy_transactions, within_namespace_limits
+from orchestr8.master.controllers.warm_ups import SLICE_SECONDS, warm_up
 from orchestr8.master.policy.cpu_shares import CpuShares
 from orchestr8.master.state import events
 from orchestr8.master.state.batches import key_of
@@ -56,18 +58,12 @@ from orchestr8.util.retries import Backoff
 FULL_PASS_SECONDS = 300.0
 KEYS_AT_ONCE = 64
 _ROUND_SECONDS = 0.02  # time limit for one round, so that other tasks in this process can run
-_SLICE_SECONDS = 0.01  # CPU time that a warm-up or the watch uses before it yields
-_WARM_UP_PASSES = 3
-_WARM_UP_THREAD = trio.CapacityLimiter(1)  # a second caller waits, and then finds the result in the cache
 _PROPOSE_SECONDS = 5.0
 _RETRY_SECONDS = 0.2
 _BACKOFF_SECONDS_FIRST = 0.01
 _REJECTED_BACKOFF_SECONDS_FIRST = 1.0
 _BACKOFF_SECONDS_MAX = 10.0
 _REPORT_AFTER_SECONDS, _REPORT_AFTER_FAILURES = 10.0, 4  # a few conflicts in a row are normal
-_EVENT_QUEUE_SIZE = 1_000  # further events are dropped, because they are informational and must not overload the store
-_EVENT_BATCH_SIZE = 200
-_EVENT_BATCH_SECONDS = 0.2
 _STALE_PLAN_ERRORS = (Conflict, AlreadyExists, NotFound)
 _RETRYABLE_ERRORS = (Unavailable, OutcomeUnknown, TooManyRequests, DeadlineExceeded)
 
@@ -89,47 +85,13 @@ async def run(
 ) -> None:
     """Run these controllers until cancelled."""
     async with trio.open_nursery() as nursery:
-        event_sender, event_receiver = trio.open_memory_channel[tuple[str, PlannedEvent]](_EVENT_QUEUE_SIZE)
-        context = _Context(leadership, store, clock, names, event_sender, admit or _admit_unchanged, eviction_seconds)
+        context = _Context(leadership, store, clock, names, admit or _admit_unchanged, eviction_seconds)
         workers = [_Worker(controller, context) for controller in selected]
         for worker in workers:
             nursery.start_soon(run_with_restarts, "a controller", worker.run)
-        nursery.start_soon(run_with_restarts, "the controllers' events", _write_events, context, event_receiver)
+        nursery.start_soon(run_with_restarts, "the controllers' events", context.events.run)
         nursery.start_soon(_resync_periodically, workers, store)
         await _watch_changes(workers, store, clock)
-
-
-async def warm_up(steps: WarmUp, view: View, clock: Clock) -> float:
-    """Run the steps, and yield to other tasks after each slice of CPU time. Return the CPU time that the steps used."""
-    spent_seconds, started = 0.0, clock.processor_seconds()
-    try:
-        for _ in range(_WARM_UP_PASSES):  # a change during a long pass can leave the caches cold again
-            has_yielded = False
-            for work in steps(view):
-                seconds = clock.processor_seconds() - started
-                if work is not None:
-                    spent_seconds += await _run_in_thread(work, clock)
-                elif seconds >= _SLICE_SECONDS:
-                    await trio.lowlevel.checkpoint()
-                else:
-                    continue
-                spent_seconds, started, has_yielded = spent_seconds + seconds, clock.processor_seconds(), True
-            if not has_yielded:
-                break
-    except Exception as error:  # noqa: BLE001 - the computation itself meets the same error and reports it
-        _log.warning("cache warm-up failed", exc_info=error)
-    return spent_seconds + clock.processor_seconds() - started
-
-
-async def _run_in_thread(work: Callable[[], object], clock: Clock) -> float:
-    """Return the CPU time that ``work`` used."""
-
-    def measure() -> float:
-        started = clock.processor_seconds()
-        work()
-        return clock.processor_seconds() - started
-
-    return measure() if clock.is_simulated else await trio.to_thread.run_sync(measure, limiter=_WARM_UP_THREAD)
 
 
 async def _admit_unchanged(controller: str, txn: Txn) -> Txn:
@@ -155,7 +117,7 @@ async def _watch_changes(workers: Sequence[_Worker], store: StateReader, clock: 
                             by_kind[kind] = [worker for worker in workers if worker.watches(kind, present)]
                         for worker in by_kind[kind]:
                             worker.queue_change(change, view)
-                        if clock.processor_seconds() - started >= _SLICE_SECONDS:  # one pod can affect many selectors
+                        if clock.processor_seconds() - started >= SLICE_SECONDS:  # one pod can affect many selectors
                             await trio.lowlevel.checkpoint()
                             view, started = store.view(), clock.processor_seconds()
         except Expired:
@@ -183,12 +145,11 @@ class _Context:
         store: StateReader,
         clock: Clock,
         names: NameGenerator,
-        event_sender: trio.MemorySendChannel[tuple[str, PlannedEvent]],
         admit: AdmitTransaction,
         eviction_seconds: int,
     ) -> None:
         self._leadership = leadership
-        self._event_sender = event_sender
+        self.events = EventWriter(store, clock, names, self.propose)
         self.store = store
         self.clock = clock
         self.names = names
@@ -198,12 +159,6 @@ class _Context:
 
     def now(self) -> Moment:
         return Moment(self.clock.now(), self.clock.monotonic_seconds())
-
-    def record_event(self, component: str, event: PlannedEvent) -> None:
-        try:
-            self._event_sender.send_nowait((component, event))
-        except trio.WouldBlock:
-            _log.debug("event dropped: queue is full", reason=event.reason)
 
     async def propose(self, txn: Txn) -> None:
         """Propose until the outcome is known. Raises the state machine's error if it rejects the transaction."""
@@ -329,7 +284,7 @@ class _Worker:
 
         def report(message: str) -> None:
             if (subject := self._context.store.view().stored(*key)) is not None:
-                self._context.record_event(name, PlannedEvent(subject.obj, "Warning", UNFORESEEN_ERROR, message))
+                self._context.events.record(name, PlannedEvent(subject.obj, "Warning", UNFORESEEN_ERROR, message))
 
         return ErrorBoundary(f"the {name} controller", report, key=key)
 
@@ -390,7 +345,7 @@ class _Worker:
             self._record(event)
 
     def _record(self, event: PlannedEvent) -> None:
-        self._context.record_event(self._controller.name, event)
+        self._context.events.record(self._controller.name, event)
 
     def _back_off(self, key: Key, error: Orchestr8Error, first_seconds: float) -> tuple[_Failures, float]:
         """Count a failure and requeue the key. Return its failures and the time of the retry."""
@@ -441,21 +396,3 @@ class _Worker:
         failures.report_at = trio.current_time() + events.FAILED_RECONCILE_INTERVAL_SECONDS
         failures.reported_on = key_of(regarding)
         self._record(PlannedEvent(regarding, "Warning", events.FAILED_RECONCILE, events.FAILED_RECONCILE_PREFIX + why))
-
-
-async def _write_events(context: _Context, pending: trio.MemoryReceiveChannel[tuple[str, PlannedEvent]]) -> None:
-    """Write the queued events to the store in batches."""
-    while True:
-        batch = [await pending.receive()]
-        await trio.sleep(_EVENT_BATCH_SECONDS)
-        while len(batch) < _EVENT_BATCH_SIZE:
-            try:
-                batch.append(pending.receive_nowait())
-            except trio.WouldBlock:
-                break
-        txn = events.record_events(context.store.view(), batch, context.clock.now(), context.names)
-        if txn.writes:
-            try:
-                await context.propose(txn)
-            except Orchestr8Error as error:
-                _log.debug("events not recorded", events=len(batch), code=error.code)

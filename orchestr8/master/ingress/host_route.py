@@ -23,7 +23,7 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.controllers.loop import warm_up
+from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.acme import certificate_orders, cluster_ca
 from orchestr8.master.ingress.classic import controller, summaries
 from orchestr8.master.ingress.gateway.hosts import hosts

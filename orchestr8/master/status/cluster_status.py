@@ -21,7 +21,7 @@ from orchestr8.backup.manager import BackupManager, backup_problems, backup_summ
 from orchestr8.doctor.model import DROPPED
 from orchestr8.doctor.pairs import ahead_seconds, clock_skew, closed_port
 from orchestr8.doctor.ports import api_port, knock
-from orchestr8.master.controllers.loop import warm_up
+from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.traffic.error_rate import ErrorRateChecks
 from orchestr8.master.nodes.host_probes import Ping

@@ -30,7 +30,7 @@ from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected, is_autoscaled
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
-from orchestr8.master.controllers.loop import warm_up
+from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.dashboard.deploy.compose_process import plan_in_child
 from orchestr8.master.dashboard.deploy.messages import (
     ComposeForm,

@@ -34,8 +34,8 @@ from orchestr8.errors import (
     Orchestr8Error,
     Unavailable,
 )
-from orchestr8.master.controllers.loop import warm_up
 from orchestr8.master.controllers.transactions import transactions
+from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.acme import backoff, certificate_orders, cluster_ca
 from orchestr8.master.ingress.acme.client import AcmeClient, AcmeError, DnsValidation, ExternalAccount, WebClient

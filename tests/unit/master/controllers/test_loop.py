@@ -21,6 +21,7 @@ from orchestr8.api.workloads.replicas import Deployment, ReplicaSet, ReplicaSetS
 from orchestr8.errors import AlreadyExists, Conflict, Expired, Forbidden, LimitExceeded, OutcomeUnknown, Unavailable
 from orchestr8.master.controller_registry import run_controllers
 from orchestr8.master.controllers import Controller, loop, transactions
+from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.policy import cpu_shares
 from orchestr8.store.command import Delete, Key, Put, Txn
 from orchestr8.store.plan import Create, Plan, PlannedEvent, UpdateStatus
@@ -504,5 +505,5 @@ async def test_warm_up_runs_a_long_step_in_a_thread_and_repeats_it_after_a_chang
         if len(threads) < 2:
             yield lambda: threads.append(threading.current_thread())
 
-    await loop.warm_up(steps, World().state.view(), Clock())
+    await warm_up(steps, World().state.view(), Clock())
     assert len(threads) == 2 and threading.current_thread() not in threads
