@@ -70,8 +70,8 @@ class Run:
         except _FAILURES as error:
             self._failed[what] = f"{type(error).__name__}: {error}"
 
-    def finish(self, output: Path) -> int:
-        """Write and print the results. Return exit code 1 if a part failed or leaked resources, otherwise 0."""
+    def save(self, output: Path) -> dict[str, Any]:
+        """Write and return the results so far."""
         document = {
             "date": self._started.isoformat(timespec="seconds"),
             "seconds": round((dt.datetime.now(dt.UTC) - self._started).total_seconds()),
@@ -88,6 +88,11 @@ class Run:
         }
         output.parent.mkdir(parents=True, exist_ok=True)
         output.write_text(json.dumps(document, indent=1) + "\n")
+        return document
+
+    def finish(self, output: Path) -> int:
+        """Write and print the results. Return exit code 1 if a part failed or leaked resources, otherwise 0."""
+        document = self.save(output)
         print(table(self.figures))
         for peer in self.peers:
             print(f"peer: {peer}")
