@@ -22,14 +22,14 @@ from tests.bench.peers.driver import MASTERS, WORKERS, Driver
 from tests.bench.peers.measurements import Measurements
 from tests.bench.peers.nomad_driver import NomadDriver
 from tests.bench.peers.orchestr8_driver import Orchestr8Driver
-from tests.bench.peers.rows import PROGRAM, ROWS, SYSTEMS, qualify
+from tests.bench.peers.rows import IDLE_REPLICAS, PROGRAM, ROWS, SYSTEMS, qualify
 from tests.bench.peers.swarm_driver import SwarmDriver
 from tests.bench.run import Run, parts_of
 from tests.cluster.lab import Lab, registry, traces
 
 _DRIVERS: dict[str, type[Driver]] = {"orchestr8": Orchestr8Driver, "swarm": SwarmDriver, "nomad": NomadDriver}
 # The overload comes last, because it leaves its containers running.
-_TIMED_PARTS = ("install", "one", "fifty", "update", "worker", "leader", "overload")
+_TIMED_PARTS = ("one", "fifty", "update", "worker", "leader", "overload")
 _NEVER_REPEATED = ("install", "idle", "overload")
 _CHEAP_ROUNDS, _CHEAP_SECONDS = 3, 10.0
 
@@ -56,15 +56,15 @@ class Comparison(Run):
 
     def measure_idle(self, systems: Sequence[str]) -> list[str]:
         """Measure idle clusters side by side, so that they share the long wait. Return any leaked resources."""
-        clusters: dict[str, Measurements] = {}
+        clusters: dict[str, tuple[Lab, Measurements]] = {}
         labs: list[Lab] = []
 
         def prepare(system: str) -> list[str]:
             lab, measurements = stack.enter_context(self._create_lab(system))
             labs.append(lab)
             measurements.install()
-            measurements.start_idle_app()
-            clusters[system] = measurements
+            measurements.start_background_app(IDLE_REPLICAS)
+            clusters[system] = lab, measurements
             return []
 
         print("preparing the idle clusters ...", file=sys.stderr)
@@ -72,21 +72,22 @@ class Comparison(Run):
             for system in systems:
                 self.cluster(qualify(system, "idle"), partial(prepare, system))
             time.sleep(self._length.settle_seconds)
-            for measurements in clusters.values():
+            for _, measurements in clusters.values():
                 measurements.start_idle_period()
             time.sleep(self._length.idle_seconds)
-            for system, measurements in clusters.items():
-                self._measure_part(measurements, system, "idle")
+            for system, (lab, measurements) in clusters.items():
+                self._measure_part(lab, measurements, system, "idle")
         return [trace for lab in labs for trace in traces(lab.id)]
 
     def measure_timed_parts(self, system: str) -> list[str]:
         """Measure a system that has the machine to itself. Return any leaked resources."""
         with self._create_lab(system) as (lab, measurements):
-            for part in _TIMED_PARTS:
-                if self.wants(qualify(system, part)) and not self._measure_part(measurements, system, part):
-                    _print_logs(lab)
-                    if part == "install":
-                        break
+            if self._measure_part(lab, measurements, system, "install"):
+                # Swarm removes a network from a worker without containers, so each start would also rebuild it.
+                measurements.start_background_app(len(WORKERS))
+                for part in _TIMED_PARTS:
+                    if self.wants(qualify(system, part)):
+                        self._measure_part(lab, measurements, system, part)
         return traces(lab.id)
 
     @contextmanager
@@ -98,11 +99,13 @@ class Comparison(Run):
                 self.peers.append(description)
             yield lab, Measurements(driver, observer, app.push_versions(lab), self._length.overload_seconds)
 
-    def _measure_part(self, measurements: Measurements, system: str, part: str) -> bool:
+    def _measure_part(self, lab: Lab, measurements: Measurements, system: str, part: str) -> bool:
         """Measure and save one part, and return whether it succeeded."""
         measured = len(self.figures)
         self.part(qualify(system, part), partial(self._measure_rounds, measurements, system, part))
         self.save(self._output)
+        if len(self.figures) == measured:
+            _print_logs(lab)
         return len(self.figures) > measured
 
     def _measure_rounds(self, measurements: Measurements, system: str, part: str) -> list[Figure]:
@@ -126,7 +129,7 @@ def _print_logs(lab: Lab) -> None:
 
 
 def main() -> int:
-    known_parts = ("idle", *_TIMED_PARTS)
+    known_parts = ("idle", "install", *_TIMED_PARTS)
     parser = argparse.ArgumentParser(prog=f"python -m {PROGRAM}", description=__doc__)
     parser.add_argument("--output", type=Path, default=machine.ROOT / ".tmp" / "bench-peers.json")
     parser.add_argument("--quick", action="store_true", help="one round and short waits, to check that it works")

@@ -25,6 +25,7 @@ _WAIT_SECONDS = 60.0
 _QUIET_SAMPLE_SECONDS, _QUIET_CORES = 0.4, 0.25
 _WRITE_PERIOD_SECONDS, _WRITE_TIMEOUT_SECONDS = 0.05, 2.0
 _OVERLOAD_REPLICAS = 10
+_BACKGROUND_APP = "background"
 
 
 class Measurements:
@@ -50,9 +51,10 @@ class Measurements:
             run_on_each(self._driver.workers, lambda worker, version=version: self._driver.pull(worker, version))
         return [seconds]
 
-    def start_idle_app(self) -> None:
-        self._driver.deploy("idle", self._old, IDLE_REPLICAS)
-        self._observer.wait("idle", "the containers answer", lambda found: len(found) == IDLE_REPLICAS)
+    def start_background_app(self, replicas: int) -> None:
+        """Start containers that run until the lab ends."""
+        self._driver.deploy(_BACKGROUND_APP, self._old, replicas)
+        self._observer.wait(_BACKGROUND_APP, "the containers answer", lambda found: len(found) == replicas)
 
     def start_idle_period(self) -> None:
         self._idle_start = time.monotonic(), {host: host_cpu_seconds(host) for host in self._hosts}
@@ -63,7 +65,7 @@ class Measurements:
         passed = time.monotonic() - started
         cpu = {host: 100 * (host_cpu_seconds(host) - before[host]) / passed for host in self._hosts}
         memory = {host: footprint.measure(host, self._lab_processes) for host in self._hosts}
-        assert len(self._observer.containers("idle")) == IDLE_REPLICAS, "a container has exited"
+        assert len(self._observer.containers(_BACKGROUND_APP)) == IDLE_REPLICAS, "a container has exited"
         self.details = {host.name: {**asdict(memory[host]), "cpu_percent": cpu[host]} for host in self._hosts}
         return [
             statistics.mean(self.details[host.name][quantity] for host in hosts)
