@@ -25,6 +25,7 @@ from tests.install.looks import (
     wait_for_leader,
 )
 from tests.install.machine import Machine, addresses, machines
+from tests.install.visited_site import visited_site
 from tests.support import build_probe
 
 Hosts = dict[str, Machine]
@@ -227,7 +228,8 @@ def test_one_command_drains_and_reboots(cluster: Hosts) -> None:
     reports, show = ("w1 needs a reboot", "on w1, unattended-upgrades"), "orchestr8 cluster maintenance show 2>&1"
     cluster[name].wait_for("w1 reports on its updates", lambda: all(map(cluster[name].type(show).count, reports)))
     cluster[name].type("orchestr8 cluster maintenance off")
-    cluster[name].type(line)
+    with visited_site(cluster[name], [cluster["w1"], cluster["w2"]]) as site, site.visitors.during("reboot"):
+        cluster[name].type(line)
     assert cluster["w1"].type("cat /proc/sys/kernel/random/boot_id") != boot_id
     assert "w1 needs a reboot" not in cluster[name].type("orchestr8 cluster maintenance show")
     assert [each["schedulable"] and each["ready"] for each in status(cluster[name])["nodes"]] == [True, True]
