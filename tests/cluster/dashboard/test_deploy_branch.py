@@ -11,7 +11,15 @@ from tests.cluster.space import space
 from tests.support.git_server import git_server
 
 RELEASE_MS = 240_000
-DOCKERFILE = f"FROM {WEB}\nEXPOSE 8080\nCMD trap exit TERM; httpd -f -p 8080 & wait\n".encode()
+DOCKERFILE = f"""\
+FROM {WEB} AS site
+ARG COLOUR
+RUN --mount=type=secret,id=token test "$(tr a-z A-Z </run/secrets/token) $COLOUR" = "HUNTER2 dark red"
+EXPOSE 8080
+CMD trap exit TERM; httpd -f -p 8080 & wait
+FROM site
+RUN false
+""".encode()
 
 
 def test_branch_is_followed_and_its_releases_have_logs(cluster, visit, tmp_path):
@@ -24,9 +32,15 @@ def test_branch_is_followed_and_its_releases_have_logs(cluster, visit, tmp_path)
         page = tab.page
         page.get_by_role("tab", name="Git").click()
         values = {"Repository": repository.url, "Branch": "main", "Directory": "web", "Variables": "MODE=red"}
+        values |= {"Build stage": "site", "Build arguments": "COLOUR=dark red", "Build secrets": "token=hunter2"}
+        here.create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ci"}, "stringData": {"n": "hunter2"}})
+        form = page.get_by_role("tabpanel")
         for label, text in (values | {"Previews": "feature/*"}).items():
-            page.get_by_role("tabpanel").get_by_label(label, exact=True).fill(text)
-        button(page.get_by_role("tabpanel"), "Deploy").click()
+            form.get_by_label(label, exact=True).fill(text)
+        button(form, "Deploy").click()
+        expect(form.get_by_role("alert")).to_contain_text("Line 1 must have the form id=NAME,secret=SECRET,key=KEY")
+        form.locator("[name='build.secrets']").fill("id=token,secret=ci,key=n")
+        button(form, "Deploy").click()
         panel = page.get_by_role("region", name="Deployment", exact=True)
         expect(panel).to_contain_text("/orchestr8/v1/wake/branch/shop?token=")
         expect(panel).to_contain_text("web/Dockerfile does not exist", timeout=RELEASE_MS)

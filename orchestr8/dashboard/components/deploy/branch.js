@@ -46,14 +46,14 @@ export function branchForm(page, inputs) {
 /** Resolves to the source, or to nothing if the user has declined to start with an empty volume. */
 async function follow(inputs) {
   const namespace = inputs.namespace.value.trim();
-  const application = inputs.read();
+  const [application, branch] = [inputs.read(), inputs.readBranch()];
   const standIn = { ...application, image: "unbuilt", port: application.port ?? ANY_PORT };
   const plan = await api.post(`/orchestr8/v1/deploy-plan/${namespace}/image`, standIn);
   if (!(await confirmEmptyClaims(namespace, plan, new Set()))) return;
   for (const step of plan.steps.filter(({ action, object }) => action === "create" && object.kind === "Namespace"))
     await api.post("/api/v1/namespaces", step.object);
   return api.put(`/orchestr8/v1/app-releases/${namespace}/${encodeURIComponent(application.name)}`, {
-    ...inputs.readBranch(),
+    ...branch,
     release: { application, releaseCommand: inputs.readReleaseCommand() },
   });
 }

@@ -21,6 +21,9 @@ export async function gitForm(page) {
   const url = textInput({ required: true, placeholder: "https://git.example.org/shop.git" });
   const [branch, directory, secret, dockerfile] = [textInput(), textInput(), textInput(), textInput()];
   const previews = textInput({ placeholder: "feature/*" });
+  const target = textInput();
+  const args = textArea({ name: "build.args", rows: 2, placeholder: "NAME=value" });
+  const secrets = textArea({ name: "build.secrets", rows: 2, placeholder: "id=npmrc,secret=tokens,key=npmrc" });
   const fields = [
     field("Repository", url, "https://HOST/PATH, or USER@HOST:PATH for ssh."),
     fieldRow(field("Branch", branch, "Optional, such as main."), field("Directory", directory, "Optional.")),
@@ -28,14 +31,23 @@ export async function gitForm(page) {
       field("Git credentials", secret, "For a private repository, the name of a Secret with username and password."),
       field("Dockerfile", dockerfile, "Optional, relative to the directory."),
     ),
+    field("Build stage", target, "Optional. The default is the Dockerfile's last stage."),
+    field("Build arguments", args, "One NAME=value per line. They can be read from the image."),
+    field("Build secrets", secrets, "One id=NAME,secret=SECRET,key=KEY per line. The key defaults to the ID."),
     field("Previews", previews, "Optional. Each matching branch runs in a copy of the namespace, with its data."),
   ];
   const given = (input) => trimmed(input) || null;
+  const parsed = (input, parse) => (trimmed(input) ? parse(input) : null);
   return {
     ...(await containerForm(page, url, fields, () => "")),
     readBranch: () => ({
       location: { url: trimmed(url), branch: given(branch), path: given(directory), secret: given(secret) },
-      build: { dockerfile: given(dockerfile) },
+      build: {
+        dockerfile: given(dockerfile),
+        target: given(target),
+        args: parsed(args, parseVariables),
+        secrets: parsed(secrets, parseBuildSecrets),
+      },
       previews: given(previews),
     }),
   };
@@ -169,17 +181,39 @@ const dnsName = (text) =>
 /** Parses lines of NAME=value. Quotes around a value are removed, because the lines often come from a .env file. */
 export function parseVariables(input) {
   const variables = new Map();
-  for (const [index, line] of input.value
-    .split("\n")
-    .map((each) => each.trim())
-    .entries()) {
-    if (!line || line.startsWith("#")) continue;
+  for (const [number, line] of numberedLines(input)) {
     const [, name, value] = line.match(/^(?:export\s+)?([^=\s]+)\s*=\s*(.*)$/s) ?? [];
-    if (!name || variables.has(name)) {
-      const message = `Line ${index + 1} ${name ? `sets ${name} again` : "must have the form NAME=value"}.`;
-      throw Object.assign(new Error(message), { body: { details: { causes: [{ field: input.name, message }] } } });
-    }
+    if (!name) throw lineError(input, number, "must have the form NAME=value");
+    if (variables.has(name)) throw lineError(input, number, `sets ${name} again`);
     variables.set(name, value.replace(/^(["'])(.*)\1$/s, "$2"));
   }
   return Object.fromEntries(variables);
+}
+
+/** Parses lines in the syntax of --build-secret. Each names a key of a Secret, so the form never holds a value. */
+function parseBuildSecrets(input) {
+  const secrets = new Map();
+  for (const [number, line] of numberedLines(input)) {
+    const pairs = line.split(",").map((each) => each.trim().split("="));
+    const { id = "", secret = "", key = id, ...others } = Object.fromEntries(pairs);
+    const isValid = /^[\w.][\w.-]{0,127}$/.test(id) && /^[a-z0-9][a-z0-9.-]{0,252}$/.test(secret) && key;
+    if (!isValid || Object.keys(others).length || pairs.some((each) => each.length !== 2))
+      throw lineError(input, number, "must have the form id=NAME,secret=SECRET,key=KEY, and name an existing Secret");
+    if (secrets.has(id)) throw lineError(input, number, `sets ${id} again`);
+    secrets.set(id, { secret, key });
+  }
+  return Object.fromEntries(secrets);
+}
+
+/** Returns [number, text] for each line that is neither empty nor a comment. */
+const numberedLines = (input) =>
+  input.value
+    .split("\n")
+    .map((line, index) => [index + 1, line.trim()])
+    .filter(([, line]) => line && !line.startsWith("#"));
+
+/** Returns an error in the API's format, so that it is shown below the input. */
+function lineError(input, number, problem) {
+  const message = `Line ${number} ${problem}.`;
+  return Object.assign(new Error(message), { body: { details: { causes: [{ field: input.name, message }] } } });
 }
