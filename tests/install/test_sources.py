@@ -3,30 +3,18 @@
 from __future__ import annotations
 
 import json
-import re
-import subprocess
 from pathlib import Path
 
 from tests.cluster.lab.inside import Inside
 from tests.install.conftest import ADDRESS, FILE
+from tests.install.git import copy_git
 from tests.install.machine import Machine
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
 from tests.support.sources import chart, encrypted, new_age_key
 
-GIT = ("/usr/bin/git", "/usr/lib/git-core/git", "/usr/lib/git-core/git-remote-http")
 DROP_INS = "/etc/systemd/system/orchestr8-master.service.d"
 SECRET = b"{apiVersion: v1, kind: Secret, metadata: {name: keys}, stringData: {password: hunter2}}"
-
-
-def copy_git(machine: Machine) -> None:
-    """Copy this host's git, which is from the same Debian release. The machine cannot download packages."""
-    machine.run("mkdir", "-p", "/usr/lib/git-core")
-    libraries = set(re.findall(r"=> (/\S+)", subprocess.check_output(["ldd", *GIT], text=True)))
-    for path in machine.text(
-        "sh", "-c", 'for each; do [ -e "$each" ] || echo "$each"; done', "sh", *GIT, *libraries
-    ).split():
-        machine.put(Path(path).resolve(), path)
 
 
 def remove_landlock(machine: Machine) -> None:

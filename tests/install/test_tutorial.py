@@ -46,11 +46,11 @@ def test_commands_of_the_tutorial(printed: str) -> None:
     assert "\nhttps://shop.example.org\n" in printed
     assert "deployment.apps/shop configured" in printed
     assert "the database is NOT backed up" in printed
-    first, second = pages(printed)
-    assert first.startswith("Hello") and count(second) > count(
-        first
-    )  # on a busy node, either version serves the second
-    assert restored_visits(printed) >= count(second)
+    assert "namespace/test is a copy of default" in printed
+    first, second, third = pages(printed)  # on a busy node, either version serves the second
+    assert first.startswith("Hello") and third.startswith("Welcome")
+    (deleted_in_copy,) = re.findall(r"^DELETE (\d+)$", printed, re.MULTILINE)
+    assert count(first) < count(second) <= int(deleted_in_copy) < count(third) <= restored_visits(printed)
 
 
 def test_one_wiped_host_serves_the_same_page_again(shop: Shop, printed: str) -> None:
@@ -58,7 +58,7 @@ def test_one_wiped_host_serves_the_same_page_again(shop: Shop, printed: str) -> 
     shop.wait_for_backups(host)
     shop.wipe("m1")
     assert "serving https://shop.example.org" in shop.run(host, commands)
-    assert shop.visit(host) == f"Hello, visitor {restored_visits(printed) + 1}"
+    assert shop.visit(host) == f"Welcome, visitor {restored_visits(printed) + 1}"
     assert "already restored" in shop.run(host, commands)
     assert count(shop.visit(host)) == restored_visits(printed) + 2, "repeating the command kept the newer data"
     host.wait_for("the images of both revisions are back", lambda: built_image_nodes(host) == ["1/1", "1/1"])

@@ -1,4 +1,4 @@
-"""Runs the tutorial and the recovery guide as they are written, on booted systems with an S3 server."""
+"""Runs the tutorial and the recovery guide as they are written, on booted systems with S3 and git servers."""
 
 from __future__ import annotations
 
@@ -11,10 +11,13 @@ from pathlib import Path
 from tests.cluster.data import database_images
 from tests.cluster.images import archives
 from tests.cluster.lab import images
+from tests.cluster.lab.inside import Inside
 from tests.install import dist, readme
 from tests.install.conftest import FILE
+from tests.install.git import copy_git
 from tests.install.machine import Machine, addresses, machines
 from tests.support.backup.servers import Garage
+from tests.support.git_server import git_server
 
 TUTORIAL, GUIDE = "docs/guide/tutorial.md", "docs/guide/bad-days.md"
 _LOOP_DEVICES = "mknod /dev/loop-control c 10 237; for n in $(seq 0 127); do mknod /dev/loop$n b 7 $n; done"
@@ -23,20 +26,26 @@ _VISIT = "curl -fsS --cacert ca.crt --resolve shop.example.org:443:127.0.0.1 htt
 
 @contextmanager
 def open_shop(root: Path, names: Iterable[str], directory: Path) -> Iterator[Shop]:
-    """Boot empty hosts with the binary, and start the S3 server."""
+    """Boot empty hosts with the binary, and start the servers."""
     with machines(root, addresses(*names)) as hosts:
         lab = next(iter(hosts.values())).lab
         lab.outside(["sh", "-ec", "ip route add 10.0.0.0/24 dev $(ip -o -4 address show scope global | cut -d' ' -f2)"])
-        with Garage(directory / "garage", lab) as s3:
-            yield Shop(hosts, s3, directory)
+        with (
+            Garage(directory / "garage", lab) as s3,
+            Inside(lab.segment) as inside,
+            git_server(directory, host=s3.ip, inside=inside) as repository,
+        ):
+            repository.git("config", "http.receivePack", "true")
+            repository.git("config", "receive.denyCurrentBranch", "ignore")
+            yield Shop(hosts, s3, repository.url, directory)
 
 
 class Shop:
     """The tutorial's application, and what its owner keeps outside the cluster."""
 
-    def __init__(self, hosts: dict[str, Machine], s3: Garage, directory: Path) -> None:
+    def __init__(self, hosts: dict[str, Machine], s3: Garage, git_url: str, directory: Path) -> None:
         self.hosts, self.s3 = hosts, s3
-        self._directory = directory
+        self._git_url, self._directory = git_url, directory
         self._kept: dict[str, str] = {}
         for host in hosts.values():
             self._prepare(host)
@@ -46,6 +55,7 @@ class Shop:
         headings = re.findall(r"^## (.*)", (readme.ROOT / TUTORIAL).read_text(), re.MULTILINE)
         install, *blocks = ["\n".join(block) for heading in headings for block in readme.blocks(heading, TUTORIAL)]
         host.type(install)
+        host.type("git config --global user.name Ann; git config --global user.email ann@example.org")
         postgres = database_images.build(f"postgres:{database_images.OLD_POSTGRES}")  # half the size of the new one
         bases = {"busybox:musl": images.busybox(), "postgres:18-trixie": postgres}
         for name, image in bases.items():
@@ -81,7 +91,8 @@ class Shop:
         return block
 
     def run(self, host: Machine, script: str) -> str:
-        """Run commands of the docs, with the address and keys of the real bucket."""
+        """Run commands of the docs, with the address and keys of the real bucket and repository."""
+        script = script.replace("https://git.example.org/shop.git", self._git_url)
         script = re.sub(r"s3://[^']+", self.s3.address, script)
         script = re.sub(r"(AWS_\w+)=\w+", lambda match: f"{match[1]}={self.s3.credentials[match[1]]}", script)
         self._hand_over(host)
@@ -102,4 +113,5 @@ class Shop:
 
     def _prepare(self, host: Machine) -> None:
         host.put(dist.built(), FILE)
+        copy_git(host)
         host.type(f"ip route add {self.s3.ip} dev eth0; {_LOOP_DEVICES}")
