@@ -18,6 +18,12 @@ def test_member_creates_and_deletes_a_database(shop, visit):
         found = (each["metadata"] for kind in kinds for each in shop.objects(kind))
         return sorted(each["name"] for each in found if each.get("labels", {}).get("orchestr8.io/database") == "orders")
 
+    def delete(row):
+        button(row, "Delete").click()
+        button(dialog, "Delete").click()
+        until("the database's objects are gone", objects, holds=[].__eq__, seconds=120)
+        expect(row).to_have_count(0)
+
     page = visit("member", "databases?namespace=shop").page
     dialog = page.get_by_role("dialog")
     expect(page.get_by_text("Databases are not backed up")).to_be_visible()
@@ -38,7 +44,16 @@ def test_member_creates_and_deletes_a_database(shop, visit):
     expect(dialog).to_contain_text("the database is not ready")
     button(dialog, "Cancel").click()
 
-    button(row, "Delete").click()
-    button(dialog, "Delete").click()
-    until("the database's objects are gone", objects, holds=[].__eq__, seconds=120)
-    expect(row).to_have_count(0)
+    delete(row)
+
+    for engine in ("MariaDB", "Valkey"):
+        button(page, "Create database").click()
+        dialog.get_by_label("Engine").select_option(label=engine)
+        dialog.get_by_label("Name", exact=True).fill("orders")
+        dialog.get_by_label("Image").fill(container("")["image"])
+        button(dialog, "Create").click()
+        row = page.get_by_role("row").filter(has_text=f"orders-{engine.lower()}")
+        expect(row).to_contain_text(engine)
+        expect(button(row, "Upgrade")).to_have_count(0)
+        assert objects() == [*4 * ["orders"], f"orders-{engine.lower()}"]
+        delete(row)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.operation import FAILED, SUCCEEDED, ReleaseParameters
@@ -11,6 +12,8 @@ from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
 from orchestr8.manifests.app_release import ReleaseRequest
 from orchestr8.manifests.application import Application, application_objects
 from orchestr8.master.app_releases import route
+from orchestr8.master.notifications.decide import OPEN_AFTER, next_notice
+from orchestr8.master.notifications.record import NotificationRecord
 from orchestr8.master.operations.concealment import reveal
 from orchestr8.master.operations.objects import find_operation
 from orchestr8.master.sources import record
@@ -77,6 +80,13 @@ async def shop(leader):
     return Shop(leader)
 
 
+async def test_commit_is_released_without_a_webhook(shop):
+    await shop.deploy({"everySeconds": limits.SOURCE_EVERY_SECONDS_MIN})
+    commit = shop.leader.repository.commit({})
+    await shop.leader.until(lambda: shop.releases[0].commit == commit)
+    assert shop.requested()[1].commit == commit
+
+
 async def test_newer_commit_cancels_a_build_but_not_a_committed_release(shop):
     await shop.deploy(host="shop.example.org")
     await shop.push()
@@ -97,6 +107,8 @@ async def test_failed_release_is_a_problem_and_is_repeated_only_on_request(shop)
     assert len(shop.releases) == 2 and not shop.operation().spec.cancel
     (problem,) = shop.leader.problems()
     assert problem.cause == f"the release of commit {shop.releases[0].commit[:7]} failed: it crashed"
+    alert = next_notice(NotificationRecord(), {problem.id: problem}, {}, shop.api.deps.clock.now() + OPEN_AFTER)
+    assert list(alert.opened.values()) == [problem]
     await shop.finish(SUCCEEDED)
     assert not shop.leader.problems()
 
