@@ -3,7 +3,8 @@
     python -m tests.bench.clone [--rounds 3] [--mib 1024]
 
 The data is random, on a `disk` volume. By hand, it goes into a directory on the same disk. The clone is timed as a
-whole command, without the start of its pods, which copying by hand does not include either.
+whole command, without the start of its pods, which copying by hand does not include either. Both read from the disk:
+a snapshot's files are never in the page cache, so the volume's files are dropped from it.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ from tests.cluster.volumes.objects import claim, mount
 
 TARGET_RATIO = 1.3
 _FILE_MIB, _SECONDS = 16, 600
+_COPY = 'cp -a "$1/." "$2" && sync -f "$2"'
+_SETTLE = 'sync -f "$1" "${2%/*}"; for file in "$1"/*; do dd if="$file" iflag=nocache count=0; done'
 
 
 def _timed(work: Callable[..., object], *arguments: object) -> float:
@@ -48,11 +51,14 @@ def measure(rounds: int, mib: int) -> dict[str, list[float]]:
             cluster.cli("exec", "-n", "shop", "deploy/app", "--", "sh", "-ec", fill, timeout_seconds=_SECONDS)
             (volume,) = cluster.api.items("/api/v1/persistentvolumes")
             host, by_hand = cluster.workers[0], str(lab.directory / "by-hand")
-            copy = ["sh", "-ec", 'cp -a "$1/." "$2" && sync -f "$2"', "sh", volume["spec"]["local"]["path"], by_hand]
+            paths = ["sh", volume["spec"]["local"]["path"], by_hand]
+            copy, settle = (["sh", "-ec", script, *paths] for script in (_COPY, _SETTLE))
             for index in range(rounds):
+                host.run(settle)
                 seconds["copy"].append(_timed(host.run, copy))
                 assert len(host.run(["ls", by_hand]).stdout.split()) == count
                 host.run(["rm", "-r", by_hand])
+                host.run(settle)
                 seconds["clone"].append(_timed(cluster.cli, "clone", "shop", name := f"copy-{index}", "--timeout=0"))
                 cluster.cli("rollout", "status", "deploy/app", "-n", name, timeout_seconds=_SECONDS)
                 assert len(cluster.cli("exec", "-n", name, "deploy/app", "--", "ls", "/d").split()) == count

@@ -39,9 +39,14 @@ def _time_push(cluster: Cluster, webhook: str, page: str) -> float:
         if time.monotonic() - started > _GIVE_UP_SECONDS:
             raise TimeoutError(cluster.cli("source", "list", "shop"))
         time.sleep(_POLL_SECONDS)
-    seconds = time.monotonic() - started
+    return time.monotonic() - started
+
+
+def _wait_until_idle(cluster: Cluster) -> None:
+    """The end of a release would slow down the next build by hand."""
     until("the release has ended", lambda: cluster.cli("source", "list"), holds=lambda text: "Ready" in text)
-    return seconds
+    pods = "/api/v1/namespaces/default/pods"
+    until("the old pod is gone", lambda: cluster.api.items(pods), holds=lambda found: len(found) == 1)
 
 
 def measure(rounds: int, base_mb: int) -> dict[str, list[float]]:
@@ -59,6 +64,7 @@ def measure(rounds: int, base_mb: int) -> dict[str, list[float]]:
             (webhook,) = re.findall(r"/orchestr8/v1/wake/\S+", done.stderr)
             _time_build(cluster, repository)
             for index in range(rounds):
+                _wait_until_idle(cluster)
                 repository.commit({"index.html": f"page {index}".encode()})
                 seconds["build"].append(round(_time_build(cluster, repository), 2))
                 seconds["push"].append(round(_time_push(cluster, webhook, f"page {index}"), 2))
