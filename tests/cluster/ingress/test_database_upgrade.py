@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.cluster.cluster import Cluster
 from tests.cluster.data import database_images
 from tests.cluster.data.database_images import NEW_POSTGRES, OLD_POSTGRES
 from tests.cluster.data.databases import Databases
 from tests.cluster.space import Space
 from tests.support.cluster.ingress.ingress import ingress, wait_for_response
+from tests.support.cluster.ingress.long_holds import HOLD_SECONDS, long_holds
 from tests.support.cluster.ingress.visitors import Visitors
+
+
+@pytest.fixture(autouse=True)
+def patient_masters(ingress_on: Cluster):
+    with long_holds(ingress_on):
+        yield
 
 
 def test_each_request_is_stored_once_during_an_upgrade(ingress_on: Cluster, namespace: str) -> None:
@@ -23,7 +32,8 @@ def test_each_request_is_stored_once_during_an_upgrade(ingress_on: Cluster, name
     addresses = [worker.ip for worker in ingress_on.workers]
     for address in addresses:
         wait_for_response(address, host, "/cgi-bin/row?null")
-    with Visitors(addresses, host, interval_seconds=1) as visitors:
+    # Each released request opens a connection, and PostgreSQL accepts 100.
+    with Visitors(addresses, host, interval_seconds=1, timeout_seconds=HOLD_SECONDS, max_waiting=60) as visitors:
         visitors.wait_for_all_so_far()
         here.run("database", "upgrade", "db", f"--to={NEW_POSTGRES}", f"--image={new}")
         visitors.wait_for_all_so_far()

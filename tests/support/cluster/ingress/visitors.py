@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import http.client
-import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -41,9 +40,17 @@ def restart(kubectl: Program, name: str) -> None:
 
 
 class Visitors:
-    """Sends numbered requests at a steady rate, half of them POSTs, without waiting for the responses."""
+    """Sends numbered requests at a steady rate, half of them POSTs, while at most ``max_waiting`` are unanswered."""
 
-    def __init__(self, addresses: list[str], host: str, interval_seconds: float = 0.2) -> None:
+    def __init__(
+        self,
+        addresses: list[str],
+        host: str,
+        interval_seconds: float = 0.2,
+        timeout_seconds: float = 120,
+        max_waiting: int = 1000,
+    ) -> None:
+        self._timeout_seconds, self._max_waiting = timeout_seconds, max_waiting
         self._host, self._interval_seconds = host, interval_seconds
         self._addresses, self._stop, self._pool = addresses, threading.Event(), ThreadPoolExecutor(1000)
         self.answers: list = []
@@ -58,13 +65,13 @@ class Visitors:
         self._pool.shutdown()
 
     def _send(self) -> None:
-        for number in itertools.count():
-            if self._stop.wait(self._interval_seconds):
-                return
-            self.answers.append(self._pool.submit(self._ask, number))
+        while not self._stop.wait(self._interval_seconds):
+            if sum(not each.done() for each in self.answers) < self._max_waiting:
+                self.answers.append(self._pool.submit(self._ask, len(self.answers)))
 
     def _ask(self, number: int) -> tuple[int, bytes]:
-        connection = http.client.HTTPConnection(self._addresses[number // 2 % len(self._addresses)], timeout=120)
+        address = self._addresses[number // 2 % len(self._addresses)]
+        connection = http.client.HTTPConnection(address, timeout=self._timeout_seconds)
         try:
             connection.request("POST" if number % 2 else "GET", f"/cgi-bin/row?{number}", headers={"Host": self._host})
             response = connection.getresponse()
