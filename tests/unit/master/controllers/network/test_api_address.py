@@ -298,6 +298,7 @@ def test_host_report_advises_how_to_survive_a_node_without_a_floating_address():
     )
     report = host_report(world.view, "default", "a.lab", world.now.wall)
     assert (report.addresses, report.address_advice) == ((ADDRESS,), "")
+    assert f"Point a.lab at {ADDRESS} " in site_summary(msgspec.to_builtins(report), "a.lab", "default", is_new=True)
     world.use(ApiSettings())
     document = msgspec.to_builtins(host_report(world.view, "default", "a.lab", world.now.wall))
     assert "orchestr8 cluster set-address" in site_summary(document, "a.lab", "default", is_new=True)
