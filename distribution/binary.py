@@ -122,7 +122,8 @@ def write(
 def _commands() -> dict[str, Entry]:
     """Return the launcher scripts. orchestr8 ignores the caller's PYTHON variables and working directory."""
     return {
-        tree.COMMAND: _launcher(_PYTHON, tree.INTERPRETER, "-I -S -B -m orchestr8"),
+        # The column numbers of instructions would cost a master 2 MB. Tracebacks keep their line numbers.
+        tree.COMMAND: _launcher(_PYTHON, tree.INTERPRETER, "-I -S -B -X no_debug_ranges -m orchestr8"),
         _PYTHON: _launcher(_PYTHON, tree.INTERPRETER, "-S -B"),
         tree.KUBECTL: _launcher(tree.KUBECTL, bundled.KUBECTL, ""),
         tree.RESTIC: _launcher(tree.RESTIC, bundled.RESTIC, ""),

@@ -8,7 +8,7 @@ import sys
 # A command mostly imports code and exits, and garbage collection would take a tenth of that time. Daemons set their own
 # threshold.
 gc.set_threshold(100_000)
-# structlog and podman import these if they are installed. We do not use them, and they cost megabytes of memory.
+# structlog imports these if they are installed. We do not use them, and they cost megabytes of memory.
 for _unused in ("greenlet", "rich"):
     sys.modules.setdefault(_unused, None)  # type: ignore[arg-type]
 

@@ -22,7 +22,7 @@ from orchestr8.release.manifest import BadRelease
 
 MAX_FILES = 20_000  # about five times the current number
 
-_END = bytes(2 * tarfile.BLOCKSIZE)
+_END = bytes(2 * 512)  # two empty blocks end a tar archive
 _LEVEL = 6  # level 9 takes three times as long and saves 1%
 
 

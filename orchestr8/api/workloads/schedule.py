@@ -8,11 +8,11 @@ does not, and if both are restricted, either may match. Source: Kubernetes, "Cro
 from __future__ import annotations
 
 import re
+import zoneinfo
 from collections.abc import Iterator
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import lru_cache
 from typing import Final
-from zoneinfo import ZoneInfo
 
 import msgspec
 
@@ -142,7 +142,7 @@ def zone(name: str | None) -> tzinfo:
     if name is None:
         return UTC
     try:
-        return ZoneInfo(name)
+        return zoneinfo.ZoneInfo(name)
     except (KeyError, ValueError, OSError) as error:  # OSError: "Europe" is a directory
         raise ValueError(f"unknown time zone {name[:64]!r}: use a name such as Europe/Berlin") from error
 

@@ -32,11 +32,9 @@ from orchestr8.cli.host.local_master import (
     local_authorities,
 )
 from orchestr8.cli.renamed import keep_former_name
-from orchestr8.cli.verbs import masters
-from orchestr8.cli.verbs.init import init
-from orchestr8.cli.verbs.recover import recover
 from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Orchestr8Error
+from orchestr8.util.deferred_imports import deferred_imports
 from orchestr8.util.names import host_name
 
 if TYPE_CHECKING:
@@ -166,7 +164,30 @@ def _print_first_steps(added: MergedKubeconfig, dashboard_line: str, notes: list
     echo("\n".join(lines), err=True)
 
 
+class _MasterGroup(click.Group):
+    """A group that imports its subcommands on first use, so that they take no memory in the daemons."""
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        self._add_commands()
+        return super().list_commands(ctx)
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        self._add_commands()
+        return super().get_command(ctx, cmd_name)
+
+    def _add_commands(self) -> None:
+        if self.commands:
+            return
+        from orchestr8.cli.verbs import init, masters, recover
+
+        for command in (init.init, *masters.COMMANDS, recover.recover):
+            self.add_command(command)
+        keep_former_name(self, "promote", masters.grant_vote)
+        keep_former_name(self, "demote", masters.revoke_vote)
+
+
 @click.group(
+    cls=_MasterGroup,
     invoke_without_command=True,
     epilog="""\b
 Examples:
@@ -203,12 +224,6 @@ def master(ctx: click.Context, /, **options: Any) -> None:
             await run_master(settings, lifetime)
 
         _run_daemon(role, load, settings.master.stop_grace_seconds, role="master", node=settings.master.name)
-
-
-for _command in (init, *masters.COMMANDS, recover):
-    master.add_command(_command)
-keep_former_name(master, "promote", masters.grant_vote)
-keep_former_name(master, "demote", masters.revoke_vote)
 
 
 @click.group(
@@ -255,10 +270,11 @@ def _loading_role() -> Iterator[None]:
     """
     gc.disable()
     try:
-        from orchestr8 import config, supervise
+        with deferred_imports():
+            from orchestr8 import config, supervise
 
-        with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
-            yield
+            with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
+                yield
     finally:
         gc.freeze()
         gc.enable()

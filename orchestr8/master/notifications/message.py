@@ -6,8 +6,8 @@ import datetime as dt
 import re
 import textwrap
 from collections.abc import Callable, Iterator, Mapping
+from email import policy
 from email.message import EmailMessage
-from email.policy import SMTP
 from email.utils import format_datetime
 
 import msgspec
@@ -44,7 +44,7 @@ class EncodedNotice(msgspec.Struct, frozen=True, kw_only=True):
 
 def mail(settings: Settings, notice: Notice, envelope: Envelope) -> EncodedNotice:
     """Return a plain-text email. Headers never contain text from a problem."""
-    message, headline = EmailMessage(SMTP), format_headline(notice, envelope)
+    message, headline = EmailMessage(policy.SMTP), format_headline(notice, envelope)
     message["From"] = settings.sender
     message["To"] = ", ".join(settings.recipients)
     message["Subject"] = headline

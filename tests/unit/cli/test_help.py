@@ -23,7 +23,8 @@ def help_sections() -> dict[str, list[str]]:
 def subcommands(name: str) -> dict[str, click.Command]:
     group = main.get_command(click.Context(main), name)
     assert isinstance(group, click.Group)
-    return dict(group.commands)
+    context = click.Context(group)
+    return {each: command for each in group.list_commands(context) if (command := group.get_command(context, each))}
 
 
 def test_everyday_commands_come_first_and_aliases_last():

@@ -6,8 +6,8 @@ import bisect
 import hashlib
 import posixpath
 import re
+import tarfile
 from collections.abc import Callable, Iterable
-from tarfile import TarInfo
 
 from orchestr8.api.images.dockerfile.ignore_rules import IgnoreRules
 
@@ -26,7 +26,7 @@ def has_wildcard(path: str) -> bool:
 class ContextFiles:
     """The entries of a context. ``hash_file`` returns the digest of a regular file."""
 
-    def __init__(self, entries: Iterable[TarInfo], hash_file: Callable[[str], bytes] = lambda _: b"") -> None:
+    def __init__(self, entries: Iterable[tarfile.TarInfo], hash_file: Callable[[str], bytes] = lambda _: b"") -> None:
         self.entries = {each.name: each for each in entries}
         self._names = sorted(self.entries)
         self._hash_file = hash_file

@@ -13,9 +13,6 @@ from contextlib import AbstractContextManager
 import h11
 import trio
 import wsproto
-from wsproto import events
-from wsproto.connection import ConnectionState
-from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
 from orchestr8 import limits
 from orchestr8.errors import BadRequest, Orchestr8Error
@@ -47,8 +44,8 @@ async def serve_socket(
     try:
         connection = wsproto.WSConnection(wsproto.ConnectionType.SERVER)
         connection.initiate_upgrade_connection(list(handshake.headers), handshake.target)
-        accept = connection.send(events.AcceptConnection(subprotocol=response.subprotocol or None))
-    except (RemoteProtocolError, LocalProtocolError, UnicodeError) as error:
+        accept = connection.send(wsproto.events.AcceptConnection(subprotocol=response.subprotocol or None))
+    except (wsproto.utilities.RemoteProtocolError, wsproto.utilities.LocalProtocolError, UnicodeError) as error:
         raise BadRequest(f"invalid WebSocket handshake: {error}") from error
     await send(accept)
     text = response.text or "base64" in response.subprotocol  # Kubernetes' base64 protocols are for text-only clients
@@ -73,7 +70,7 @@ class _WebSocket:
         self._receive_bytes = receive
         self._send_bytes = send
         self._sending = trio.Lock()
-        self._events: deque[events.Event] = deque()
+        self._events: deque[wsproto.events.Event] = deque()
         self._parts: list[bytes] = []
         self._size_bytes = 0
         self._closed = False
@@ -94,9 +91,11 @@ class _WebSocket:
             raise ClientGone
         try:
             await self._write(
-                events.TextMessage(data=message.decode()) if self._text else events.BytesMessage(data=message)
+                wsproto.events.TextMessage(data=message.decode())
+                if self._text
+                else wsproto.events.BytesMessage(data=message)
             )
-        except LocalProtocolError as error:  # the client's close frame was parsed but not yet handled
+        except wsproto.utilities.LocalProtocolError as error:  # the client's close frame was parsed but not yet handled
             raise ClientGone from error
 
     async def close(self, code: int) -> None:
@@ -106,15 +105,16 @@ class _WebSocket:
         self._closed = True
         with trio.move_on_after(limits.HTTP_CLOSE_SECONDS):
             try:
-                await self._write(events.CloseConnection(code=code))
-                while self._connection.state is not ConnectionState.CLOSED:
+                await self._write(wsproto.events.CloseConnection(code=code))
+                while self._connection.state is not wsproto.connection.ConnectionState.CLOSED:
                     self._feed(await self._receive_bytes() or None)
-            except LocalProtocolError:
+            except wsproto.utilities.LocalProtocolError:
                 return  # the client closed first or sent garbage: the connection is closed either way
 
-    async def _handle_event(self, event: events.Event) -> bytes | None:
-        if isinstance(event, events.BytesMessage | events.TextMessage):
-            data = event.data.encode() if isinstance(event, events.TextMessage) else bytes(event.data)
+    async def _handle_event(self, event: wsproto.events.Event) -> bytes | None:
+        is_open = self._connection.state is wsproto.connection.ConnectionState.OPEN
+        if isinstance(event, wsproto.events.BytesMessage | wsproto.events.TextMessage):
+            data = event.data.encode() if isinstance(event, wsproto.events.TextMessage) else bytes(event.data)
             self._size_bytes += len(data)
             if self._size_bytes > limits.HTTP_SOCKET_MESSAGE_BYTES:
                 await self.close(_TOO_BIG)
@@ -124,13 +124,13 @@ class _WebSocket:
                 message = b"".join(self._parts)
                 self._parts, self._size_bytes = [], 0
                 return message
-        elif isinstance(event, events.Ping) and self._connection.state is ConnectionState.OPEN:
+        elif isinstance(event, wsproto.events.Ping) and is_open:
             await self._write(event.response())
-        elif isinstance(event, events.CloseConnection):
-            if self._connection.state is ConnectionState.OPEN:  # the parser is reporting a protocol error
+        elif isinstance(event, wsproto.events.CloseConnection):
+            if is_open:  # the parser is reporting a protocol error
                 await self.close(int(event.code))
             self._closed = True
-            if self._connection.state is ConnectionState.REMOTE_CLOSING:
+            if self._connection.state is wsproto.connection.ConnectionState.REMOTE_CLOSING:
                 await self._write(event.response())
         return None
 
@@ -140,7 +140,7 @@ class _WebSocket:
             self._connection.receive_data(data)
         self._events.extend(self._connection.events())
 
-    async def _write(self, event: events.Event) -> None:
+    async def _write(self, event: wsproto.events.Event) -> None:
         async with self._sending:
             await self._send_bytes(self._connection.send(event))
 
