@@ -83,7 +83,9 @@ class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     - If ``address`` is empty, the worker uses the source address of its route to the first master, and follows changes
       to it. ``joined_address`` is preferred as long as the host has that address.
     - ``public_address`` is where other sites reach this node, if no interface has that address.
-    - Without ``podman_socket``, the worker starts its own Podman service.
+    - Without ``podman_socket``, the worker starts its own Podman service. That service exits once the node has been
+      idle for ``podman_idle_seconds``, unless that is 0. The service at ``podman_socket`` is left to exit only with
+      ``podman_on_demand``, by which the unit promises to start it even during a host shutdown.
     - ``wireguard_program`` is a slower userspace implementation (wireguard-go) for kernels without WireGuard.
     - With ``volume_group``, new volumes of the class disk are LVM logical volumes instead of image files.
     - Unset ``reserved_...`` values come from the cluster's settings (spec.nodes.systemReserved), or else from the size
@@ -99,6 +101,8 @@ class WorkerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     run_dir: str = "/run/orchestr8/worker"
     masters: tuple[str, ...] = ()
     podman_socket: str = ""
+    podman_on_demand: bool = False
+    podman_idle_seconds: int = 45
     wireguard_program: str = ""
     volume_group: str = ""
     labels: dict[str, str] = {}
@@ -236,6 +240,10 @@ def load_worker(
         raise ConfigError(f"worker.gpu_shares is {settings.worker.gpu_shares}: specify a number from 1 to 1000")
     if not 1 <= settings.worker.max_pods <= 1000:
         raise ConfigError(f"worker.max_pods is {settings.worker.max_pods}: specify a number from 1 to 1000")
+    if (idle := settings.worker.podman_idle_seconds) < 0:
+        raise ConfigError(
+            f"worker.podman_idle_seconds is {idle}: specify seconds, or 0 to keep Podman's service running"
+        )
     if not 0 <= settings.worker.kubelet_port <= 65535:
         raise ConfigError(f"worker.kubelet_port is {settings.worker.kubelet_port}: specify a port, or 0 for none")
     _check_log(settings.log)

@@ -35,6 +35,7 @@ from orchestr8.worker.identity import WorkerIdentity
 from orchestr8.worker.network import host_address
 from orchestr8.worker.network.kernel import KernelNetwork
 from orchestr8.worker.runtime.podman import open_podman
+from orchestr8.worker.runtime.podman_service import START_SECONDS
 
 _PODMAN_SECONDS = 1.0  # after this, start anyway and report Podman as unresponsive
 
@@ -56,7 +57,10 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
     masters = functools.partial(known_masters, directory, worker.masters)
     own = WorkerIdentity(directory / "pki", identity, masters, clock, rng)
     podman = functools.partial(
-        open_podman, worker.podman_socket or f"{worker.run_dir}/podman.sock", wait_seconds=_PODMAN_SECONDS
+        open_podman,
+        worker.podman_socket or f"{worker.run_dir}/podman.sock",
+        wait_seconds=_PODMAN_SECONDS,
+        idle_seconds=worker.podman_idle_seconds if worker.podman_on_demand or not worker.podman_socket else 0,
     )
     with lifecycle.worker_lock(run_dir):
         async with trio.open_nursery() as nursery, podman(foreign=bool(worker.podman_socket)) as runtime:
@@ -101,7 +105,8 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
             await lifetime.stopping.wait()
             lifetime.extend_stop(lifecycle.SYSTEMD_QUERY_SECONDS + worker.stop_grace_seconds)
             if await lifecycle.is_host_shutting_down(run_dir):
-                lifetime.extend_stop(shutdown.seconds + worker.stop_grace_seconds)
+                lifetime.extend_stop(START_SECONDS + shutdown.seconds + worker.stop_grace_seconds)
+                await runtime.keep_service_running()
                 await shutdown.run()
             else:
                 lifetime.extend_stop(worker.stop_grace_seconds)

@@ -1,13 +1,12 @@
 """Benchmark of the memory and CPU usage of every master and worker, with a few pods running and no requests.
 
 Memory is measured as PSS, as it was for the compared systems, so shared pages count only once. A worker is reported
-both with and without its Podman service, which is its child process.
+with its Podman service, which is its child process, both shortly after its pods have started and once it is idle.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
 from typing import Any
 
 from tests.bench import bare
@@ -16,10 +15,11 @@ from tests.bench.figures import Figure, Series
 from tests.bench.machine import children, command_line, cpu_percent, memory_mb
 from tests.bench.objects import DEPLOYMENTS, PODS, deployment
 from tests.bench.pods import remove_deployment, until_running
+from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
 
-MASTER_TARGET_MB = 70.0
-WORKER_TARGET_MB = 60.0
+MASTER_TARGET_MB = 55.0
+WORKER_TARGET_MB = 55.0
 CPU_TARGET_PERCENT = 0.5
 _PODS = 4
 _SETTLE_SECONDS = 10.0
@@ -32,10 +32,16 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
     leader = cluster.leader()
     time.sleep(_SETTLE_SECONDS)  # let startup work finish, with no client connected
     roles = {name: process.inner_pid for name, process in cluster.processes.items()}
-    services = {name: pid for name, role in roles.items() if (pid := podman_service(role))}
-    cpu = cpu_percent({**roles, **{f"{name} podman": pid for name, pid in services.items()}}, seconds)
+    after_work = [_with_service_mb(pid) for name, pid in roles.items() if name.endswith("-worker")]
+    until(
+        "Podman's services have exited",
+        lambda: [podman_service(pid) for pid in roles.values()],
+        holds=lambda services: not any(services),
+        seconds=180,
+    )
+    cpu = cpu_percent(roles, seconds)  # this includes a service that starts and exits meanwhile
     memory = {name: memory_mb(pid) for name, pid in roles.items()}
-    podman = {name: memory_mb(pid) for name, pid in services.items()}
+    with_podman = [_with_service_mb(pid) for name, pid in roles.items() if name.endswith("-worker")]
     with Requests(way, way.servers[0]) as ask:
         remove_deployment(ask, way, "idle", _PODS)
         bare.wait_until_idle(cluster.workers)
@@ -45,15 +51,9 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
     leading = f"{leader}-master"
     followers = [name for name in masters if name != leading]
 
-    def pss(names: Sequence[str], by_name: dict[str, dict[str, float]] = memory) -> list[float]:
-        return [by_name[name]["pss"] for name in names if name in by_name]
-
-    with_podman = [memory[name]["pss"] + podman.get(name, {"pss": 0.0})["pss"] for name in workers]
-    cpu_with_podman = [cpu[name] + cpu.get(f"{name} podman", 0.0) for name in workers]
     details = {
         "rss_mb": {name: round(each["rss"], 1) for name, each in memory.items()},
         "pss_mb": {name: round(each["pss"], 1) for name, each in memory.items()},
-        "podman_service_mb": {name: {k: round(v, 1) for k, v in each.items()} for name, each in podman.items()},
         "leader": leading,
         "pods": _PODS,
     }
@@ -64,7 +64,7 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
         Figure(
             "idle master, PSS (each)",
             "MB",
-            pss(masters),
+            [memory[name]["pss"] for name in masters],
             target=MASTER_TARGET_MB,
             peer=etcd_memory,
             published=swarm_memory,
@@ -72,10 +72,9 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
             **worst,
         ),
         Figure(
-            "idle worker, PSS (each), without its Podman service",
+            "worker shortly after starting pods, PSS (each), with its Podman service",
             "MB",
-            pss(workers),
-            target=WORKER_TARGET_MB,
+            after_work,
             published=swarm_memory,
             **worst,
         ),
@@ -108,13 +107,17 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
         Figure(
             "idle worker, CPU (each), with its Podman service",
             "%",
-            cpu_with_podman,
+            [cpu[name] for name in workers],
             target=CPU_TARGET_PERCENT,
             published=swarm_cpu,
             details={name: round(value, 3) for name, value in cpu.items()},
             **worst,
         ),
     ]
+
+
+def _with_service_mb(worker_pid: int) -> float:
+    return sum(memory_mb(pid)["pss"] for pid in (worker_pid, podman_service(worker_pid)) if pid)
 
 
 def podman_service(worker_pid: int) -> int | None:

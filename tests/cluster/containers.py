@@ -79,16 +79,20 @@ def podman_events(host: Host) -> list[dict[str, Any]]:
 
 
 def podman_service_pid(host: Host) -> int:
-    """Return the pid as seen from outside the host. A child has the service's command line until it calls exec."""
-    parents = {}
+    """Return the pid as seen from outside the host, first starting the service if the node is idle.
+
+    A child has the service's command line until it calls exec, and a killed worker's older service may still run.
+    """
+    host.run(["curl", "-sSf", "--unix-socket", "/run/orchestr8/worker/podman.sock", "http://podman/_ping"])
+    parents, started = {}, {}
     for pid in host.processes():
         try:
             words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
             if words[0].endswith(b"podman") and b"service" in words:
-                parents[pid] = int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1])
+                fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+                parents[pid], started[pid] = int(fields[1]), int(fields[19])
         except (FileNotFoundError, ProcessLookupError):
             continue  # the process has just exited
-    for pid, parent in parents.items():
-        if parent not in parents:
-            return pid
-    raise AssertionError(f"{host.name}: podman's service does not run")
+    services = [pid for pid, parent in parents.items() if parent not in parents]
+    assert services, f"{host.name}: podman's service does not run"
+    return max(services, key=started.__getitem__)

@@ -21,6 +21,7 @@ def test_the_only_node_keeps_its_pods_while_podman_stalls(cluster: Cluster) -> N
     before = cluster.pod_when("web")
     until("the Service answers", lambda: cluster.get(30082)[0] == 200)
 
+    cluster.kubectl("exec", "web", "--", "true")  # on an idle node, the service would not be running
     cluster.vm.run("systemctl kill --kill-whom=main --signal=STOP podman.service")
     try:
         until("the node reports a slow runtime", lambda: node_condition(cluster, "RuntimeReady") == "False")

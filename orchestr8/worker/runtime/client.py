@@ -24,6 +24,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.outbound.async_http import HttpClientConnection
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed, RuntimeTooSlow, RuntimeUnavailable
+from orchestr8.worker.runtime.idle import IdleTracker
 
 API_PREFIX = "/v4.0.0/libpod"  # supported by both Podman 4.3 and 5.4
 
@@ -186,7 +187,8 @@ class _CallQueue:
 class PodmanClient:
     """Makes non-streaming calls to Podman's service."""
 
-    def __init__(self, socket_path: str) -> None:
+    def __init__(self, socket_path: str, idle: IdleTracker[PodmanResponse] | None = None) -> None:
+        self.idle = idle or IdleTracker()
         self._socket_path = socket_path
         self._calls, self._removals = _CallQueue(), _CallQueue()
 
@@ -208,16 +210,26 @@ class PodmanClient:
         data = body if isinstance(body, bytes) or body is None else msgspec.json.encode(body)
         target = API_PREFIX + quote(path, safe="/%") + (f"?{urlencode(query)}" if query else "")
         send = functools.partial(_exchange, self._socket_path, method, target, data or b"", content_type)
-        is_removal = for_removal or method == "DELETE"
+        queue = self._removals if for_removal or method == "DELETE" else self._calls
+        run = functools.partial(self._run, queue, send, path)
+        if method == "GET":
+            response = await self.idle.read(target, run)
+        else:
+            with self.idle.active():
+                response = await run()
+        if response.status == 404:
+            raise ContainerNotFound(error_message(response.content))
+        return response
+
+    async def _run(self, queue: _CallQueue, send: Callable[[], PodmanResponse], path: str) -> PodmanResponse:
+        """Return a successful response or a 404, which are the ones that may be reused."""
         try:
-            response = await (self._removals if is_removal else self._calls).run(send)
+            response = await queue.run(send)
         except (OSError, h11.RemoteProtocolError) as error:
             raise RuntimeUnavailable(f"podman is not responding at {self._socket_path}: {error}") from error
         except trio.TooSlowError as error:
             raise RuntimeTooSlow(f"podman took longer than {limits.PODMAN_CALL_SECONDS} s for {path}") from error
-        if response.status == 404:
-            raise ContainerNotFound(error_message(response.content))
-        if response.status >= 400:
+        if response.status >= 400 and response.status != 404:
             raise RuntimeFailed(error_message(response.content))
         return response
 

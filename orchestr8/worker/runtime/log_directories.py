@@ -10,15 +10,25 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from orchestr8.logs import get_logger
 from orchestr8.util.trees import remove_tree
 from orchestr8.worker.runtime.base import LABEL_POD_NAME, LABEL_POD_NAMESPACE, ContainerSpec, Sandbox
 
 _MARKER = ".orchestr8"
 _NAME_CHARS = 255  # maximum file name length; pod names are truncated to fit
 _KEPT_NAME_CHARS = 58  # the length of a pod name that fits next to the longest namespace and container name
+
+
+@contextlib.contextmanager
+def ignore_log_directory_errors() -> Iterator[None]:
+    """Continue if /var/log is not writable: the container still runs, and the API still serves its log."""
+    try:
+        yield
+    except OSError as error:
+        get_logger().warning("log collectors will not find a container's log", why=str(error))
 
 
 class LogDirectories:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import msgspec
@@ -41,14 +41,15 @@ from orchestr8.worker.runtime.builder import PodmanBuilder
 from orchestr8.worker.runtime.client import PodmanClient, ping
 from orchestr8.worker.runtime.exec_owner import open_exec
 from orchestr8.worker.runtime.id_limits import check_ids_exist, fit_sandbox
+from orchestr8.worker.runtime.idle import IdleTracker
 from orchestr8.worker.runtime.isolation import ResourceLimits, are_limits_applied, memory_used, process_limits
-from orchestr8.worker.runtime.log_directories import LogDirectories
+from orchestr8.worker.runtime.log_directories import LogDirectories, ignore_log_directory_errors
 from orchestr8.worker.runtime.logs import read_log, rotate_logs
 from orchestr8.worker.runtime.pod_cgroups import PodGroups
 from orchestr8.worker.runtime.podman_containers import PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
 from orchestr8.worker.runtime.podman_repair import PodmanRepair
-from orchestr8.worker.runtime.podman_service import START_SECONDS, open_service
+from orchestr8.worker.runtime.podman_service import START_SECONDS, open_service, wait_for_service
 from orchestr8.worker.runtime.podman_stats import PodmanStats
 from orchestr8.worker.runtime.processes import kill_exec_monitors
 from orchestr8.worker.runtime.sessions import open_attachment
@@ -60,15 +61,19 @@ _REMOVE_TRIES = 3
 
 @contextlib.asynccontextmanager
 async def open_podman(
-    socket_path: str, *, foreign: bool = False, wait_seconds: float = START_SECONDS
+    socket_path: str, *, foreign: bool = False, wait_seconds: float = START_SECONDS, idle_seconds: float = 0
 ) -> AsyncIterator[PodmanRuntime]:
     """Use the service at ``socket_path``, starting one unless it is ``foreign``. Containers outlive the context.
 
-    If it does not respond within ``wait_seconds``, continue anyway; calls fail until it does.
+    If it does not respond within ``wait_seconds``, continue anyway; calls fail until it does. The service may
+    exit once the node has been idle for ``idle_seconds``, unless that is 0.
     """
-    service = open_service(socket_path, foreign=foreign, wait_seconds=wait_seconds)
+    client = PodmanClient(socket_path, IdleTracker(idle_seconds))
+    service = open_service(
+        socket_path, foreign=foreign, wait_seconds=wait_seconds, on_failure=client.idle.record_activity
+    )
     async with service as is_up, trio.open_nursery() as nursery:
-        runtime = PodmanRuntime(socket_path, nursery)
+        runtime = PodmanRuntime(socket_path, client, nursery)
         nursery.start_soon(runtime.apparmor.ensure_loaded)
         if is_up:
             with trio.move_on_after(wait_seconds):
@@ -77,22 +82,13 @@ async def open_podman(
         nursery.cancel_scope.cancel()
 
 
-@contextlib.contextmanager
-def _ignore_log_directory_errors() -> Iterator[None]:
-    """Continue if /var/log is not writable: the container still runs, and the API still serves its log."""
-    try:
-        yield
-    except OSError as error:
-        get_logger().warning("log collectors will not find a container's log", why=str(error))
-
-
 class PodmanRuntime:
     """The implementation of ``Runtime`` for one Podman socket."""
 
-    def __init__(self, socket_path: str, nursery: trio.Nursery) -> None:
+    def __init__(self, socket_path: str, client: PodmanClient, nursery: trio.Nursery) -> None:
         self._socket_path = socket_path
         self._nursery = nursery
-        self._client = PodmanClient(socket_path)
+        self._client = client
         self.images = PodmanImages(socket_path, self._client)
         self._containers = PodmanContainers(self._client, nursery, self._publish_event)
         self._repair = PodmanRepair(self._client)
@@ -114,7 +110,12 @@ class PodmanRuntime:
     # -- the service ----------------------------------------------------------------------------------
 
     async def ping(self) -> None:
-        await ping(self._socket_path)
+        await self._client.idle.ping(functools.partial(ping, self._socket_path))
+
+    async def keep_service_running(self) -> None:
+        """Never skip a ping again, and wait up to START_SECONDS for the service."""
+        self._client.idle.idle_seconds = 0
+        await wait_for_service(self._socket_path, START_SECONDS)
 
     async def version(self) -> str:
         """Return Podman's version from the ping response, because the version call takes up to a second."""
@@ -225,7 +226,7 @@ class PodmanRuntime:
     async def create_container(self, sandbox: Sandbox, spec: ContainerSpec) -> str:
         check_ids_exist(spec.security, self._ids)
         log: Path | None = None
-        with _ignore_log_directory_errors():
+        with ignore_log_directory_errors():
             log = await trio.to_thread.run_sync(self._log_dirs.prepare, sandbox, spec)
         if translate.lacks_writable_shm(spec):
             infra = await self._containers.report(translate.infra_name(sandbox.pod_uid))
@@ -247,7 +248,7 @@ class PodmanRuntime:
         container_id = str(created.json()["Id"])
         self._containers.pods[container_id] = sandbox.pod_uid
         if log is not None:
-            with _ignore_log_directory_errors(), trio.CancelScope(shield=True):
+            with ignore_log_directory_errors(), trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(self._log_dirs.link, sandbox, log, container_id)
         return container_id
 
@@ -339,8 +340,9 @@ class PodmanRuntime:
         await self._user_files.prepare_exec(container_id)
         if container_id in self._containers.pods:
             self._containers_with_commands.add(container_id)
-        async with open_exec(self._socket_path, container_id, spec, self._nursery) as session:
-            yield session
+        with self._client.idle.active():
+            async with open_exec(self._socket_path, container_id, spec, self._nursery) as session:
+                yield session
 
     @contextlib.asynccontextmanager
     async def attach(self, container_id: str, spec: AttachSpec) -> AsyncIterator[Attachment]:
@@ -380,6 +382,7 @@ class PodmanRuntime:
             await trio.to_thread.run_sync(kill_exec_monitors, container_id)
 
     def _publish_event(self, container_id: str, what: str) -> None:
+        self._client.idle.record_activity()
         event = RuntimeEvent(pod_uid=self._containers.pods.get(container_id, ""), container_id=container_id, what=what)
         for subscriber in self._subscribers:
             with contextlib.suppress(trio.WouldBlock, trio.BrokenResourceError):

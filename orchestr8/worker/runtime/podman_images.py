@@ -14,7 +14,6 @@ import os
 import re
 import shutil
 import tarfile
-import time
 from collections.abc import AsyncIterable, Mapping
 from pathlib import Path
 from typing import Any
@@ -31,6 +30,7 @@ from orchestr8.util.programs import run_program
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.runtime.base import ContainerNotFound, RuntimeFailed
 from orchestr8.worker.runtime.client import PodmanClient, error_message, open_podman_response
+from orchestr8.worker.runtime.idle import modification_times
 from orchestr8.worker.runtime.image_store import (
     DiskUse,
     Image,
@@ -46,7 +46,6 @@ from orchestr8.worker.runtime.registry_files import RegistryFiles
 from orchestr8.worker.runtime.registry_tags import tag_digest
 
 _LISTING_SECONDS = 60.0  # the maximum age of the cached image list
-_MTIME_RESOLUTION_SECONDS = 2.0
 _DONE = ("Download complete", "Already exists", "Pull complete")
 
 
@@ -183,7 +182,7 @@ class PodmanImages:
 
     async def list(self) -> list[Image]:
         """Return the images. The list is cached until the storage changes, because Podman reads every image for it."""
-        times = await trio.to_thread.run_sync(_modification_times, self._directory, abandon_on_cancel=True)
+        times = await trio.to_thread.run_sync(modification_times, self._directory, abandon_on_cancel=True)
         version = times, next_tick(_LISTING_SECONDS)
         if not times or version != self._listed_version:
             self._listed = tuple(map(image, await self._list_raw()))
@@ -220,6 +219,7 @@ class PodmanImages:
         """Return Podman's image directory. It is cached, because the call costs as much CPU as minutes of idling."""
         if not self._directory:
             self._directory = str((await self._client.call("GET", "/info")).json()["store"]["graphRoot"])
+            self._client.idle.storage = self._directory
         return self._directory
 
     async def disk(self) -> DiskUse:
@@ -291,17 +291,6 @@ def _read_health_check(storage: str, image_id: str) -> ImageHealthCheck | None:
     with contextlib.suppress(OSError, msgspec.DecodeError):
         return read_details(read_configuration(Path(storage), image_id)).health_check
     return None
-
-
-def _modification_times(storage: str) -> tuple[float, ...]:
-    """Return when Podman last replaced its indexes of images and containers, or nothing if that is not conclusive."""
-    try:
-        with os.scandir(storage) as entries:
-            times = tuple(each.stat().st_mtime for each in entries if each.name.endswith(("-images", "-containers")))
-    except OSError:
-        return ()
-    # A further change could get the same timestamp as a very recent one.
-    return () if any(time.time() - each < _MTIME_RESOLUTION_SECONDS for each in times) else times
 
 
 def _path(reference: str) -> str:

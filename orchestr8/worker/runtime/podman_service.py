@@ -1,4 +1,7 @@
-"""Supervises Podman's API service: uses a running one, or starts it as a child process and restarts it on exit.
+"""Supervises Podman's API service: uses a running one, or starts it as a child process.
+
+Like systemd's podman.socket, the worker owns the listening socket, and starts the service when a client connects. The
+service exits when it has had no connection for a while (idle.py). Source: sd_listen_fds(3).
 
 Containers outlive both the service and this process, because their monitor, conmon, is a daemon. Without systemd,
 Podman creates the cgroups itself (``cgroupfs``). conmon then stays in our unit's cgroup, which is why the unit has
@@ -15,7 +18,7 @@ import signal
 import socket
 import struct
 import subprocess
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import trio
@@ -32,30 +35,44 @@ _POLL_SECONDS = 0.02
 _BACKOFF = Backoff(0.1, 5.0)  # kept short, because the node cannot start anything meanwhile
 _STABLE_SECONDS = 60
 _STOP_SECONDS = 5
+_UNUSED_SECONDS = 10  # the service exits after this long without a connection
+# Moves the socket from the standard input to descriptor 3. Only the child knows its PID before Podman starts.
+_ACTIVATE = ("sh", "-c", 'exec 3<&0 </dev/null; LISTEN_PID=$$ LISTEN_FDS=1 exec "$@"', "sh")
+_NOT_INHERITED = ("INVOCATION_ID", "NOTIFY_SOCKET", "LISTEN_FDNAMES", "PODMAN_SOCKET")
 _CREDENTIALS = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid and gid of the listening process
 
 
 @contextlib.asynccontextmanager
 async def open_service(
-    socket_path: str, *, foreign: bool = False, wait_seconds: float = START_SECONDS
+    socket_path: str,
+    *,
+    foreign: bool = False,
+    wait_seconds: float = START_SECONDS,
+    on_failure: Callable[[], None] = lambda: None,
 ) -> AsyncIterator[bool]:
     """Run the service at ``socket_path`` for the duration of the context, and yield whether it is responding.
 
     If it does not respond in time, calls fail until it does. A ``foreign`` service is managed externally (systemd's
-    podman.socket), so it is waited for but never replaced.
+    podman.socket), so it is waited for but never replaced. ``on_failure`` is called when our own service has failed.
     """
     async with trio.open_nursery() as nursery:
         if not foreign:
-            nursery.start_soon(_keep_running, socket_path)
-        with trio.move_on_after(wait_seconds) as waiting:
-            while not await is_service_answering(socket_path):  # noqa: ASYNC110 - another process creates the socket
-                await trio.sleep(_POLL_SECONDS)
-        if waiting.cancelled_caught:
+            nursery.start_soon(_keep_running, socket_path, on_failure)
+        is_up = await wait_for_service(socket_path, wait_seconds)
+        if not is_up:
             remedy = "start it (systemctl start podman.socket)" if foreign else "run `podman info` as root to see why"
             remedy = remedy if shutil.which("podman") else own_system().distribution.worker_install_command()
             get_logger().warning("podman's service is not responding yet", socket=socket_path, remedy=remedy)
-        yield not waiting.cancelled_caught
+        yield is_up
         nursery.cancel_scope.cancel()
+
+
+async def wait_for_service(socket_path: str, seconds: float) -> bool:
+    """Return whether the service responds within ``seconds``."""
+    with trio.move_on_after(seconds) as waiting:
+        while not await is_service_answering(socket_path):  # noqa: ASYNC110 - another process creates the socket
+            await trio.sleep(_POLL_SECONDS)
+    return not waiting.cancelled_caught
 
 
 async def is_service_answering(socket_path: str) -> bool:
@@ -70,13 +87,11 @@ async def is_service_answering(socket_path: str) -> bool:
 async def reload_registries(socket_path: str) -> None:
     """Send SIGHUP so that the service reloads its registry configuration. A service that starts later reads it then.
 
-    With socket activation systemd is the listener, so the service is found by its command line.
+    The ping comes first, because SIGHUP would kill a service that is still starting. The service does not own its
+    socket, so it is found by its command line.
     """
-    try:
-        pid = await _listener_pid(socket_path)
-    except OSError:
-        return
-    for service in [pid] if _is_service(pid) else await trio.to_thread.run_sync(_service_pids):
+    await is_service_answering(socket_path)
+    for service in await trio.to_thread.run_sync(_service_pids):
         with contextlib.suppress(ProcessLookupError):
             os.kill(service, signal.SIGHUP)
 
@@ -101,7 +116,7 @@ async def _listener_pid(socket_path: str) -> int:
 
 
 async def _wait_for_exit(socket_path: str) -> None:
-    """Wait for the exit of the process that serves the socket, which is not our child."""
+    """Wait for the exit of the process that owns the socket, which is not our child."""
     try:
         descriptor = os.pidfd_open(await _listener_pid(socket_path))
     except OSError:
@@ -112,27 +127,28 @@ async def _wait_for_exit(socket_path: str) -> None:
         os.close(descriptor)
 
 
-def service_command(socket_path: str, *, systemd: bool) -> list[str]:
+def service_command(*, systemd: bool) -> list[str]:
     options = [] if systemd else ["--cgroup-manager=cgroupfs", "--events-backend=file"]
-    return ["podman", *options, "system", "service", "--time=0", f"unix://{socket_path}"]
+    return ["podman", *options, "system", "service", f"--time={_UNUSED_SECONDS}"]
 
 
-async def _keep_running(socket_path: str) -> None:
-    command = service_command(socket_path, systemd=await trio.Path("/run/systemd/system").is_dir())
-    environment = {key: value for key, value in os.environ.items() if key not in ("INVOCATION_ID", "NOTIFY_SOCKET")}
-    environment["PODMAN_IGNORE_CGROUPSV1_WARNING"] = "1"
+async def _keep_running(socket_path: str, on_failure: Callable[[], None]) -> None:
+    command = service_command(systemd=await trio.Path("/run/systemd/system").is_dir())
     backoff_seconds = _BACKOFF.first_seconds
-    if await is_service_answering(socket_path):  # left running by a worker that was killed
+    # A killed worker leaves its service running. If that worker owned the socket, this returns at once, and its service
+    # exits by itself when the socket has been replaced.
+    if await is_service_answering(socket_path):
         await _wait_for_exit(socket_path)
-        get_logger().warning("the podman service of a previous worker exited; starting a new one")
+        get_logger().warning("replacing the podman service of a previous worker")
     while True:
         await trio.Path(socket_path).parent.mkdir(parents=True, exist_ok=True)
         await trio.Path(socket_path).unlink(missing_ok=True)
         started = trio.current_time()
         try:
-            why = f"it exited with code {await _run(command, environment, Path(socket_path).parent)}"
-        except OSError as error:  # for example while its package is being replaced
-            why = f"cannot start {command[0]}: {error.strerror}"
+            why = f"it exited with code {await _serve_on_demand(command, Path(socket_path))}"
+        except OSError as error:
+            why = f"cannot start {command[0]} at {socket_path}: {error}"
+        on_failure()
         if trio.current_time() - started > _STABLE_SECONDS:
             backoff_seconds = _BACKOFF.first_seconds
         get_logger().warning("podman's service is not running; restarting it", why=why, in_seconds=backoff_seconds)
@@ -140,14 +156,33 @@ async def _keep_running(socket_path: str) -> None:
         backoff_seconds = _BACKOFF.following(backoff_seconds)
 
 
-async def _run(command: list[str], environment: Mapping[str, str], directory: Path) -> int:
+async def _serve_on_demand(command: list[str], path: Path) -> int:
+    """Run the service now and whenever a client connects, until it fails. Return its exit code. Raises OSError.
+
+    The socket is then closed, so that calls fail instead of waiting for a service that may never start.
+    """
+    with trio.socket.socket(socket.AF_UNIX) as listener:
+        await listener.bind(str(path))
+        await trio.Path(path).chmod(0o600)
+        listener.listen(socket.SOMAXCONN)
+        while True:
+            started = trio.current_time()
+            code = await _run(command, listener.fileno(), path.parent)
+            if code != 0 or trio.current_time() - started < _UNUSED_SECONDS:
+                return code
+            await trio.lowlevel.wait_readable(listener.fileno())
+
+
+async def _run(command: list[str], listener: int, directory: Path) -> int:
     """Run the service and return its exit code. Raises OSError if it cannot be started."""
+    environment = {key: value for key, value in os.environ.items() if key not in _NOT_INHERITED}
     async with open_program(
-        command,
+        [*_ACTIVATE, *command],
         seconds=math.inf,
         stop_seconds=_STOP_SECONDS,
-        env=environment,
+        env=environment | {"PODMAN_IGNORE_CGROUPSV1_WARNING": "1"},
         cwd=directory,  # conmon creates a file named ``oom`` in its working directory
+        stdin=listener,
         stdout=subprocess.DEVNULL,
         stderr=None,
         start_new_session=True,

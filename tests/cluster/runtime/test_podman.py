@@ -26,6 +26,10 @@ def test_leftovers_of_an_interrupted_podman_are_removed(run_inside: RunInside) -
     run_inside("tests/cluster/runtime/inside/leftovers.py")
 
 
+def test_service_exits_on_an_idle_node(run_inside: RunInside) -> None:
+    run_inside("tests/cluster/runtime/inside/idle.py")
+
+
 def test_full_agent_with_podman_and_kernel_networking(run_inside: RunInside) -> None:
     # conda-forge builds crun without open_tree(2), so even `podman run --uidmap` fails with it.
     run_inside("tests/cluster/runtime/inside/node.py", "not user_namespace" if USES_CONDA_CRUN else "")

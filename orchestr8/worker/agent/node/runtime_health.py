@@ -18,7 +18,7 @@ from orchestr8.util.clock import Clock
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.runtime.base import Runtime, RuntimeFailed, RuntimeTooSlow, RuntimeUnavailable
 
-# Under systemd, Podman's service exits after five idle seconds, and it cannot be started again during a host shutdown.
+# Under systemd, Podman's service exits after five seconds without a call. The pings keep it running on a busy node.
 PING_SECONDS = 4.0
 GRACE_SECONDS = 15.0  # long enough for the service to restart
 STALLED_SECONDS = 180.0  # the same as the kubelet's timeout for listing containers

@@ -16,10 +16,14 @@ from orchestr8.worker.runtime.podman_service import is_service_answering, open_s
 
 # A server that responds to every request on a Unix socket as Podman does to a ping.
 PONG = """
-import socket, sys
-listener = socket.socket(socket.AF_UNIX)
-listener.bind(sys.argv[1])
-listener.listen()
+import os, socket, sys
+if os.environ.get("LISTEN_PID") == str(os.getpid()):
+    listener = socket.socket(fileno=3)
+    listener.setblocking(True)
+else:
+    listener = socket.socket(socket.AF_UNIX)
+    listener.bind(sys.argv[1])
+    listener.listen()
 open(sys.argv[2], "a").write("x")
 while True:
     connection, _ = listener.accept()
@@ -43,7 +47,7 @@ async def test_unresponsive_foreign_socket_is_kept_and_does_not_block_startup(
 async def test_runtime_is_unavailable_if_podman_cannot_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str
 ) -> None:
-    monkeypatch.setattr(podman_service, "service_command", lambda _path, *, systemd: [program])
+    monkeypatch.setattr(podman_service, "service_command", lambda *, systemd: [program])
     async with open_podman(str(tmp_path / "podman.sock"), wait_seconds=0.1) as runtime:
         with pytest.raises(RuntimeUnavailable):
             await runtime.ping()
@@ -55,7 +59,7 @@ async def test_killed_workers_service_is_reused_and_replaced_on_exit(
     socket_path = str(tmp_path / "podman.sock")
     starts = tmp_path / "starts"
     command = [sys.executable, "-c", PONG, socket_path, str(starts)]
-    monkeypatch.setattr(podman_service, "service_command", lambda _path, *, systemd: command)
+    monkeypatch.setattr(podman_service, "service_command", lambda *, systemd: command)
     with subprocess.Popen(command) as old, trio.fail_after(20):
         while not await is_service_answering(socket_path):  # noqa: ASYNC110 - another process creates the socket
             await trio.sleep(0.01)
