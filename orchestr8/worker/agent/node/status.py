@@ -115,13 +115,13 @@ class NodeStatusManager:
 
     async def run(self) -> None:
         while True:
-            with trio.move_on_after(STATUS_SECONDS) as timeout:
+            with trio.move_on_at(next_tick(STATUS_SECONDS)) as timeout:
                 await self._woken.wait()
             before = self._status
             await self.refresh()
             if not timeout.cancelled_caught or self._status != before:
                 self._context.outbox.node_status(codec.encode(self._status))
-            await trio.sleep(_RETRY_SECONDS)
+                await trio.sleep(_RETRY_SECONDS)
 
     async def announce_stop(self) -> None:
         """Report immediately that the host is shutting down."""

@@ -78,10 +78,11 @@ class SpaceReporter:
             except VolumeFailed as error:
                 get_logger().warning("failed to measure free space", why=error.message)
                 await trio.sleep(_REVIEW_SECONDS)
-            await trio.sleep_until(next_tick(_SAMPLE_SECONDS))
+            earliest = next_tick(_SAMPLE_SECONDS)
             if not self._used:
                 with trio.move_on_at(next_tick(_REVIEW_SECONDS)):
                     await self._changed.wait()
+            await trio.sleep_until(earliest)
 
     async def _check(self) -> None:
         assignments, host = self._context.assignments(), self._context.host.volumes

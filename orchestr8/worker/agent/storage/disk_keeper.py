@@ -18,6 +18,7 @@ from orchestr8.error_boundary import raising
 from orchestr8.logs import get_logger
 from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
 from orchestr8.rpc.methods.volumes import TrimmedSnapshot
+from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 
@@ -41,7 +42,7 @@ class DiskKeeper:
                     if volume.metadata.name not in self._kept and layout_of(volume).fs_type:
                         self._kept.add(volume.metadata.name)
                         nursery.start_soon(self._keep, volume.metadata.name)
-                await trio.sleep(_RESYNC_SECONDS)
+                await trio.sleep_until(next_tick(_RESYNC_SECONDS))
 
     async def _keep(self, name: str) -> None:
         """Return after a failure too, so that the next resync starts again."""
