@@ -20,7 +20,7 @@ from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT
 from orchestr8.logs import get_logger
 from orchestr8.worker.network import families, host_address
 from orchestr8.worker.network.base import NodeRoute
-from orchestr8.worker.network.commands import PATH, CommandRunner
+from orchestr8.worker.network.commands import PATH, CommandRunner, parse_ip_json
 from orchestr8.worker.network.host import iptables
 from orchestr8.worker.network.host.iptables import Packet
 from orchestr8.worker.network.host.problems import (
@@ -63,6 +63,8 @@ class HostChecker:
 
     def __init__(self, commands: CommandRunner) -> None:
         self._commands = commands
+        self._chains: list[dict[str, Any]] = []
+        self._chains_generation: int | None = None
         self._checked: object = None
         self._next_check_at = -float("inf")
         self._problems: tuple[HostProblem, ...] = ()
@@ -79,7 +81,8 @@ class HostChecker:
         iptables_rules, chains = await self._open_firewall(node), await self._dropping_chains()
         links = await host_address.list_links(self._commands)
         link = host_address.link_with_address(node.node_ips[0], links)
-        listed = [route for each in ("-4", "-6") for route in await self._commands.ip_json(each, "route", "show")]
+        listings = [await self._commands.ip_listing(each, "route", "show") for each in ("-4", "-6")]
+        listed = [route for listing in listings for route in parse_ip_json(listing)]
         routes, gateways = foreign_routes(listed, {str(each["ifname"]) for each in links})
         facts = HostNetworkFacts(
             node_ip=node.node_ips[0],
@@ -138,9 +141,14 @@ class HostChecker:
         return list(dict.fromkeys(filter(None, commands)))
 
     async def _base_chains(self) -> list[dict[str, Any]]:
-        listed = json.loads(await self._commands.run("nft", "-j", "list", "chains"))["nftables"]
-        chains = (each["chain"] for each in listed if "chain" in each)
-        return [each for each in chains if each.get("hook") in ("forward", "input")]
+        """Return the chains that filter forwarded or incoming packets, cached until the ruleset changes."""
+        generation = self._commands.read_generation()
+        if generation is None or generation != self._chains_generation:
+            listed = json.loads(await self._commands.run("nft", "-j", "list", "chains"))["nftables"]
+            chains = (each["chain"] for each in listed if "chain" in each)
+            self._chains = [each for each in chains if each.get("hook") in ("forward", "input")]
+            self._chains_generation = generation
+        return self._chains
 
     async def _dropping_chains(self) -> list[DroppingChain]:
         dropping, texts = [], dict[str, str]()
