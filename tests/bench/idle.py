@@ -21,6 +21,7 @@ from tests.cluster.cluster import Cluster
 MASTER_TARGET_MB = 55.0
 WORKER_TARGET_MB = 55.0
 CPU_TARGET_PERCENT = 0.5
+WORKER_CPU_TARGET_PERCENT = 0.4
 _PODS = 4
 _SETTLE_SECONDS = 10.0
 
@@ -108,7 +109,7 @@ def measure(cluster: Cluster, way: Way, seconds: float, beside: dict[str, Series
             "idle worker, CPU (each), with its Podman service",
             "%",
             [cpu[name] for name in workers],
-            target=CPU_TARGET_PERCENT,
+            target=WORKER_CPU_TARGET_PERCENT,
             published=swarm_cpu,
             details={name: round(value, 3) for name, value in cpu.items()},
             **worst,
