@@ -12,17 +12,13 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.store.view import View
 
 
-def service_pods(view: View, namespace: str, name: str) -> list[Pod]:
-    """Return the Service's pods, except those that are terminating or have finished."""
+def ready_pods(view: View, namespace: str, name: str) -> list[Pod]:
+    """Return the Service's ready pods, except those that are terminating or have finished."""
     service = view.get(Service, namespace, name)
     if service is None or not service.spec.selector:
         return []
     pods = view.matching(Pod, namespace, selectors.from_labels(service.spec.selector))
-    return [pod for pod in pods if pod.metadata.deletion_timestamp is None and not pod.has_finished]
-
-
-def ready_pods(view: View, namespace: str, name: str) -> list[Pod]:
-    return [pod for pod in service_pods(view, namespace, name) if pod.is_ready]
+    return [pod for pod in pods if pod.is_ready and pod.metadata.deletion_timestamp is None and not pod.has_finished]
 
 
 def interrupted_services(view: View, pod: Pod) -> set[str]:

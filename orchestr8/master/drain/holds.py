@@ -18,8 +18,8 @@ from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX, RULES_SECONDS,
 from orchestr8.api.network.service import Service
 from orchestr8.api.operation import NOTE, WARNING
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.controllers.network.request_holds import expects_pod, may_hold_sites
-from orchestr8.master.drain.dependencies import interrupted_services, ready_pods, service_pods
+from orchestr8.master.controllers.network.request_holds import expects_pod, may_hold_sites, unfinished_pods
+from orchestr8.master.drain.dependencies import interrupted_services, ready_pods
 from orchestr8.master.drain.session import DrainSession
 from orchestr8.master.ingress.holds import holding_sites
 from orchestr8.master.state.proxy_pods import proxy_nodes
@@ -115,11 +115,13 @@ async def _wait_until_ready(session: DrainSession, namespace: str, names: Collec
     with trio.move_on_after(HOLD_SECONDS_MAX):
         while missing := [name for name in names if not ready_pods(session.view, namespace, name)]:
             for name in missing:
-                service, pods = session.view.get(Service, namespace, name), service_pods(session.view, namespace, name)
+                service = session.view.get(Service, namespace, name)
+                if service is None or not expects_pod(session.view, service):
+                    return False
+                pods = unfinished_pods(session.view, service)
                 if not pods or any(pod.spec.node_name for pod in pods):
                     scheduled_at[name] = trio.current_time()
-                is_stuck = trio.current_time() > scheduled_at[name] + UNSCHEDULED_SECONDS_MAX
-                if service is None or is_stuck or not expects_pod(session.view, service):
+                if trio.current_time() > scheduled_at[name] + UNSCHEDULED_SECONDS_MAX:
                     return False
             await trio.sleep(_POLL_SECONDS)
         await trio.sleep(RULES_SECONDS)

@@ -32,7 +32,7 @@ class Drain:
 
     def __init__(self) -> None:
         self.world, self.state, self.log, self.refusals = World(), DrainState(), [], 0
-        self.in_flight = [2, 1]
+        self.in_flight, self.stop_seconds = [2, 1], 0
         self.deps = SimpleNamespace(
             sessions=self, store=SimpleNamespace(view=lambda: self.view, read_barrier=trio.lowlevel.checkpoint)
         )
@@ -66,7 +66,14 @@ class Drain:
         self.record("hold" if params.get("seconds") else "release")
         yield SimpleNamespace(receive=receive)
 
-    async def start_successor(self, app, node):
+    async def start_successor(self, old, node):
+        app = old.metadata.name
+        if self.stop_seconds:  # the successor cannot be scheduled while the old pod has the volume
+            self.world.put(with_metadata(self.world.get(Pod, app), deletion_timestamp=self.world.now.wall))
+            pending = self.world.put(pod(f"{app}-2", labels={"app": app}))
+            await trio.sleep(self.stop_seconds)
+            self.world.remove(pending)
+        self.world.remove(self.world.get(Pod, app))
         started = self.world.put(pod(f"{app}-2", on=node, labels={"app": app}))
         await trio.sleep(0.5)
         if node:
@@ -79,8 +86,7 @@ class Drain:
             if self.refusals < 0 and not dry_run:
                 assert each.metadata.name != "db" or not self.in_flight
                 self.record(f"evict {each.metadata.name}")
-                self.world.remove(each)
-                nursery.start_soon(self.start_successor, each.metadata.name, destination)
+                nursery.start_soon(self.start_successor, each, destination)
             return self.refusals < 0
 
         pods = [each for each in self.view.list(Pod, "default") if each.spec.node_name == "n1"]
@@ -89,11 +95,14 @@ class Drain:
         await move_pods(self, "default", planned["default"], moves)
 
 
-async def test_site_moves_first_and_is_held_while_its_database_moves(nursery, autojump_clock):
+@pytest.mark.parametrize("stop_seconds", [0, 25])
+async def test_site_moves_first_and_is_held_while_its_database_moves(nursery, autojump_clock, stop_seconds):
     drain = Drain()
+    drain.stop_seconds = stop_seconds
     drain.refusals = 6  # a disruption budget, during which nothing may be held
     await drain.perform(nursery)
-    assert drain.log[:5] == ["evict web", "web is ready", "hold", "evict db", "db is ready"]
+    steps = list(dict.fromkeys(drain.log))  # without the renewals of the hold
+    assert steps == ["evict web", "web is ready", "hold", "evict db", "db is ready", "release"]
     assert drain.log[-1] == "release" and drain.log.count("release") == 1
 
 

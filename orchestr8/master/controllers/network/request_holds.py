@@ -73,7 +73,7 @@ def _hold_start(view: View, service: Service, slices: Sequence[EndpointSlice], n
 
 def _sites_mark(view: View, service: Service, before: str, now: dt.datetime) -> str:
     """Return the value of SITES_HELD, or "" if the sites do not depend on the Service or would wait in vain."""
-    pods = _unfinished_pods(view, service)
+    pods = unfinished_pods(view, service)
     if not _is_dependency(view, service, pods) or any(_is_stranded(view, pod) for pod in pods):
         return ""
     if not pods or any(pod.spec.node_name for pod in pods):
@@ -123,7 +123,7 @@ def _was_taken_away(view: View, service: Service, endpoint: Endpoint) -> bool:
 def expects_pod(view: View, service: Service) -> bool:
     """Return whether a pod of the Service is starting without failing, or will be created."""
     namespace, selector = service.metadata.namespace, service.spec.selector
-    successors = [pod for pod in _unfinished_pods(view, service) if pod.metadata.deletion_timestamp is None]
+    successors = [pod for pod in unfinished_pods(view, service) if pod.metadata.deletion_timestamp is None]
     if successors:
         return not all(map(_is_failing, successors))
     workloads: list[Deployment | StatefulSet | DaemonSet | ReplicaSet] = [
@@ -137,7 +137,8 @@ def expects_pod(view: View, service: Service) -> bool:
     )
 
 
-def _unfinished_pods(view: View, service: Service) -> list[Pod]:
+def unfinished_pods(view: View, service: Service) -> list[Pod]:
+    """Include terminating pods, because a replacement cannot be scheduled while its predecessor has the volume."""
     pods = view.matching(Pod, service.metadata.namespace, selectors.from_labels(service.spec.selector))
     return [pod for pod in pods if not pod.has_finished]
 
