@@ -52,6 +52,7 @@ def test_ports_are_opened_only_with_consent_and_doctor_names_ufw(hosts: TwoHosts
 
 def test_a_project_moves_in_from_docker_even_after_a_power_cut(hosts: TwoHosts) -> None:
     vm = hosts.cluster.vm
+    vm.run("ufw delete allow orchestr8-ingress")  # an installation does not open ports that Traefik has
     vm.copy(COMPOSE, "/usr/local/bin/docker-compose")
     vm.copy(root_archive(vm.network.directory / "root.tar.gz"), "/root/root.tar.gz")
     shop = DockerProject(VmDockerHost(vm), "/root/root.tar.gz", traefik=None)
@@ -66,6 +67,7 @@ def test_a_project_moves_in_from_docker_even_after_a_power_cut(hosts: TwoHosts) 
     shop.assert_moved()
     assert vm.run("find /etc/systemd -name '*from-docker*'") == ""
     vm.run("orchestr8 delete namespace shop")
+    hosts.cluster.configure(ingress={"enabled": False})
 
 
 def test_pods_services_and_ingress_work_across_nodes(hosts: TwoHosts) -> None:

@@ -19,10 +19,13 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.from_docker import claims, entrances
 from orchestr8.cli.from_docker.engine import EngineClient
+from orchestr8.cli.host.firewall.ports import firewall_without_ingress
+from orchestr8.cli.host.firewall.services import INGRESS_PORTS
 from orchestr8.cli.objects.compose_imported import COPY_STATE, USED
 from orchestr8.cli.objects.compose_project import CLAIM, WORKLOADS, ProjectObjects, key_of
 from orchestr8.compose.from_docker.containers import names_of
 from orchestr8.compose.from_docker.plan import TakeoverTarget, plan_takeover
+from orchestr8.compose.from_docker.traefik import is_traefik
 from orchestr8.compose.live import annotation, service_of
 from orchestr8.compose.objects import Object
 from orchestr8.compose.project import Project, read_local
@@ -71,6 +74,10 @@ class TakeoverSurvey:
         self.sites = {route: HttpsSite(cluster, route.host, route.path) for route in self.plan.routes}
         for route, site in self.sites.items():
             site.check(route.ingress_name)
+        self._firewall = firewall_without_ingress() if self.plan.routes and is_selected else ""
+        # Docker's published ports bypass the firewall, but those of the built-in proxy do not.
+        was_open = any(is_traefik(each) and each.published_tcp_ports & set(ports) for each in self.plan.containers)
+        self.firewall_to_open = self._firewall if was_open and ports == INGRESS_PORTS else ""
         self._check_space(node)
         self._check_proxy_ports()
 
@@ -84,6 +91,8 @@ class TakeoverSurvey:
             echo("The project is down while the last changes are copied and verified, and until it has started here.")
         if self.enables_ingress:
             echo("Ingress will be enabled, so the nodes will accept HTTP and HTTPS requests.")
+        if self.firewall_to_open:
+            echo(f"Ports 80 and 443 will be opened in {self.firewall_to_open}, which Docker has bypassed.")
         echo("Docker keeps its containers, images and volumes, but no longer restarts the containers by itself.")
         output.print_warnings([*plan.warnings, *self._warnings()])
 
@@ -111,6 +120,8 @@ class TakeoverSurvey:
                     f"services have run on the claim {name}, so it may have changes that Docker lacks. It moves to "
                     "the trash, and a new claim gets Docker's data: see `orchestr8 volume list --deleted`"
                 )
+        if self._firewall and not self.firewall_to_open:
+            yield f"{self._firewall} is active: check that it allows the ports of Ingress"
         if self.sizes and (chosen := claims.fallback_class(self._objects)):
             yield f"the claims get the class {chosen}; to change it afterwards, use `orchestr8 volume move --class`"
 

@@ -19,6 +19,7 @@ from orchestr8.cli.from_docker.journal import StoppedContainer, SwitchJournal
 from orchestr8.cli.from_docker.mirror import MirrorRound, TreeMirror
 from orchestr8.cli.from_docker.recovery import stop_containers
 from orchestr8.cli.from_docker.survey import TakeoverSurvey
+from orchestr8.cli.host.firewall.ports import open_ingress
 from orchestr8.cli.objects.compose_imported import USED, ImportedImages
 from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects, key_of
 from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
@@ -65,6 +66,8 @@ class Takeover:
         for name in self._mirrors:
             echo(f"volume {plan.volumes[name].name} copied to the claim {name}")
         ImportedImages(self._objects, plan.project.name).record(plan.images)
+        if self._survey.firewall_to_open:
+            open_ingress(self._survey.firewall_to_open)
         return self._new_journal()
 
     def switch(self, journal: SwitchJournal) -> None:

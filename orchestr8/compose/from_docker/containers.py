@@ -26,6 +26,7 @@ class DockerRestartPolicy(_DockerStruct, frozen=True, kw_only=True):
 
 
 class DockerPortBinding(_DockerStruct, frozen=True, kw_only=True):
+    host_ip: str = ""
     host_port: str = ""
 
 
@@ -104,6 +105,12 @@ class DockerContainer(_DockerStruct, frozen=True, kw_only=True):
     @property
     def networks(self) -> set[str]:
         return set(self.network_settings.networks or ()) - {"host", "none"}
+
+    @property
+    def private_addresses(self) -> set[str]:
+        """Return the addresses of the published ports, unless one of the ports is open on all addresses."""
+        addresses = {each.host_ip for bound in (self.host_config.port_bindings or {}).values() for each in bound or ()}
+        return addresses if addresses.isdisjoint(("", "0.0.0.0", "::")) else set()
 
     @property
     def published_tcp_ports(self) -> set[int]:

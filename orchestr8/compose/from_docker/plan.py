@@ -224,6 +224,11 @@ def _proxies_to_stop(
     """Yield the proxies that have the ports of Ingress. A stopped one must not come back and take them either."""
     for proxy in proxies if routes else ():
         notes.warn(proxy.name, "its configuration files are not read: check them for routes and access restrictions")
+        if addresses := ", ".join(sorted(proxy.private_addresses)):
+            notes.refusals.append(
+                f"{proxy.name} listens only on {addresses}, but Ingress would serve its sites on every address: remove "
+                "Traefik's labels, and write an Ingress with an address list (docs/guide/migrate-ingress.md)"
+            )
         ports = target.proxy_ports if proxy.host_config.network_mode == "host" else proxy.published_tcp_ports
         if not ports & target.proxy_ports:
             if proxy.state.running:

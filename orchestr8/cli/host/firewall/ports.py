@@ -39,15 +39,30 @@ def offer_to_open(roles: Collection[str], address: str, *, consent: bool | None,
         services = _closed_services(firewall, roles)
         if not services or not (consent or _ask(firewall, services, roles)):
             return False
-        if firewall == UFW:
-            ufw.add(services)
-        else:
-            firewalld.add(services, trio.run(_links, services, address))
+        _open(firewall, services, address)
     except OSError as error:
         raise file_failure(error) from error
+    return True
+
+
+def firewall_without_ingress() -> str:
+    """Return the active firewall if it lacks our rule for ports 80 and 443, and otherwise ""."""
+    firewall = active_firewall()
+    return firewall if firewall and INGRESS not in (ufw if firewall == UFW else firewalld).opened() else ""
+
+
+def open_ingress(firewall: str) -> None:
+    """Open ports 80 and 443, to which the user has agreed. Raises Failure and OSError."""
+    _open(firewall, [each for each in needed_services(None, config.WorkerSection(), ()) if each.name == INGRESS], "")
+
+
+def _open(firewall: str, services: Sequence[FirewallService], address: str) -> None:
+    if firewall == UFW:
+        ufw.add(services)
+    else:
+        firewalld.add(services, trio.run(_links, services, address))
     for service in services:
         echo(f"opened in {firewall} as {service.name}: {service}")
-    return True
 
 
 def close_ports() -> None:

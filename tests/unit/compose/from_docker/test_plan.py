@@ -44,8 +44,8 @@ def volume(name: str, target: str) -> dict[str, str]:
     return {"Type": "volume", "Name": name, "Destination": target}
 
 
-def proxy(*arguments: str) -> DockerContainer:
-    ports = {"PortBindings": {"80/tcp": [{"HostPort": "80"}]}}
+def proxy(*arguments: str, address: str = "") -> DockerContainer:
+    ports = {"PortBindings": {"80/tcp": [{"HostIp": address, "HostPort": "80"}]}}
     return container("traefik", "edge", Args=["--providers.docker", *arguments], HostConfig=ports)
 
 
@@ -97,6 +97,7 @@ WITH_DATA = container("web", Mounts=[volume("data", "/data")])
         ({"ports": ["127.0.0.1:8080:80"]}, [container("web")], "published on 127.0.0.1:8080"),
         ({"ports": ["80:80"], "labels": HOST}, [container("web")], "port 80, which Ingress needs"),
         ({"labels": HOST}, [container("web"), proxy(), container("web", "blog", HOST)], "also serves blog-web-1"),
+        ({"labels": HOST}, [container("web"), proxy(address="100.64.0.1")], "listens only on 100.64.0.1"),
     ],
 )
 def test_a_move_that_would_lose_data_or_a_site_is_refused(web: dict, containers: list, message: str) -> None:
