@@ -7,25 +7,30 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from orchestr8.cli.failures import Failure
-from orchestr8.cli.objects.compose_project import ProjectObjects
+from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.container import is_pulled_at_up
 from orchestr8.compose.from_docker.images import ImportedImage, with_images
 from orchestr8.compose.live import annotation
 from orchestr8.compose.objects import Object, new_object, object_name
 from orchestr8.compose.project import Project
+from orchestr8.compose.storage import claim_name
 
 COPY_STATE = "compose.orchestr8.io/docker-copy"  # on a claim, for as long as Docker's volume has the current data
 COPYING, USED = "copying", "used"  # USED: services have run on it, so it may have changes that Docker lacks
 _CONFLICT = 4
 
 
-def require_own_data(claims: Iterable[Object]) -> None:
+def require_own_data(objects: ProjectObjects, project: Project, live: Iterable[Object]) -> None:
     """Raise Failure if services would start on a partial or outdated copy of a Docker volume."""
-    if names := [each["metadata"]["name"] for each in claims if annotation(each, COPY_STATE)]:
+    external = (
+        objects.get(CLAIM, claim_name(project, name)) for name, each in project.volumes.items() if each.get("external")
+    )
+    if names := [each["metadata"]["name"] for each in (*live, *filter(None, external)) if annotation(each, COPY_STATE)]:
+        discard = f"orchestr8 delete pvc {' '.join(names)} -n {objects.cluster.namespace}"
         raise Failure(
             f"the move from Docker is not finished, so the data in {', '.join(names)} is incomplete or outdated",
-            "run `orchestr8 compose up --from-docker` again, or discard the copy with `orchestr8 compose down -v`",
+            f"run `orchestr8 compose up --from-docker` again, or discard the copy: {discard}",
             _CONFLICT,
         )
 

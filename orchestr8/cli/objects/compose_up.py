@@ -84,7 +84,7 @@ class ComposeUp:
 
     def run(self) -> None:
         """Validate everything, apply the changes, and wait until every service is running."""
-        require_own_data(each for each in self._live.values() if each["kind"] == CLAIM)
+        require_own_data(self._objects, self._project, self._live.values())
         if (conversion := self.prepare()) is not None:
             self.apply(conversion)
 

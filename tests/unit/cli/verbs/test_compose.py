@@ -402,3 +402,14 @@ async def test_options_that_do_not_fit_a_move_from_docker_are_refused() -> None:
         ):
             assert text in (await shop(line, code=2)).stderr
         assert shop.names() == set()
+
+
+async def test_no_service_starts_on_an_unfinished_copy_of_an_external_volume() -> None:
+    metadata = {"name": "data", "annotations": {"compose.orchestr8.io/docker-copy": "copying"}}
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    write({"compose.yaml": PROJECT.replace("{data: }", "{data: {external: true}}")})
+    async with running() as shop:
+        await shop.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "shop"}})
+        await shop.api.request("POST", f"{SHOP}/persistentvolumeclaims", {"metadata": metadata, "spec": spec})
+        assert "orchestr8 delete pvc data -n shop" in (await shop("up", code=4)).stderr
+        assert shop.names() == {"PersistentVolumeClaim/data"}
