@@ -16,7 +16,6 @@ HEAVY = [
     "trio",
     "anyio",
     "structlog",
-    "podman",
     "cryptography",
     "rich",
     "httpx",
