@@ -5,7 +5,6 @@ from __future__ import annotations
 import atexit
 import dataclasses
 import gzip
-import importlib.metadata
 import shlex
 import tempfile
 from collections.abc import Sequence
@@ -94,8 +93,6 @@ def released(commit: str) -> Path:
     (directory / "orchestr8/version.py").unlink()
     files = (each for each in directory.rglob("*") if each.is_file())
     code = {f"{tree.PACKAGES}/{each.relative_to(directory)}": Entry(each.read_bytes()) for each in files}
-    podman = importlib.metadata.files("podman") or []  # only earlier releases need this library
-    code |= {f"{tree.PACKAGES}/{each}": Entry(each.read_binary()) for each in podman if each.suffix == ".py"}
     ours, _ = _built(_OWN)
     parts = binary.Parts(_OWN, [ours.archives[0], pack_part(binary.with_bytecode(CACHE, code))], [])
     naming, path = binary.identity_files(binary.Stamp(release.version, commit, ""), key()), directory / "binary"

@@ -1,10 +1,11 @@
 """Client for Podman's API socket.
 
-Each call has its own connection, and closing it makes Podman abort the call. Simple calls must not be aborted halfway,
-so they run in a few threads, which finish even if the caller is cancelled. Podman handles about two concurrent calls
-per core; additional calls are queued here, where they can still be cancelled. Removals have a queue of their own.
+Simple calls use Podman's own client library, which no other module imports. It blocks, so calls run in a few threads,
+each with a deadline. Podman handles about two concurrent calls per core; additional calls are queued here, where they
+can still be cancelled. Removals have a queue of their own.
 
-Calls that stream or must be cancellable at any time (pull, exec, attach) run in the caller's task.
+Calls that stream or must be cancellable at any time (pull, exec, attach) use HTTP directly. Each has its own
+connection, and closing it signals the cancellation to Podman.
 """
 
 from __future__ import annotations
@@ -12,14 +13,14 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-import socket
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode
 
 import h11
 import msgspec
 import trio
+from podman.api.client import APIClient
 
 from orchestr8 import limits
 from orchestr8.outbound.async_http import HttpClientConnection
@@ -28,8 +29,7 @@ from orchestr8.worker.runtime.idle import IdleTracker
 
 API_PREFIX = "/v4.0.0/libpod"  # supported by both Podman 4.3 and 5.4
 
-_VERSION_HEADER = b"libpod-api-version"
-_RECEIVE_BYTES = 64 * 1024
+_VERSION_HEADER = "Libpod-Api-Version"
 _RESPONSE_BYTES_MAX = 8 * 1024 * 1024
 # A thread's timeout is longer than its caller's, so that a slow response is never mistaken for a connection failure.
 _THREAD_SECONDS = limits.PODMAN_CALL_SECONDS + 5.0
@@ -190,6 +190,8 @@ class PodmanClient:
     def __init__(self, socket_path: str, idle: IdleTracker[PodmanResponse] | None = None) -> None:
         self.idle = idle or IdleTracker()
         self._socket_path = socket_path
+        self._api = APIClient(base_url=f"unix://{socket_path}", version=API_PREFIX.split("/")[1].removeprefix("v"))
+        self._api.trust_env = False  # otherwise every call searches for proxy settings and a .netrc file
         self._calls, self._removals = _CallQueue(), _CallQueue()
 
     async def call(
@@ -208,12 +210,11 @@ class PodmanClient:
         ContainerNotFound for any 404, RuntimeFailed or RuntimeUnavailable.
         """
         data = body if isinstance(body, bytes) or body is None else msgspec.json.encode(body)
-        target = API_PREFIX + quote(path, safe="/%") + (f"?{urlencode(query)}" if query else "")
-        send = functools.partial(_exchange, self._socket_path, method, target, data or b"", content_type)
+        send = functools.partial(self._send, method, path, query or {}, data, content_type)
         queue = self._removals if for_removal or method == "DELETE" else self._calls
         run = functools.partial(self._run, queue, send, path)
         if method == "GET":
-            response = await self.idle.read(target, run)
+            response = await self.idle.read(f"{path}?{urlencode(query or {})}", run)
         else:
             with self.idle.active():
                 response = await run()
@@ -225,7 +226,7 @@ class PodmanClient:
         """Return a successful response or a 404, which are the ones that may be reused."""
         try:
             response = await queue.run(send)
-        except (OSError, h11.RemoteProtocolError) as error:
+        except OSError as error:  # the library's errors are OSErrors
             raise RuntimeUnavailable(f"podman is not responding at {self._socket_path}: {error}") from error
         except trio.TooSlowError as error:
             raise RuntimeTooSlow(f"podman took longer than {limits.PODMAN_CALL_SECONDS} s for {path}") from error
@@ -233,26 +234,12 @@ class PodmanClient:
             raise RuntimeFailed(error_message(response.content))
         return response
 
-
-def _exchange(socket_path: str, method: str, target: str, data: bytes, content_type: str) -> PodmanResponse:
-    """Send a request and read the whole response. Blocking. Raises OSError or RemoteProtocolError."""
-    http = h11.Connection(h11.CLIENT)
-    headers = [("Host", "podman"), ("Connection", "close"), ("Content-Type", content_type)]
-    head = h11.Request(method=method, target=target, headers=[*headers, ("Content-Length", str(len(data)))])
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(_THREAD_SECONDS)
-        connection.connect(socket_path)
-        with contextlib.suppress(BrokenPipeError):  # Podman responded early, and the response has the reason
-            connection.sendall(http.send(head) + data)
-        status, version, chunks = 0, b"", list[bytes]()
-        while not isinstance(event := http.next_event(), h11.EndOfMessage):
-            if event is h11.NEED_DATA:
-                received = connection.recv(_RECEIVE_BYTES)
-                if not received and not status:
-                    raise ConnectionResetError("it closed the connection without a response")
-                http.receive_data(received)
-            elif isinstance(event, h11.Response):
-                status, version = event.status_code, dict(event.headers).get(_VERSION_HEADER, b"")
-            elif isinstance(event, h11.Data):
-                chunks.append(event.data)
-    return PodmanResponse(status, b"".join(chunks), version.decode(errors="replace"))
+    def _send(
+        self, method: str, path: str, query: dict[str, str], data: bytes | None, content_type: str
+    ) -> PodmanResponse:
+        headers = {"Content-Type": content_type, "Connection": "close"}  # an open one keeps the service running
+        options: dict[str, Any] = {"params": query, "headers": headers}
+        if data is not None:
+            options["data"] = data
+        response = getattr(self._api, method.lower())(path, timeout=_THREAD_SECONDS, **options)
+        return PodmanResponse(response.status_code, response.content, response.headers.get(_VERSION_HEADER, ""))

@@ -16,6 +16,7 @@ HEAVY = [
     "trio",
     "anyio",
     "structlog",
+    "podman",
     "cryptography",
     "rich",
     "httpx",

@@ -19,7 +19,7 @@ from orchestr8.cli.verbs import daemons
 with daemons._loading_role():
     import orchestr8.{role}.main
 """
-NEVER_AT_STARTUP = {*RARELY_USED, "anyio", "h2", "re2", "requests", "urllib3", "orchestr8.cli.verbs.masters"}
+NEVER_AT_STARTUP = {*RARELY_USED, "anyio", "h2", "re2", "orchestr8.cli.verbs.masters"}
 USE_LIBRARIES = """
 from orchestr8.api.patch.json_patch import json_patch
 from orchestr8.manifests import yaml_values
@@ -37,7 +37,9 @@ def modules_after(script: str) -> set[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("role", "unneeded"), [("master", {"dns", "pyrage"}), ("worker", {"jwt", "pysyncobj"})])
+@pytest.mark.parametrize(
+    ("role", "unneeded"), [("master", {"dns", "pyrage", "requests"}), ("worker", {"jwt", "pysyncobj"})]
+)
 def test_daemon_starts_without_rarely_used_libraries(role: str, unneeded: set[str]) -> None:
     assert modules_after(LOAD_ROLE.format(role=role)) & (NEVER_AT_STARTUP | unneeded) == set()
 
