@@ -139,6 +139,10 @@ class Vm:
         self._qemu: subprocess.Popen[bytes] | None = None
         self._ssh_master: subprocess.Popen[bytes] | None = None
 
+    @property
+    def is_emulated(self) -> bool:
+        return not _kvm_works(self._image)
+
     def attempt(self, line: str, input: str = "") -> subprocess.CompletedProcess[str]:
         """Run a shell command, and return its result even if it fails."""
         return self.network.run(*self._ssh(), line, check=False, input=input)

@@ -12,7 +12,7 @@ from tests.vm.qemu import Vm
 
 _DIRECTORY = "/srv/by-hand"
 _MINOR, _PORT = 900, 7800
-_MOUNT = f"mount --mkdir -o noatime,nodiscard /dev/drbd{_MINOR} {_DIRECTORY}/mnt"
+_MOUNT = f"mount --mkdir -t btrfs -o noatime,nodiscard /dev/drbd{_MINOR} {_DIRECTORY}/mnt"
 
 
 @contextlib.contextmanager

@@ -11,7 +11,7 @@ from tests.cluster.space import space
 from tests.install import dist
 from tests.support.cluster.planned_work.lab_rounds import restart_masters
 from tests.support.cluster.planned_work.shop import DATABASE_IMAGE, HOST, Shop
-from tests.support.cluster.planned_work.visitors import Visitors
+from tests.support.cluster.planned_work.visitors import REQUESTS_PER_SECOND, Visitors
 from tests.vm.qemu import Vm, until
 from tests.vm.replicated.cluster import MASTERS, VmCluster
 from tests.vm.replicated.release import worker_version
@@ -21,6 +21,7 @@ from tests.vm.replicated.workload import purge_volumes
 ADDRESS = "192.0.2.100"
 DEPLOY, MOVE, UPGRADE, REBOOT = "deploy", "move the application", "upgrade", "reboot every host"
 BATCH_MILLISECONDS = 500  # a commit takes both emulated VMs about 60 ms
+_EMULATED_REQUESTS_PER_SECOND = 5  # at 50, a VM with the proxy and both pods needs longer to start one than a hold lasts
 _ENABLE_INGRESS = '{"spec": {"ingress": {"enabled": true}}}'
 _DRAIN_TIMEOUT = "--timeout=25m"
 
@@ -52,9 +53,10 @@ def create_shop(cluster: VmCluster, shop: Shop) -> None:
 
 
 def do_planned_work(cluster: VmCluster, shop: Shop) -> Visitors:
-    visitors = Visitors(ADDRESS, HOST)
-    for vm in cluster.vms:
-        install_next_version(vm)
+    rate = _EMULATED_REQUESTS_PER_SECOND if cluster.spare.is_emulated else REQUESTS_PER_SECOND
+    visitors = Visitors(ADDRESS, HOST, per_second=rate)
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(install_next_version, cluster.vms))
     with visitors.running():
         with visitors.during(DEPLOY):
             shop.deploy()

@@ -76,8 +76,8 @@ class Visitors:
     namespace, which the threads inherit. With ``trust``, the certificate of a CA, the requests use HTTPS.
     """
 
-    def __init__(self, address: str, host: str, trust: str = "") -> None:
-        self._address, self._host = address, host
+    def __init__(self, address: str, host: str, trust: str = "", per_second: int = REQUESTS_PER_SECOND) -> None:
+        self._address, self._host, self._per_second = address, host, per_second
         self._tls = ssl.create_default_context(cadata=trust) if trust else None
         self._step = ""
         self._requests: list[Future[Visit]] = []
@@ -88,7 +88,7 @@ class Visitors:
         def send_on_schedule() -> None:
             started = time.monotonic()
             for number in itertools.count():
-                due = started + number / REQUESTS_PER_SECOND
+                due = started + number / self._per_second
                 if stop.wait(max(0.0, due - time.monotonic())):
                     return
                 self._requests.append(pool.submit(self.send, number, self._step, due))
@@ -109,7 +109,7 @@ class Visitors:
         """Attribute the requests to ``step``, until those of the second after the block have their responses."""
         self._step = step
         yield
-        count = len(self._requests) + REQUESTS_PER_SECOND
+        count = len(self._requests) + self._per_second
         until("more requests are sent", lambda: len(self._requests), holds=lambda sent: sent >= count)
         self._requests[count - 1].result()
         visits = [each for each in self.visits() if each.step == step]
