@@ -31,7 +31,7 @@ async def build_image(session: ReleaseSession, build: PendingBuild) -> tuple[str
     check_may_build(session.run.requester, session.view, namespace)
     if (image := find_built_image(session.view, namespace, app.image)) is not None:
         return app.image, msgspec.json.decode(image.metadata.annotations[DETAILS], type=ImageDetails)
-    # Whoever can push chooses the content of a commit, even if an administrator follows the branch.
+    # Anyone who can push chooses the content of a commit, even if an administrator follows the branch.
     is_untrusted = session.checkout is not None or not is_admin(session.run.requester, session.view)
     if is_untrusted:
         check_image_name(app.image, namespace)

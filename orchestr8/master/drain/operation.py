@@ -113,7 +113,7 @@ def _skip_reason(session: DrainSession, name: str) -> str:
 
 
 def _check_updated(session: DrainSession, name: str) -> None:
-    """Without this failure, each window would reboot the host in vain, and nobody would know."""
+    """Without this failure, each window would reboot the host in vain, without any alert."""
     condition = find_condition(session.node(name), REBOOT_REQUIRED)
     if session.options.window is not None and condition is not None and condition.status == "True":
         raise OperationFailed(f"node {name} has rebooted, but still needs a reboot: {condition.message}")

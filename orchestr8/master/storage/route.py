@@ -13,7 +13,7 @@
     POST volumes/NS/CLAIM/recover           {node, acceptLoss}: continue from an outdated copy
     POST volumes/check-export               {server, path, options}: test an NFS export from the nodes (nas.py)
 
-A restore or move starts an operation and follows it (master/operations/route.py). Whoever may create operations in a
+A restore or move starts an operation and follows it (master/operations/route.py). Anyone who may create operations in a
 namespace may back up and restore its claims. Everything else except the list is limited to administrators, because a
 client that can read or replace the data of every claim can do almost anything.
 """

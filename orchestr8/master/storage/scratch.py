@@ -35,7 +35,7 @@ class ContainerFailed(OperationFailed):
 
 
 class PodProgress:
-    """Tells a pod that is slow from one that has failed or cannot start."""
+    """Distinguishes a pod that is slow from one that has failed or cannot start."""
 
     def __init__(self) -> None:
         self._started = self._unstuck = trio.current_time()

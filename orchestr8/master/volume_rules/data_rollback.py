@@ -19,7 +19,7 @@ NEVER_EXPIRES = "9999-01-01T00:00:00+00:00"
 class RollbackRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Everything that is needed to finish a rollback. ``fingerprint`` identifies the images of ``revision``.
 
-    ``store_revision`` tells whether the cluster's state was restored since the start. Earlier releases omit it.
+    ``store_revision`` shows whether the cluster's state was restored since the start. Earlier releases omit it.
     """
 
     workload: str

@@ -39,7 +39,7 @@ _NON_RETRYABLE = (BadRequest, HttpError, RulesTooSlow)
 
 
 class NamespaceNotFound(NotFound):
-    """The namespace of a new object does not exist. Clients tell this from other 404s by the Status's details."""
+    """The namespace of a new object does not exist. The Status's details distinguish this from other 404s."""
 
     def __init__(self, namespace: str) -> None:
         super().__init__(f'namespaces "{namespace}" not found')

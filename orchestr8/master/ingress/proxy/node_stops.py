@@ -1,4 +1,4 @@
-"""Tell external load balancers that a node is about to stop, while its proxy still serves requests. Pure."""
+"""Notify external load balancers that a node is about to stop, while its proxy still serves requests. Pure."""
 
 from __future__ import annotations
 

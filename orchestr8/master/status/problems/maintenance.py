@@ -37,7 +37,7 @@ def _failed_reboot(operation: Operation, *, is_unattended: bool) -> Problem:
         hurts=CLUSTER,
         remedy=f"orchestr8 delete operation {operation.name} -n {operation.namespace}  # once the cause is fixed; an "
         "open window then tries again. For details: orchestr8 drain --follow",
-        severity=FAILURE if is_unattended else WARNING,  # nobody is watching, so every channel must send an alert
+        severity=FAILURE if is_unattended else WARNING,  # no user sees the error, so every channel must alert
         since=operation.status.updated_at,
         lasting=True,
     )
