@@ -88,6 +88,11 @@ def as_text(text: str) -> str:
     return re.sub(r"\$(?=[$(])", "$$", text)
 
 
+def default_image(project: str, service: str) -> str:
+    """Return the name under which a user can load the image of a service that has only ``build``."""
+    return f"localhost/{object_name(project, service)}:latest"
+
+
 def _image(project: str, name: str, service: Service, notes: Notes) -> Object:
     policy = service.get("pull_policy", "")
     if policy not in (*_PULL_POLICIES, *_PULLS_IF_MISSING) and not is_pulled_at_up(service):
@@ -95,7 +100,7 @@ def _image(project: str, name: str, service: Service, notes: Notes) -> Object:
     image = service.get("image")
     if "build" in service:
         if not image:
-            image, policy = f"localhost/{object_name(project, name)}:latest", "never"
+            image, policy = default_image(project, name), "never"
         notes.warn(
             "build",
             f"images are not built unless you run `orchestr8 compose up --build`; the service uses {image}",

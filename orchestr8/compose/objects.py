@@ -44,6 +44,11 @@ def label_value(name: str) -> str:
     return object_name(name, digest(name)) if syntax.label_value(name) else name
 
 
+def repository_of(image: str) -> str:
+    """Return the last part of an image's name, without its tag or digest."""
+    return re.split("[:@]", image.rpartition("/")[2])[0]
+
+
 def labels(project: str, service: str = "") -> dict[str, str]:
     return {PROJECT_LABEL: label_value(project), **({SERVICE_LABEL: label_value(service)} if service else {})}
 

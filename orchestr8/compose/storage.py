@@ -14,7 +14,7 @@ from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import PREFER_SNAPSHOTS
 from orchestr8.compose import keys, values
 from orchestr8.compose.files import IS_RELATIVE, VARIABLES
-from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name
+from orchestr8.compose.objects import Notes, Object, digest, filled, labels, new_object, object_name, repository_of
 from orchestr8.compose.project import FROM_ENV_FILES, LocalFile, Project
 
 _CLAIM_SIZE = "100Mi"  # only a reservation: the volume grows as it fills, and a claim cannot shrink
@@ -193,7 +193,10 @@ class Storage:
         source, options = mount["source"], mount.get("bind", {})
         is_own = mount[IS_RELATIVE] or PurePosixPath(source).is_relative_to(self._project.directory)
         if posixpath.basename(source) == "docker.sock":
-            self._notes.refuse("volumes", f"{source}: nodes do not run Docker or a compatible API")
+            why = f"{source}: nodes do not run Docker or a compatible API"
+            if repository_of(self._service.get("image", "")) == "traefik":
+                why += f". Ingress replaces Traefik: remove the service {self._name}, and any depends_on that names it"
+            self._notes.refuse("volumes", why)
         elif is_own and not self._sources.node:
             self._mount_copy(mount)
         else:

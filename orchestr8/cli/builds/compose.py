@@ -5,21 +5,23 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from orchestr8.api.well_known import ARCHITECTURE_LABEL
-from orchestr8.cli.builds.images import build_image
+from orchestr8.cli.builds.distribution import find_image_paths, stored_names
+from orchestr8.cli.builds.images import build_image, find_last_build
 from orchestr8.cli.builds.request import BuildRequest, BuiltImage
 from orchestr8.cli.builds.secrets import check_secrets, read_secret_file
 from orchestr8.cli.display import output
 from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects
+from orchestr8.compose.container import default_image
 from orchestr8.compose.files import VARIABLES
 from orchestr8.compose.keys import BUILD_HINTS, UNSUPPORTED_BUILD_KEYS
 from orchestr8.compose.live import containers_of, service_of
 from orchestr8.compose.objects import Object, label_value, object_name
 from orchestr8.compose.project import Project
-from orchestr8.errors import BadRequest
+from orchestr8.errors import BadRequest, Forbidden, NotFound
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
@@ -32,12 +34,14 @@ def build_project(
     local: bool = False,
     no_cache: bool = False,
     waits_for_all: bool = True,
+    only: Collection[str] | None = None,
 ) -> tuple[Project, dict[str, BuiltImage]]:
     """Build the images. Return the project with its services changed to use them, and the images by service.
 
     Without ``waits_for_all``, most nodes may still be copying the images.
     """
-    requests = {name: _build_request(project, name, local, no_cache) for name in _built_services(project)}
+    names = _built_services(project) if only is None else only
+    requests = {name: _build_request(project, name, local, no_cache) for name in names}
     if requests and not dry_run:
         objects.ensure_namespace(dry_run=False)
     images = {
@@ -59,7 +63,7 @@ def _nodes_running(objects: ProjectObjects, request: BuildRequest) -> set[str]:
 
 
 def keep_built_images(objects: ProjectObjects, project: Project) -> Project:
-    """Return the project with the images of its last build, for an `up` without --build."""
+    """Return the project with the built images that its workloads have, for an `up` without --build."""
     names, images = _built_services(project), {}
     workloads = objects.of_kinds(*WORKLOADS) if names else []
     for name in names:
@@ -72,12 +76,29 @@ def keep_built_images(objects: ProjectObjects, project: Project) -> Project:
     return _use_images(project, images)
 
 
+def use_last_builds(objects: ProjectObjects, project: Project) -> tuple[Project, list[str]]:
+    """Give the services that still need a build their last one, as after `down`. Also return those without an image."""
+    if not (names := _built_services(project)):
+        return project, []
+    cluster = objects.cluster
+    try:
+        loaded = cluster.api.get(find_image_paths(cluster).images)["items"]
+    except (Forbidden, NotFound):  # this user cannot build either
+        return project, []
+    images = {name: found for name in names if (found := find_last_build(loaded, cluster.namespace, object_name(name)))}
+    pods = (each["spec"]["template"]["spec"] for each in objects.of_kinds(*WORKLOADS))
+    present = {each["image"] for pod in pods for each in pod["containers"]}.union(*map(stored_names, loaded))
+    unnamed = (name for name in names if name not in images and not project.all_services[name].get("image"))
+    return _use_images(project, images), [name for name in unnamed if default_image(project.name, name) not in present]
+
+
 def _built_services(project: Project) -> list[str]:
-    """Return the services that build an image for the selected services."""
+    """Return the services that build an image for the selected services, unless those have been given one."""
     wanted = {each["image"] for each in project.services.values() if "image" in each and "build" not in each}
-    services = project.all_services.items()
     return [
-        name for name, each in services if "build" in each and (name in project.services or each.get("image") in wanted)
+        name
+        for name, each in project.all_services.items()
+        if "build" in each and ("build" in project.services.get(name, ()) or each.get("image") in wanted)
     ]
 
 

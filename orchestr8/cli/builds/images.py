@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import datetime as dt
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
@@ -36,7 +36,7 @@ from orchestr8.manifests.app_release import PendingBuild
 from orchestr8.manifests.build_objects import STAYS_SHARED, build_inputs_digest, built_image_object, built_object_name
 from orchestr8.manifests.build_placement import CannotBuild, choose_architecture, choose_node
 
-__all__ = ["BuildRequest", "BuiltImage", "build_image", "prepare_image"]
+__all__ = ["BuildRequest", "BuiltImage", "build_image", "find_last_build", "prepare_image"]
 
 
 def build_image(
@@ -65,6 +65,15 @@ def prepare_image(cluster: Cluster, request: BuildRequest) -> tuple[BuiltImage, 
         if (image := build.find()) is None and not request.local and not request.secrets:
             return build.upload()
         return build.describe(image or build.run()), None
+
+
+def find_last_build(loaded: Iterable[Object], namespace: str, name: str) -> BuiltImage | None:
+    """Return the image that the namespace has last built or reused under this name, if a node still has it."""
+    for image in _earlier_builds(loaded, f"localhost/{namespace}/{name}:"):
+        if _may_use(image, namespace) and any(each["state"] == "Loaded" for each in node_reports(image)):
+            details = _details(image)
+            return BuiltImage(_name(image), details.ports, details.volumes, details.architecture)
+    return None
 
 
 @contextlib.contextmanager
@@ -103,8 +112,7 @@ class _ImageBuild:
         self._nodes = cluster.api.get(paths.nodes)["items"]
         self._loaded = cluster.api.get(paths.images)["items"]
         self._prefix = f"localhost/{cluster.namespace}/{request.name}:"
-        built = [each for each in self._loaded if _annotation(each, DETAILS) and _name(each).startswith(self._prefix)]
-        self._earlier = sorted(built, key=lambda each: _annotation(each, REQUESTED_AT), reverse=True)
+        self._earlier = _earlier_builds(self._loaded, self._prefix)
         previous = _details(self._earlier[0]).architecture if self._earlier else ""
         self._architecture = request.architecture or choose_architecture(self._nodes, previous)
         self._dockerfile = read_dockerfile(request, self._context, self._architecture)
@@ -197,8 +205,7 @@ class _ImageBuild:
         )
 
     def _is_available(self, image: Object) -> bool:
-        owners = image["metadata"].get("annotations", {}).get(PRIVATE_TO)
-        if owners is not None and self._cluster.namespace not in owners.split(","):  # an earlier namespace built it
+        if not _may_use(image, self._cluster.namespace):
             return False
         return any(each["state"] == "Loaded" and each["node"] in self._ready for each in node_reports(image))
 
@@ -209,6 +216,18 @@ class _ImageBuild:
         node = choose_node(self._nodes, self._architecture, previous, needs, is_untrusted=self.paths.is_namespaced)
         echo(f"Building {self._request.name} on {node['metadata']['name']} ({self._architecture})", err=True)
         return node
+
+
+def _earlier_builds(loaded: Iterable[Object], prefix: str) -> list[Object]:
+    """Return the builds whose names have the prefix, the most recently requested first."""
+    built = (each for each in loaded if _annotation(each, DETAILS) and _name(each).startswith(prefix))
+    return sorted(built, key=lambda each: _annotation(each, REQUESTED_AT), reverse=True)
+
+
+def _may_use(image: Object, namespace: str) -> bool:
+    """Return False if an earlier namespace of the same name built the image."""
+    owners = image["metadata"].get("annotations", {}).get(PRIVATE_TO)
+    return owners is None or namespace in owners.split(",")
 
 
 def _details(image: Object) -> ImageDetails:

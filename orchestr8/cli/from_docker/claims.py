@@ -13,9 +13,11 @@ from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.growth import round_size
 from orchestr8.api.well_known import PREFER_SNAPSHOTS
 from orchestr8.cli.display import output
+from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.objects.compose_imported import COPY_STATE, COPYING, USED
 from orchestr8.cli.objects.compose_project import CLAIM, ProjectObjects, key_of
+from orchestr8.cli.objects.earlier_data import find_earlier_data
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.live import annotation
 from orchestr8.compose.objects import Object, claims_in, new_object
@@ -23,6 +25,7 @@ from orchestr8.errors import NotFound
 
 _CONFLICT = 4
 _POLL_SECONDS = 0.2
+_TRASH_SECONDS = 60.0  # the node moves the data shortly after the claim is gone
 _HEADROOM_BYTES = 256 << 20
 _RESTRICTED = {
     "runAsNonRoot": True,
@@ -46,7 +49,8 @@ def find_existing(objects: ProjectObjects, names: Iterable[str]) -> dict[str, Ob
         if not annotation(claim, COPY_STATE):
             raise Failure(
                 f"the claim {name} already exists in namespace {namespace}, and its data would be replaced",
-                f"use another namespace (-n), or move it to the trash: orchestr8 delete pvc {name} -n {namespace}",
+                "if that claim has the current data, omit --from-docker. Only if Docker has it, use another namespace "
+                f"(-n), or move the claim to the trash: orchestr8 delete pvc {name} -n {namespace}",
                 _CONFLICT,
             )
         for pod in (each for each in pods if name in claims_in({"spec": {"template": each}})):
@@ -59,6 +63,23 @@ def can_reuse(claim: Object, node: str, data_bytes: int) -> bool:
     size_bytes = quantity.memory_bytes(claim["spec"]["resources"]["requests"]["storage"])
     is_usable = annotation(claim, storage.SELECTED_NODE) == node and not claim["metadata"].get("deletionTimestamp")
     return annotation(claim, COPY_STATE) != USED and is_usable and size_bytes >= data_bytes + data_bytes // 8
+
+
+def report_retired(objects: ProjectObjects, deleted: Iterable[Object]) -> None:
+    """Print the trash ID of each deleted claim that had a volume."""
+    deadline = time.monotonic() + _TRASH_SECONDS
+    for claim in (each for each in deleted if each["spec"].get("volumeName")):
+        with output.ProgressLine() as progress:
+            while not (entry := _find_trash_entry(objects, claim)) and time.monotonic() < deadline:
+                progress.update("waiting for the node to move the earlier data to the trash")
+                time.sleep(5 * _POLL_SECONDS)
+        where = f"is in the trash as {entry}" if entry else "has no trash ID yet (`volume list --deleted`)"
+        echo(f"the earlier data of the claim {key_of(claim)[1]} {where}")
+
+
+def _find_trash_entry(objects: ProjectObjects, claim: Object) -> str:
+    places = find_earlier_data(objects.cluster, key_of(claim)[1], with_backups=False)
+    return next((each["source"] for each in places if each["volume"] == claim["spec"]["volumeName"]), "")
 
 
 def fallback_class(objects: ProjectObjects) -> str:

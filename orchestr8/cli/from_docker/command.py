@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
+from orchestr8.api.machinery.conditions import document_has_finished
 from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
@@ -21,15 +22,17 @@ from orchestr8.cli.from_docker.interruptions import (
 from orchestr8.cli.from_docker.journal import SwitchJournal, project_lock, read_journal
 from orchestr8.cli.from_docker.survey import TakeoverSurvey
 from orchestr8.cli.from_docker.takeover import Takeover
-from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects
+from orchestr8.cli.objects.compose_project import CLAIM, WORKLOADS, ProjectObjects
 from orchestr8.cli.objects.compose_status import show_pods
 from orchestr8.compose.from_docker.containers import names_of
+from orchestr8.compose.live import services_in
 from orchestr8.compose.project import Project
 from orchestr8.config import STATE_DIR
 from orchestr8.errors import Orchestr8Error
 
 _CONFLICT, _INTERRUPTED = 4, 130
 _UNDO = "orchestr8 compose up --from-docker --undo"
+_COPY_BACK = "docs/guide/migrate.md#copy-the-data-back"
 
 
 class MoveCommand:
@@ -47,9 +50,16 @@ class MoveCommand:
     def move(self, project: Project) -> None:
         docker = EngineClient(local_socket())
         with self._settled() as earlier:
-            if earlier is not None and earlier.stage == "moved" and self._is_running_here(earlier):
-                self._report_moved(docker, earlier)
-                return
+            if earlier is not None and earlier.stage == "moved":
+                with self._in_namespace(earlier.namespace):
+                    is_running = bool(self._objects.of_kinds(*WORKLOADS))
+                    kept = [name for name in earlier.claims if self._objects.get(CLAIM, name)]
+                if is_running or kept:
+                    self._report_moved(docker, earlier, [] if is_running else kept)
+                    return
+                if earlier.claims:
+                    text = "the claims of the last move were deleted, and Docker lacks what was written to them"
+                    output.print_warnings([f"{text}: see `orchestr8 volume list --deleted`"])
             if earlier is not None and earlier.stage == "undone" and earlier.failure:
                 output.print_warnings([f"the last attempt was undone: {earlier.failure}"])
             survey = TakeoverSurvey(self._objects, docker, project)
@@ -73,19 +83,28 @@ class MoveCommand:
             if journal is None:
                 raise Failure(f"{self._name} was not moved from Docker on this host", "", NOT_FOUND)
             if journal.stage == "undone":
+                self._require_running_in_docker(journal)
                 echo(f"{self._name} is already back in Docker.")
                 return
             self._cluster.namespace = journal.namespace
+            pods = (each for each in self._objects.of_kinds("Pod") if not document_has_finished(each))
+            journal.mark_as_running({name for each in pods for name in services_in(each)})
             self._check_return(journal)
             names = ", ".join(each.name for each in journal.containers if each.was_running) or "no container"
             echo(f"This removes the services in namespace {journal.namespace}, and starts {names} in Docker.")
             output.print_warnings(recovery.describe_changes(journal))
+            output.print_warnings(
+                f"{each.name} was not running at the move and is not started, so Traefik's routes may not be served"
+                for each in journal.containers
+                if each.is_proxy and not each.was_running
+            )
             if not self._confirm("Go back to the data that Docker had at the time of the move?"):
                 return
             with surviving_hangup(), uninterruptible():
                 start_guard(self._name)
                 if errors := recovery.undo(self._objects, journal):
                     raise Failure("; ".join(errors), "docker compose up -d")
+            self._require_running_in_docker(journal)
 
     @contextlib.contextmanager
     def _settled(self) -> Iterator[SwitchJournal | None]:
@@ -107,20 +126,30 @@ class MoveCommand:
         finally:
             self._cluster.namespace = chosen
 
-    def _is_running_here(self, journal: SwitchJournal) -> bool:
-        with self._in_namespace(journal.namespace):
-            return bool(self._objects.of_kinds(*WORKLOADS))
+    def _running_in_docker(self, docker: EngineClient) -> str:
+        return names_of(each for each in docker.containers() if each.belongs_to(self._name) and each.state.running)
 
-    def _report_moved(self, docker: EngineClient, journal: SwitchJournal) -> None:
+    def _require_running_in_docker(self, journal: SwitchJournal) -> None:
+        if not self._running_in_docker(EngineClient(journal.docker_socket)):
+            raise Failure(f"{self._name} is back in Docker, but it is stopped there", "docker compose start")
+
+    def _report_moved(self, docker: EngineClient, journal: SwitchJournal, idle_claims: list[str]) -> None:
+        """``idle_claims`` are the claims of a project that is down."""
         text = f"{self._name} was already moved to namespace {journal.namespace}"
-        if running := names_of(
-            each for each in docker.containers() if each.belongs_to(self._name) and each.state.running
-        ):
+        up = f"orchestr8 compose up -n {journal.namespace}"
+        if running := self._running_in_docker(docker):
+            trash = f"`orchestr8 delete pvc {' '.join(idle_claims)} -n {journal.namespace}` and move it again"
             raise Failure(
-                f"{text}, but Docker also runs {running}", f"run `docker compose stop`, or `{_UNDO}`", _CONFLICT
+                f"{text}, but Docker also runs {running}, on its own copy of the data",
+                "if the claims have the current data, run `docker compose stop` and omit --from-docker. Only if "
+                f"Docker has it, run {trash if idle_claims else f'`{_UNDO}`'}",
+                _CONFLICT,
             )
+        if idle_claims:
+            message = f"{text}, where it is down. Its current data is in the claims {', '.join(idle_claims)}"
+            raise Failure(message, f"to start it, omit --from-docker: {up}", _CONFLICT)
         if journal.namespace != self._cluster.namespace:
-            raise Failure(text, f"to update it: orchestr8 compose up -n {journal.namespace}", _CONFLICT)
+            raise Failure(text, f"to update it: {up}", _CONFLICT)
         echo(f"{text}. To update it, omit --from-docker.")
 
     def _confirm(self, question: str) -> bool:
@@ -186,9 +215,24 @@ class MoveCommand:
     def _check_return(self, journal: SwitchJournal) -> None:
         """Raise Failure unless Docker can take the project back."""
         docker = EngineClient(journal.docker_socket)
-        if gone := [each.name for each in journal.containers if each.was_running and not docker.container(each.id)]:
-            hint = "run `orchestr8 compose down`, then `docker compose up -d`"
-            raise Failure(f"Docker no longer has {', '.join(gone)}", hint, NOT_FOUND)
+        volumes, problems = docker.volume_names(), []
+        if gone := [name for name in journal.docker_volumes.values() if name not in volumes]:
+            problems.append(f"Docker's volumes are gone ({', '.join(gone)}), so it would start without data")
+        needed = [each for each in journal.containers if each.was_running] or journal.containers
+        if gone := [each.name for each in needed if not docker.container(each.id)]:
+            problems.append(f"Docker no longer has the containers {', '.join(gone)}")
+        if problems and journal.claims:
+            # Volumes that still exist are outdated, and Docker may even have created them again, empty.
+            raise Failure(
+                f"{'. '.join(problems)}. Nothing was changed, and the current data is in the claims "
+                f"{', '.join(journal.claims)}",
+                f"keep the project here, or copy the data back before Docker starts: save each claim with `orchestr8 "
+                f"volume backup {journal.claims[0]} -n {journal.namespace} -o {journal.claims[0]}.tar`, and unpack it "
+                f"into its volume after `docker compose create` ({_COPY_BACK})",
+                NOT_FOUND,
+            )
+        if problems:
+            raise Failure(problems[0], "run `orchestr8 compose down`, then `docker compose up -d`", NOT_FOUND)
         needs_ports = any(each.is_proxy and each.was_running for each in journal.containers)
         if needs_ports and (others := entrances.other_ingresses(self._cluster, journal)):
             message = f"Traefik needs the ports of Ingress, which also serves {', '.join(others)}"

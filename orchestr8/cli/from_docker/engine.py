@@ -84,6 +84,9 @@ class EngineClient:
                 return None
             raise
 
+    def volume_names(self) -> set[str]:
+        return {each["Name"] for each in self._get("/volumes", dict[str, Any]).get("Volumes") or ()}
+
     def set_restart_policy(self, container_id: str, policy: DockerRestartPolicy) -> None:
         named = msgspec.structs.replace(policy, name=policy.name or "no")  # Docker reads "" as "unchanged"
         with self._request("POST", f"/containers/{container_id}/update", {"RestartPolicy": named}):

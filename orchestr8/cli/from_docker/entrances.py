@@ -9,7 +9,7 @@ import contextlib
 import http.client
 import socket
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from http import HTTPStatus
 
@@ -20,20 +20,17 @@ from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.cli.from_docker.journal import SwitchJournal
-from orchestr8.cli.objects import files
 from orchestr8.cli.objects.compose_project import ProjectObjects, key_of
+from orchestr8.cli.objects.compose_routes import list_route_objects
 from orchestr8.cli.transport.http import MERGE
-from orchestr8.cli.verbs.apply import apply_manifest
 from orchestr8.cli.verbs.delete import wait_for_deletion
-from orchestr8.client.manifests import Manifest
-from orchestr8.compose.from_docker.traefik import ROUTE_LABEL, TraefikRoute
+from orchestr8.compose.from_docker.traefik import TraefikRoute
 from orchestr8.compose.live import service_of
-from orchestr8.compose.objects import SERVICE_LABEL, Object, object_name
+from orchestr8.compose.objects import SERVICE_LABEL, Object
 from orchestr8.manifests import site_check
 
 _POLL_SECONDS = 0.1
 _CONNECT_SECONDS = 1.0
-_ROUTE_KINDS = ("Ingress", "Service", "NetworkPolicy", "Secret")
 _UNKNOWN_HOST = "unknown.invalid"
 
 ListeningPorts = Mapping[str, set[int]]  # by the service label of a pod: the TCP ports that were open in Docker
@@ -41,15 +38,6 @@ ListeningPorts = Mapping[str, set[int]]  # by the service label of a pod: the TC
 
 def is_entrance(document: Object) -> bool:
     return document["kind"] == "Ingress" or document.get("spec", {}).get("type") in ("LoadBalancer", "NodePort")
-
-
-def apply_all(objects: ProjectObjects, documents: Iterable[Object], *, dry_run: bool = False) -> None:
-    for each in documents:
-        placed = files.place(objects.cluster, Manifest(" ".join(key_of(each)), each))
-        result = apply_manifest(objects.cluster.api, placed, dry_run=dry_run)
-        if not dry_run:
-            echo(f"{placed.item.text} {result.verb}")
-            output.print_warnings(result.warnings)
 
 
 def ingress_settings(cluster: Cluster) -> Object:
@@ -68,9 +56,7 @@ def other_ingresses(cluster: Cluster, journal: SwitchJournal) -> list[str]:
 
 def remove_all(objects: ProjectObjects, journal: SwitchJournal, deadline: float) -> None:
     """Close the entrances, and give ports 80 and 443 back if the switch has taken them."""
-    cluster, selector = objects.cluster, f"{ROUTE_LABEL}={object_name(journal.project)}"
-    resources = map(objects.resource, _ROUTE_KINDS)
-    routes = [each for kind in resources for each in cluster.list(kind, cluster.namespace, labelSelector=selector)]
+    cluster, routes = objects.cluster, list_route_objects(objects, journal.project)
     objects.delete([*routes, *filter(is_entrance, objects.of_kinds("Service"))], deadline)
     has_proxy = any(each.is_proxy and each.was_running for each in journal.containers)
     if journal.enables_ingress and (has_proxy or not other_ingresses(cluster, journal)):

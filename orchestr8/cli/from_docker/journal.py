@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any, Literal
 
 import msgspec
@@ -13,6 +13,7 @@ import msgspec
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.compose.from_docker.containers import DockerRestartPolicy
+from orchestr8.compose.objects import label_value
 from orchestr8.config import STATE_DIR
 from orchestr8.util.atomic_files import replace_file, sync_directory
 
@@ -24,13 +25,14 @@ SwitchStage = Literal["stopping", "starting", "opening", "moved", "undoing", "un
 
 
 class StoppedContainer(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A container as it was before the switch."""
+    """A container as it was before the switch. ``service`` is "" for a proxy of another project."""
 
     id: str
     name: str
     was_running: bool
     restart_policy: DockerRestartPolicy
     is_proxy: bool
+    service: str = ""
 
 
 class SwitchJournal(msgspec.Struct, kw_only=True, rename="camel"):
@@ -44,6 +46,7 @@ class SwitchJournal(msgspec.Struct, kw_only=True, rename="camel"):
     docker_socket: str
     waves: list[list[StoppedContainer]]
     claims: list[str]
+    docker_volumes: dict[str, str] = {}  # by claim
     host_paths: list[str]
     entrances: list[dict[str, Any]]
     enables_ingress: bool
@@ -60,6 +63,19 @@ class SwitchJournal(msgspec.Struct, kw_only=True, rename="camel"):
     @property
     def is_finished(self) -> bool:
         return self.stage in ("moved", "undone")
+
+    def mark_as_running(self, services: Collection[str]) -> None:
+        """Make an undo also start the services with these labels, and their proxy, even if Docker had stopped them."""
+
+        def is_needed(container: StoppedContainer) -> bool:
+            return bool(container.service and services) and (
+                container.is_proxy or label_value(container.service) in services
+            )
+
+        self.waves = [
+            [msgspec.structs.replace(each, was_running=each.was_running or is_needed(each)) for each in wave]
+            for wave in self.waves
+        ]
 
     def enter(self, stage: SwitchStage) -> None:
         """Store the next stage durably."""

@@ -14,6 +14,7 @@ from orchestr8.cli.from_docker.engine import DockerRefused, EngineClient
 from orchestr8.cli.from_docker.journal import StoppedContainer, SwitchJournal
 from orchestr8.cli.objects.compose_imported import USED
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, ProjectObjects
+from orchestr8.cli.objects.compose_routes import apply_all
 from orchestr8.compose.from_docker.containers import DockerRestartPolicy
 
 _REMOVAL_SECONDS = 300.0
@@ -36,7 +37,7 @@ def stop_containers(docker: EngineClient, journal: SwitchJournal) -> None:
 def settle(objects: ProjectObjects, journal: SwitchJournal) -> None:
     """End an interrupted switch. Once clients may have written to the services here, only finishing keeps all data."""
     if journal.stage == "opening":
-        entrances.apply_all(objects, journal.entrances)
+        apply_all(objects, journal.entrances)
         finish(objects, journal)
     else:
         journal.failure = journal.failure or "the command was killed, or the host restarted"

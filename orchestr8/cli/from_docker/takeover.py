@@ -22,9 +22,10 @@ from orchestr8.cli.from_docker.survey import TakeoverSurvey
 from orchestr8.cli.host.firewall.ports import open_ingress
 from orchestr8.cli.objects.compose_imported import USED, ImportedImages
 from orchestr8.cli.objects.compose_project import WORKLOADS, ProjectObjects, key_of
+from orchestr8.cli.objects.compose_routes import apply_all, validate_route_objects
 from orchestr8.cli.objects.compose_up import ComposeUp, UpOptions
 from orchestr8.compose.convert import ConvertedProject
-from orchestr8.compose.from_docker.traefik import ROUTE_LABEL, is_traefik, route_objects
+from orchestr8.compose.from_docker.traefik import is_traefik, route_objects, setup_object
 from orchestr8.compose.objects import Object, label_value
 from orchestr8.util.sizes import format_size
 
@@ -42,6 +43,8 @@ class Takeover:
         self._objects, self._cluster, self._docker = objects, objects.cluster, docker
         self._survey, self._plan, self._seconds = survey, survey.plan, seconds
         self._routing = route_objects(self._plan.project.name, self._plan.routes, self._plan.owners)
+        if self._routing:
+            self._routing.append(setup_object(self._plan.project.name, self._plan.setup))
         self._published: list[Object] = []
         self._mirrors: dict[str, TreeMirror] = {}
         self._listening: dict[str, set[int]] = {}
@@ -51,7 +54,7 @@ class Takeover:
         """Validate the objects and copy everything. Return the journal for the switch, which is not stored yet."""
         plan, node = self._plan, self._survey.node
         self._objects.ensure_namespace(dry_run=False)
-        self._validate_routes()
+        validate_route_objects(self._objects, self._routing)
         for name, image in plan.sources.items():
             copy_image(self._cluster, self._docker, name, image, node)
         self._create_claims()
@@ -86,7 +89,7 @@ class Takeover:
         claims.set_state(self._objects, journal.claims, USED)
         if journal.enables_ingress:
             entrances.set_ingress_enabled(self._cluster, True)
-        entrances.apply_all(self._objects, [each for each in self._routing if not entrances.is_entrance(each)])
+        apply_all(self._objects, [each for each in self._routing if not entrances.is_entrance(each)])
         self._start_services()
         self._require_stopped()
 
@@ -95,24 +98,18 @@ class Takeover:
         deadline = time.monotonic() + self._seconds
         journal.enter("opening")
         # A site can still fail, for example without a certificate, so the published ports stay closed until it works.
-        entrances.apply_all(self._objects, filter(entrances.is_entrance, self._routing))
+        apply_all(self._objects, filter(entrances.is_entrance, self._routing))
         for route, site in self._survey.sites.items():
             entrances.wait_until_served(self._cluster, route, site, deadline)
-        entrances.apply_all(self._objects, self._published)
+        apply_all(self._objects, self._published)
         entrances.wait_until_published(self._objects, self._published, self._listening, deadline)
-
-    def _validate_routes(self) -> None:
-        for each in self._routing:
-            live = self._objects.get(*key_of(each))
-            if live is not None and ROUTE_LABEL not in (live["metadata"].get("labels") or {}):
-                raise Failure(f"{' '.join(key_of(each))} already exists", "choose another namespace with -n", _CONFLICT)
-        entrances.apply_all(self._objects, self._routing, dry_run=True)
 
     def _create_claims(self) -> None:
         survey = self._survey
         outdated = [survey.existing[name] for name in survey.outdated]
         for documents in (self._objects.inspection_pods(), outdated):
             self._objects.delete(documents, time.monotonic() + self._seconds)
+        claims.report_retired(self._objects, outdated)
         # An external volume's claim gets no labels, so that `down -v` keeps it, as Docker does.
         labels = {key_of(each)[1]: each["metadata"]["labels"] for each in self._plan.conversion.claims}
         for name, size in survey.sizes.items():
@@ -180,6 +177,7 @@ class Takeover:
                     StoppedContainer(
                         id=each.id,
                         name=each.name,
+                        service=each.service if each.id in own else "",
                         was_running=each.state.running,
                         restart_policy=each.host_config.restart_policy,
                         is_proxy=is_traefik(each),
@@ -189,6 +187,7 @@ class Takeover:
                 for wave in waves
             ],
             claims=list(plan.volumes),
+            docker_volumes={name: each.name for name, each in plan.volumes.items()},
             host_paths=plan.host_paths,
             entrances=[*filter(entrances.is_entrance, self._routing), *self._published],
             enables_ingress=survey.enables_ingress,

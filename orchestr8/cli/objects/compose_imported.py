@@ -26,11 +26,17 @@ def require_own_data(objects: ProjectObjects, project: Project, live: Iterable[O
     external = (
         objects.get(CLAIM, claim_name(project, name)) for name, each in project.volumes.items() if each.get("external")
     )
-    if names := [each["metadata"]["name"] for each in (*live, *filter(None, external)) if annotation(each, COPY_STATE)]:
-        discard = f"orchestr8 delete pvc {' '.join(names)} -n {objects.cluster.namespace}"
+    states = {each["metadata"]["name"]: annotation(each, COPY_STATE) for each in (*live, *filter(None, external))}
+    if names := [name for name, state in states.items() if state]:
+        namespace = objects.cluster.namespace
+        hint = "run `orchestr8 compose up --from-docker` again, or discard the copy: "
+        hint += f"orchestr8 delete pvc {' '.join(names)} -n {namespace}"
+        if used := [name for name in names if states[name] == USED]:
+            save = f"orchestr8 volume backup {used[0]} -n {namespace} -o {used[0]}.tar"
+            hint = f"{', '.join(used)} may have writes that Docker lacks, so first save each with `{save}`. Then {hint}"
         raise Failure(
             f"the move from Docker is not finished, so the data in {', '.join(names)} is incomplete or outdated",
-            f"run `orchestr8 compose up --from-docker` again, or discard the copy: {discard}",
+            hint,
             _CONFLICT,
         )
 

@@ -24,6 +24,7 @@ from orchestr8.cli.objects import files
 from orchestr8.cli.objects.compose_images import ImageFindings, ProjectImages
 from orchestr8.cli.objects.compose_imported import require_own_data
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, WORKLOADS, ProjectObjects, key_of
+from orchestr8.cli.objects.compose_routes import ImportedRoutes
 from orchestr8.cli.objects.compose_waiting import ServiceWaiter
 from orchestr8.cli.objects.image_inspection import list_nodes
 from orchestr8.cli.transport.http import MERGE
@@ -85,7 +86,12 @@ class ComposeUp:
     def run(self) -> None:
         """Validate everything, apply the changes, and wait until every service is running."""
         require_own_data(self._objects, self._project, self._live.values())
-        if (conversion := self.prepare()) is not None:
+        routes = ImportedRoutes(self._objects, self._project)
+        self._warned |= routes.obsolete_warnings
+        conversion = self.prepare()
+        # The routes change first, so that a new access restriction already applies to the new pods.
+        routes.apply(self.deadline, remove_orphans=self._options.remove_orphans, dry_run=self._options.dry_run)
+        if conversion is not None:
             self.apply(conversion)
 
     def prepare(self) -> ConvertedProject | None:

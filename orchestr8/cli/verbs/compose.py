@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from orchestr8.cli.builds.compose import build_project, keep_built_images
+from orchestr8.cli.builds.compose import build_project, keep_built_images, use_last_builds
 from orchestr8.cli.builds.request import BuiltImage
 from orchestr8.cli.cluster import Cluster, F, duration_seconds, reporting_errors, with_cluster
 from orchestr8.cli.display import output
@@ -170,7 +170,9 @@ def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str
     else:
         project = keep_built_images(objects, project)
     imported = ImportedImages(objects, project.name)
-    project = imported.use_in(project, options["pull"])
+    project, unbuilt = use_last_builds(objects, imported.use_in(project, options["pull"]))
+    if unbuilt:
+        project, built = build_project(objects, project, dry_run=options["dry_run"], only=unbuilt)
     volumes = {each.name: each.volumes for each in built.values()}
     up_options = UpOptions(chosen=services, wait_seconds=wait_seconds, built_volumes=volumes, **flags)
     ComposeUp(objects, project, BindSources(objects.bind_node(bind_node), read_local), up_options).run()
@@ -210,7 +212,7 @@ def pull(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: s
     project = load(_options(), services)
     objects = _project_objects(cluster, project.name)
     imported = ImportedImages(objects, project.name)
-    project = imported.use_in(keep_built_images(objects, project), "always")
+    project, _unbuilt = use_last_builds(objects, imported.use_in(keep_built_images(objects, project), "always"))
     conversion = converter.convert(project, BindSources(objects.bind_node(bind_node), read_local))
     objects.ensure_namespace(dry_run=False)
     ProjectImages(objects, conversion, list_nodes(cluster), deadline).pull(services or project.services)

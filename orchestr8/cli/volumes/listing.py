@@ -25,6 +25,7 @@ def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
 
     USED is measured when you run the command. It is "?" if the node is unreachable or the storage is not local.
     STATE and COPIES appear if a volume is replicated, and "*" marks the copy that is mounted.
+    With --deleted, ALLOCATED is the disk space that an entry occupies, including the free space inside its volume.
     """
     if deleted:
         show_deleted(cluster, output_format)

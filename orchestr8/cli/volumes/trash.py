@@ -30,7 +30,7 @@ def show_deleted(cluster: Cluster, output_format: str | None) -> None:
         output.show_object(response, output_format)
         return
     if items := msgspec.convert(response["items"], list[TrashItem]):
-        titles = ["ID", "Namespace", "Claim", "Node", "Reason", "Age", "Used", "Expires", "Backup"]
+        titles = ["ID", "Namespace", "Claim", "Node", "Reason", "Age", "Allocated", "Expires", "Backup"]
         output.TextTable(titles).show([_row(item) for item in items])
     else:
         echo("No deleted volume data found.", err=True)
@@ -138,6 +138,6 @@ def _describe(item: TrashItem) -> str:
     owner = f"{origin.namespace}/{origin.claim}" if origin.claim else f"pv/{origin.volume}"
     snapshots = ", with its snapshots" if item.is_pinned else ""
     return (
-        f"{item.entry.id}: {format_size(item.size_bytes or 0)} of {origin.reason} data of {owner} on {item.location}"
-        f"{snapshots}; {describe_backup(origin.last_backup_at)}{origin.backup_doubt}"
+        f"{item.entry.id}: {origin.reason} data of {owner} on {item.location}{snapshots}, "
+        f"{format_size(item.size_bytes or 0)} allocated; {describe_backup(origin.last_backup_at)}{origin.backup_doubt}"
     )

@@ -6,12 +6,11 @@ They do not keep their names, because a tag such as postgres:17 would change the
 from __future__ import annotations
 
 import dataclasses
-import re
 from collections.abc import Mapping
 
 import msgspec
 
-from orchestr8.compose.objects import object_name
+from orchestr8.compose.objects import object_name, repository_of
 from orchestr8.compose.project import Project
 
 _ID_CHARS = 12
@@ -26,7 +25,7 @@ class ImportedImage(msgspec.Struct, frozen=True):
 
 
 def imported_name(namespace: str, docker_name: str, image_id: str) -> str:
-    repository = re.split("[:@]", docker_name.rpartition("/")[2])[0]
+    repository = repository_of(docker_name)
     return f"localhost/{namespace}/from-docker/{object_name(repository)}:{image_id.partition(':')[2][:_ID_CHARS]}"
 
 

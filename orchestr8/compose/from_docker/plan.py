@@ -21,6 +21,7 @@ from orchestr8.compose.from_docker.containers import (
 )
 from orchestr8.compose.from_docker.images import ImportedImage, imported_name, with_images
 from orchestr8.compose.from_docker.traefik import TraefikRoute
+from orchestr8.compose.from_docker.traefik_setup import TraefikSetup
 from orchestr8.compose.objects import Notes, Object
 from orchestr8.compose.project import FROM_ENV_FILES, Project
 from orchestr8.compose.storage import BindSources
@@ -57,6 +58,7 @@ class TakeoverPlan:
     volumes: dict[str, DockerVolume]
     host_paths: list[str]
     routes: list[TraefikRoute]
+    setup: TraefikSetup
     warnings: list[str]
 
     @property
@@ -98,12 +100,13 @@ def plan_takeover(written: Project, docker: DockerInventory, target: TakeoverTar
     state = ClusterInputs({name: _volume_paths(image) for name, image in found.items()}, target.claims)
     conversion = convert(project, target.sources, state)
     volumes, host_paths = _match_mounts(conversion, own, docker, notes)
-    routes = traefik.find_routes(project, docker.containers, proxies, notes)
+    setup = traefik.find_setup(project, docker.containers, proxies)
+    routes = traefik.find_routes(project, setup, notes)
     stopped = [*own, *(each for each in _proxies_to_stop(proxies, own, routes, target, notes) if each not in own)]
     _check_neighbours([each for each in docker.containers if each.state.running], stopped, volumes, notes)
     _check_ports(project, routes, target, notes)
     _raise_refusals(written, notes)
-    translated = {f"services.{each.service}.labels: {workloads.UNREAD_ROUTES}" for each in routes}
+    translated = traefik.obsolete_warnings(project) if routes else set()
     return TakeoverPlan(
         project=project,
         conversion=conversion,
@@ -114,6 +117,7 @@ def plan_takeover(written: Project, docker: DockerInventory, target: TakeoverTar
         volumes=volumes,
         host_paths=host_paths,
         routes=routes,
+        setup=setup,
         warnings=[each for each in dict.fromkeys([*conversion.warnings, *notes.warnings]) if each not in translated],
     )
 

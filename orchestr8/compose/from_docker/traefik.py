@@ -12,8 +12,20 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from orchestr8.compose.from_docker.containers import DockerContainer
-from orchestr8.compose.objects import Notes, Object, digest, labels, new_object, object_name
+from orchestr8.compose.from_docker.traefik_setup import TraefikSetup, setup_secret
+from orchestr8.compose.objects import (
+    SERVICE_LABEL,
+    Notes,
+    Object,
+    digest,
+    label_value,
+    labels,
+    new_object,
+    object_name,
+    repository_of,
+)
 from orchestr8.compose.project import Project
+from orchestr8.compose.workloads import UNREAD_ROUTES
 from orchestr8.manifests.application import INGRESS_CLASS, REDIRECT_TO_HTTPS, USE_CLUSTER_CA, host_problem
 
 # These objects lack the project's label, so that a site still has its route after `compose down` and `compose up`.
@@ -27,6 +39,8 @@ _PATH = r"(?P<kind>PathPrefix|Path)\(`(?P<path>/[\w./~-]*)`\)"
 _RULES = (_ANY_HOST, rf"\({_ANY_HOST}\)", rf"(?:{_HOSTS}|\({_ANY_HOST}\))&&{_PATH}", rf"{_PATH}&&{_HOSTS}")
 _HARMLESS_MIDDLEWARES = ("compress", "headers", "retry", "buffering")
 _ROUTER_KEYS = re.compile(r"rule|entrypoints|middlewares|service|priority|tls|tls\.certresolver|tls\.domains\[.*")
+_MIDDLEWARES = "traefik.http.middlewares."
+_ROUTING_SETTINGS = ("entrypoints.", "providers.docker.exposedbydefault")
 _BY_HAND = "remove the label, and write an Ingress (docs/guide/migrate-ingress.md)"
 
 
@@ -56,10 +70,9 @@ class TraefikRoute:
 
 def is_traefik(container: DockerContainer) -> bool:
     """Return whether the container is a Traefik that reads Docker's labels."""
-    repository = re.split("[:@]", container.config.image.rpartition("/")[2])[0]
     has_socket = any(each.source.endswith("docker.sock") for each in container.mounts or ())
     has_provider = any(key.startswith("providers.docker") for key in _static_settings(container))
-    return repository == "traefik" and (has_socket or has_provider)
+    return repository_of(container.config.image) == "traefik" and (has_socket or has_provider)
 
 
 def is_routed(container: DockerContainer) -> bool:
@@ -69,21 +82,44 @@ def is_routed(container: DockerContainer) -> bool:
     return written.get("traefik.enable", str(has_router)).lower() == "true"
 
 
-def find_routes(
-    project: Project, containers: Sequence[DockerContainer], proxies: Sequence[DockerContainer], notes: Notes
-) -> list[TraefikRoute]:
-    """Return the routes of the project's services. Any of the ``containers`` may define a middleware."""
+def find_setup(
+    project: Project, containers: Sequence[DockerContainer], proxies: Sequence[DockerContainer]
+) -> TraefikSetup:
+    """Any of the ``containers`` may define a middleware. Unused ones may have other sites' passwords."""
     settings = {key: value for each in proxies for key, value in _static_settings(each).items()}
+    settings = {key: value for key, value in settings.items() if key.startswith(_ROUTING_SETTINGS)}
+    written = [_lower_keys(each["labels"]) for each in project.services.values()]
+    lists = (value for each in (settings, *written) for key, value in each.items() if key.endswith(".middlewares"))
+    used = tuple(f"{_MIDDLEWARES}{name.lower().removesuffix('@docker')}." for each in lists for name in _items(each))
     defined = {key: value for each in containers for key, value in _lower_keys(each.labels).items()}
-    defined |= {key: value for each in project.services.values() for key, value in _lower_keys(each["labels"]).items()}
-    by_default = settings.get("providers.docker.exposedbydefault", "true")
+    exposed: dict[str, set[str]] = {}
+    for each in (each for each in containers if each.belongs_to(project.name)):
+        exposed.setdefault(each.service, set()).update(each.config.exposed_ports or ())
+    return TraefikSetup(
+        settings=settings,
+        middlewares={
+            key: value
+            for key, value in defined.items()
+            if key.startswith(used) and not any(key in each for each in written)
+        },
+        exposed_ports={name: sorted(ports) for name, ports in exposed.items()},
+    )
+
+
+def find_routes(project: Project, setup: TraefikSetup, notes: Notes) -> list[TraefikRoute]:
+    """Return the routes of the selected services."""
+    everything = (*project.all_services.values(), *project.services.values())
+    defined = setup.middlewares | {
+        key: value for each in everything for key, value in _lower_keys(each.get("labels", {})).items()
+    }
+    by_default = setup.settings.get("providers.docker.exposedbydefault", "true")
     routes: dict[str, TraefikRoute] = {}
     for name, service in project.services.items():
         written, own_notes = _lower_keys(service["labels"]), notes.below(f"services.{name}.labels")
         if written.get("traefik.enable", by_default).lower() != "true":
             continue
-        own = [each for each in containers if each.belongs_to(project.name) and each.service == name]
-        translator = _Translator(name, written, defined, settings, own, own_notes)
+        exposed = setup.exposed_ports.get(name, [])
+        translator = _Translator(name, written, defined, setup.settings, exposed, own_notes)
         for route in translator.routes():
             other = routes.setdefault(route.ingress_name, route)
             if _without_schemes(other) != _without_schemes(route):
@@ -97,10 +133,24 @@ def find_routes(
     return list(routes.values())
 
 
+def obsolete_warnings(project: Project) -> set[str]:
+    """Return the conversion's warnings that do not apply once Traefik's labels are translated."""
+    return {
+        f"services.{name}.labels: {UNREAD_ROUTES}"
+        for name, service in project.services.items()
+        if any(key.startswith("traefik.") for key in service["labels"])
+    }
+
+
+def setup_object(project: str, setup: TraefikSetup) -> Object:
+    return setup_secret(project, setup, {ROUTE_LABEL: object_name(project)})
+
+
 def route_objects(project: str, routes: Sequence[TraefikRoute], owners: Mapping[str, str]) -> list[Object]:
     """Return the objects that serve the routes. ``owners`` has the service that owns each service's pod."""
-    own, found = {ROUTE_LABEL: object_name(project)}, dict[tuple[str, str], Object]()
+    found: dict[tuple[str, str], Object] = {}
     for route in routes:
+        own = {ROUTE_LABEL: object_name(project), SERVICE_LABEL: label_value(route.service)}
         backend, selector = object_name(route.service, "http", str(route.port)), labels(project, owners[route.service])
         ports = [{"port": route.port, "protocol": "TCP"}]
         # The proxies use their nodes' addresses, which no pod selector matches.
@@ -148,12 +198,11 @@ class _Translator:
         written: Mapping[str, str],
         defined: Mapping[str, str],
         settings: Mapping[str, str],
-        containers: Sequence[DockerContainer],
+        exposed: Sequence[str],
         notes: Notes,
     ) -> None:
         self._service, self._written, self._defined, self._settings = service, written, defined, settings
-        self._exposed = {port for each in containers for port in each.config.exposed_ports or ()}
-        self._notes = notes
+        self._exposed, self._notes = exposed, notes
 
     def routes(self) -> Iterator[TraefikRoute]:
         for key in self._written:
@@ -218,7 +267,7 @@ class _Translator:
         return found
 
     def _with_middleware(self, key: str, route: TraefikRoute, name: str) -> TraefikRoute:
-        kinds = _groups(self._defined, f"traefik.http.middlewares.{name.lower().removesuffix('@docker')}.")
+        kinds = _groups(self._defined, f"{_MIDDLEWARES}{name.lower().removesuffix('@docker')}.")
         if len(kinds) != 1:
             raise ValueError(f"the middleware {name} is not defined in labels")
         ((kind, options),) = kinds.items()

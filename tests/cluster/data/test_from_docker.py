@@ -5,6 +5,7 @@ The tests are the steps of one move, and run in order.
 
 from __future__ import annotations
 
+import re
 import subprocess
 from collections.abc import Callable, Iterator
 
@@ -70,15 +71,20 @@ def test_a_failed_start_goes_back_to_docker(shop: DockerProject) -> None:
     for text in ("broken here", "web has failed: it exited with code 3", "routes stayed closed"):
         assert text in report
     shop.assert_runs_in_docker()
-    assert "the move from Docker is not finished" in shop.run("rm conf/fail; orchestr8 compose up", code=4)
+    refusal = shop.run("rm conf/fail; orchestr8 compose up", code=4)
+    assert "the move from Docker is not finished" in refusal and "first save each" in refusal
 
 
 @pytest.mark.parametrize("signal", ["INT", "KILL"])
 def test_an_interrupted_switch_goes_back_to_docker(shop: DockerProject, signal: str) -> None:
+    earlier = shop.run("orchestr8 volume list --deleted")
     shop.start_hanging_move()
     shop.run(f"kill -{signal} $(cat /root/move.pid)")
     report = shop.wait_for_command()
-    assert "It moves to the trash" in " ".join(report.split())
+    text, trash = " ".join(report.split()), shop.run("orchestr8 volume list --deleted")
+    (entry,) = re.findall(r"the earlier data of the claim data is in the trash as (trash-\w+)", text)
+    assert "It moves to the trash" in text and "ALLOCATED" in trash and "USED" not in trash
+    assert entry not in earlier and entry in re.findall(r"(trash-\w+) +shop +data ", trash)
     assert ("Going back to Docker" in report) == (signal == "INT")
     shop.assert_runs_in_docker()
 
@@ -95,11 +101,37 @@ def test_the_move_outlives_its_terminal_and_keeps_every_write(shop: DockerProjec
     shop.assert_moved()
 
 
-def test_later_commands_keep_the_images_the_data_and_the_routes(shop: DockerProject) -> None:
+def test_later_commands_keep_the_images_the_data_and_the_routes(shop: DockerProject, host: LabDockerHost) -> None:
+    assert "remove the service traefik" in shop.run("orchestr8 compose up", code=9)
     shop.run("rm compose.override.yaml; sed -i 's/store, traefik/store/' compose.yaml")
     report = shop.run("orchestr8 compose up")
     assert "unchanged" in report and "configured" not in report and "created" not in report, report
-    shop.run("orchestr8 compose down; orchestr8 compose up")
+    assert "create an Ingress" not in report
+    refusal = shop.run(f"orchestr8 compose down; {MOVE} --yes", code=4)
+    assert "already moved" in refusal and "omit --from-docker" in refusal and "delete pvc" not in refusal
+    shop.run("sed -i.old s/shop.example.org/new.example.org/ compose.yaml; orchestr8 compose up")
+    host.until("the new host is served", lambda: host.curl("http://new.example.org/cgi-bin/read") == "the store")
+    assert "shop.example.org" not in shop.run("orchestr8 get ingresses -n shop")
+    shop.run("mv compose.yaml.old compose.yaml; orchestr8 compose up")
+    shop.assert_moved()
+
+
+def test_up_builds_a_missing_image_and_reuses_it_after_down(shop: DockerProject) -> None:
+    base, blog = "127.0.0.1:9/only-in-docker:1", "cd /root/blog; orchestr8 compose"
+    file = "services: {web: {build: ., command: sleep 1000, stop_grace_period: 0s}}"
+    shop.run_anywhere(f"mkdir /root/blog; cd /root/blog; cat >compose.yaml; echo FROM {base} >Dockerfile", file)
+    shop.run_anywhere("cd /root/blog; echo one >page; echo COPY page / >>Dockerfile")
+    (load,) = re.findall("`(docker save .*)`", shop.run_anywhere(f"{blog} up", code=1))
+    shop.run_anywhere(f"cd /root; docker tag local-only:1 {base}; {load}; docker rmi {base}")
+    assert "Built localhost/blog/web:" in shop.run_anywhere(f"{blog} up")
+    shop.run_anywhere(f"echo two >/root/blog/page; {blog} up --build; echo three >page; {blog} down")
+    assert "Building" not in shop.run_anywhere(f"{blog} up")
+    assert shop.run_anywhere("orchestr8 exec -n blog deploy/web -- cat /page") == "two"
+    shop.run_anywhere(f"{blog} down")
+
+    shop.run("cat >Dockerfile; orchestr8 compose up --build; orchestr8 compose down", f"FROM {base}\nVOLUME /cache\n")
+    assert "Building" not in shop.run("rm Dockerfile; orchestr8 compose up")
+    assert "localhost/shop/store:" in shop.run("orchestr8 get deploy/store -n shop -o wide")
     shop.assert_moved()
 
 
@@ -110,3 +142,25 @@ def test_undo_starts_docker_again_and_names_the_newer_data(shop: DockerProject) 
     shop.assert_runs_in_docker()
     saved = shop.run("orchestr8 volume backup data -n shop -o saved.tar >/dev/null; tar -xOf saved.tar ./rows")
     assert only_here <= set(saved.split())
+
+
+def test_undo_starts_a_project_that_was_stopped_before_the_move(shop: DockerProject) -> None:
+    shop.run("docker stop $(docker ps -q)")
+    assert "next:  docker compose start" in shop.run(f"{MOVE} --undo --yes", code=1)
+    shop.run(f"{MOVE} --yes; {MOVE} --undo --yes")
+    shop.assert_runs_in_docker()
+    assert "already back in Docker" in shop.run(f"{MOVE} --undo --yes")
+
+
+def test_without_dockers_volumes_the_data_is_copied_back_as_the_guide_says(
+    shop: DockerProject, host: LabDockerHost
+) -> None:
+    shop.run(f"{MOVE} --yes; docker-compose down -v --remove-orphans")
+    refusal = shop.run(f"{MOVE} --undo --yes", code=3)
+    assert "Docker's volumes are gone" in refusal and "migrate.md#copy-the-data-back" in refusal
+    assert "compose down" not in refusal and "compose up -d" not in refusal
+    host.until("a write succeeds", shop.write)
+    steps = (ROOT / "docs/guide/migrate.md").read_text().partition("### Copy the data back")[2].split("```")[1]
+    shop.run(steps.strip().replace("docker compose", "docker-compose"))
+    host.until("Docker stores a write", shop.write)
+    assert shop.acknowledged <= set(shop.run("docker exec shop-store-1 cat /data/rows").split())

@@ -19,9 +19,11 @@ from orchestr8.api import kinds
 from orchestr8.api.encoding import codec
 from orchestr8.api.well_known import BEFORE_MIGRATION
 from orchestr8.cli.main import main
-from orchestr8.cli.objects import compose_up
+from orchestr8.cli.objects import compose_routes, compose_up
 from orchestr8.compose.convert import convert
 from orchestr8.compose.file_versions import overwritten_files_warnings
+from orchestr8.compose.from_docker.traefik import setup_object
+from orchestr8.compose.from_docker.traefik_setup import TraefikSetup
 from orchestr8.compose.inputs_digest import INPUTS_DIGEST, digest_of
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.apiserver.local_api import Api
@@ -390,6 +392,49 @@ async def test_an_image_from_docker_is_kept_until_the_file_names_another() -> No
             write({"compose.yaml": PROJECT.replace("web:1", name)})
             await shop("up")
             assert image() == name
+
+
+async def test_the_ingresses_of_a_moved_project_follow_its_labels(monkeypatch: pytest.MonkeyPatch) -> None:
+    def write_rules(**rules: str) -> None:
+        labels = {name: {f"traefik.http.routers.{name}.rule": rule} if rule else {} for name, rule in rules.items()}
+        services = {name: {"image": "web:1", "labels": each} for name, each in labels.items()}
+        write({"compose.yaml": json.dumps({"services": services})})
+
+    def hosts() -> list[str]:
+        return sorted(each.obj.spec.rules[0].host for each in shop.api.store.view().stored_list("Ingress"))
+
+    report = {"taken": False, "problems": {}, "enabled": True, "acme": False}
+    monkeypatch.setattr(compose_routes.HttpsSite, "report", lambda site: report | {"taken": site.host == "taken.org"})
+    setup = TraefikSetup(settings={}, middlewares={}, exposed_ports={"web": ["80/tcp"], "api": ["81/tcp"]})
+    write_rules(web="Host(`web.org`)", api="Host(`api.org`)")
+    async with running() as shop:
+        assert "create an Ingress" in (await shop("up")).stderr and hosts() == []
+        await shop.api.request("POST", f"{SHOP}/secrets", setup_object("shop", setup))
+        assert "create an Ingress" not in (await shop("up")).stderr and hosts() == ["api.org", "web.org"]
+        assert await shop.changes("up") == []
+        revision = shop.api.store.revision
+        for rule, code in (("Host(`new.org`) && ClientIP(`192.0.2.1`)", 9), ("Host(`taken.org`)", 4)):
+            write_rules(web=rule, api="")
+            await shop("up", code=code)
+        write_rules(web="Host(`new.org`)")
+        await shop("up --dry-run")
+        assert shop.api.store.revision == revision
+        await shop("up")
+        assert hosts() == ["api.org", "new.org"], "a service that still runs keeps its route"
+        await shop("up --remove-orphans")
+        assert hosts() == ["new.org"]
+        write_rules(web="Host(`new.org`)", api="Host(`api.org`)")
+        await shop("up api")
+        write_rules(web="", api="")
+        await shop("up web")
+        assert hosts() == ["api.org"]
+
+
+async def test_a_leftover_traefik_is_named_as_the_service_to_remove() -> None:
+    async with running() as shop:
+        for image in ("traefik:v3", "watchtower"):
+            write({"compose.yaml": f"services: {{edge: {{image: '{image}', volumes: ['/run/docker.sock:/s']}}}}"})
+            assert ("remove the service edge" in (await shop("up", code=9)).stderr) == (image == "traefik:v3")
 
 
 async def test_options_that_do_not_fit_a_move_from_docker_are_refused() -> None:

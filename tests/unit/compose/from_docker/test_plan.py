@@ -13,7 +13,9 @@ import pytest
 from orchestr8.compose.files import Options
 from orchestr8.compose.from_docker.containers import DockerContainer, DockerImage, DockerInventory, DockerVolume
 from orchestr8.compose.from_docker.plan import TakeoverPlan, TakeoverTarget, plan_takeover
-from orchestr8.compose.from_docker.traefik import route_objects
+from orchestr8.compose.from_docker.traefik import find_routes, route_objects, setup_object
+from orchestr8.compose.from_docker.traefik_setup import read_setup
+from orchestr8.compose.objects import Notes
 from orchestr8.compose.project import load, read_local
 from orchestr8.compose.storage import BindSources
 from orchestr8.errors import Conflict, NotFound
@@ -145,6 +147,18 @@ def test_the_usual_pair_of_routers_becomes_one_ingress_for_each_host() -> None:
         "ingress.orchestr8.io/cluster-ca": "true",
         "ingress.orchestr8.io/redirect-to-https": "true",
     }
+
+
+def test_the_stored_setup_keeps_the_restrictions_of_the_proxy_but_not_its_secrets() -> None:
+    users = "traefik.http.middlewares.{}.basicauth.users"
+    other = container("auth", "edge", {users.format("login"): "ann:hash", users.format("blog"): "bob:private"})
+    arguments = ("--entrypoints.web.address=:80", "--entrypoints.web.http.middlewares=login@docker", "--token=private")
+    found = plan({"labels": HOST}, container("web"), proxy(*arguments), other)
+    setup = read_setup("shop", [setup_object("shop", found.setup)])
+    assert setup is not None and "private" not in repr(setup)
+    Path("compose.yaml").write_text(Path("compose.yaml").read_text().replace("shop.example", "new.example"))
+    (route,) = find_routes(load(Options()), setup, Notes())
+    assert (route.url, route.port, route.users) == ("http://new.example.org/", 8080, ("ann:hash",))
 
 
 def test_only_the_containers_that_traefik_exposes_get_an_ingress() -> None:
