@@ -171,7 +171,8 @@ def _print_releases(item: Source) -> None:
 def sync(cluster: Cluster, name: str, timeout: str) -> None:
     """Fetch and apply a source now.
 
-    For an application that follows a branch, release the newest commit again, as after a failure or a rollback.
+    For an application that follows a branch, release the newest commit again and run its release command, as after a
+    failure, a rollback or a restore of its database.
     """
     wait_seconds = duration_seconds(timeout)
     _wait_for_sync(cluster, cluster.api.request("POST", f"{source_path(cluster, name)}/sync", {}).json(), wait_seconds)

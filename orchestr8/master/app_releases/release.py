@@ -133,9 +133,12 @@ class _Release:
         deployment = deployment_in(checked)
         changes_pods = before is None or before["spec"]["template"] != deployment["spec"]["template"]
         release_command = release_command_of(deployment)
-        runs_command = bool(release_command) and (changes_pods or release_command != release_command_of(before))
+        is_repeated = session.checkout is not None and session.checkout.repeats_command
+        has_changed = changes_pods or release_command != release_command_of(before)
+        runs_command = bool(release_command) and (has_changed or is_repeated)
         if release_command and not runs_command:
-            self._run.print(NOTE, "Nothing has changed, so the release command is not run again.")
+            way = f"To run it: orchestr8 exec deploy/{self._name} -n {session.namespace} -- COMMAND"
+            self._run.print(NOTE, "Nothing has changed, so the release command is not run again.", way)
         recreates = before is not None and deployment["spec"]["strategy"]["type"] == "Recreate"
         stops_pods = (
             runs_command
@@ -223,7 +226,7 @@ class _Release:
             self._run.print(RESULT, f"{name} has no replicas. To start it: {start}")
             return
         self._print_rollout(deployment)
-        if state.changes_pods and state.was_available:
+        if (state.changes_pods or state.stops_pods) and state.was_available:
             await rollout.wait_for_service_rules(session)
         containers = deployment.spec.template.spec.containers
         container = next((each for each in containers if each.name == name), containers[0])

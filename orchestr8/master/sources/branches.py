@@ -34,13 +34,17 @@ _RECHECK_SECONDS = 30.0
 
 
 class GitCheckout(msgspec.Struct, frozen=True, kw_only=True):
-    """A commit to build. The Secrets of ``spec`` and ``build`` are in ``secrets_namespace``."""
+    """A commit to build. The Secrets of ``spec`` and ``build`` are in ``secrets_namespace``.
+
+    With ``repeats_command``, the release command runs even if the application does not change.
+    """
 
     spec: SourceSpec
     commit: str
     build: GitBuild
     secrets_namespace: str
     no_cache: bool = False
+    repeats_command: bool = False
 
 
 def commit_release(
@@ -77,12 +81,14 @@ async def release_if_new(deps: FeatureDeps, source: Source, commit: str) -> None
         if not followed.has_new_options:
             _require_deployment(view, current)
             options = replace(options, release=without_options(options.release), no_cache=False)
+        last_generation = max([followed.options_generation, *(each.generation for each in followed.releases)])
         checkout = GitCheckout(
             spec=current.spec,
             commit=commit,
             build=options.build,
             secrets_namespace=current.namespace,
             no_cache=options.no_cache,
+            repeats_command=followed.generation > last_generation,  # `source sync` has raised it
         )
         operation, step = commit_release(deps, view, current.owner.identity, options.release, checkout)
         return combined_step(step, write_step(deps, view, with_release(current, commit, operation)))

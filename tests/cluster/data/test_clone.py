@@ -44,9 +44,10 @@ def production(cluster, ingress, space, tmp_path):
     """Yield the command line of a namespace with a database, and the repository that its application follows."""
     here, image = Databases(cluster, space), database_images.push(cluster, f"postgres:{database_images.OLD_POSTGRES}")
     here.run("database", "create", "postgres", "db", "--size=512Mi", "--image", image)
-    here.shell("-c", "create table notes (note text); insert into notes values ('a')")
+    here.shell("-c", "create table notes (note text); insert into notes values ('a'); create table migrations ()")
     with git_server(tmp_path, host="10.77.0.1", inside=cluster.inside) as repository:
-        files = {"Dockerfile": _DOCKERFILE.format(image=image), "index.html": "main", "step": "", "migrate.sql": ""}
+        files = {"Dockerfile": _DOCKERFILE.format(image=image), "index.html": "main", "step": ""}
+        files["migrate.sql"] = "insert into migrations default values"
         repository.commit({name: text.encode() for name, text in files.items()})
         options = [f"--host={_HOST}", "--database=db", "--every=1h", "--previews=feature/*", "--max-previews=1"]
         options += ["--branch=main"]
@@ -59,6 +60,8 @@ def production(cluster, ingress, space, tmp_path):
 
 def test_copies_have_the_data_and_cannot_touch_production(cluster, space, production, request):
     here, repository, webhook = production
+    here.run("source", "sync", "shop")
+    assert here.shell("-Atc", "select count(*) from migrations") == "2"
     _check_clone(cluster, space, here)
     _check_clone_from_backup(cluster, space, here, request)
     _check_preview(cluster, space, here, repository, webhook)

@@ -160,3 +160,12 @@ async def test_sources_of_applications_and_of_manifests_do_not_replace_each_othe
     await shop.leader.add()
     with pytest.raises(AssertionError, match="already applies manifests"):
         await shop.deploy()
+
+
+async def test_only_a_requested_sync_repeats_the_release_command(shop):
+    repeats = []
+    for action in (shop.deploy, shop.leader.sync, shop.push, shop.deploy):
+        await action()
+        repeats.append(shop.requested()[1].repeats_command)
+        await shop.finish(SUCCEEDED)
+    assert repeats == [False, True, False, False]
