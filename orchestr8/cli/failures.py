@@ -98,6 +98,8 @@ def failure(error: Orchestr8Error, *, where: str = "", api_hints: bool = True) -
         (_EXIT_CODES_AND_HINTS[code] for code in (error.code, *codes) if code in _EXIT_CODES_AND_HINTS), (FAILED, "")
     )
     hint = (_namespace_hint(error) or hint or _list_hint(error)) if api_hints else ""
+    if re.search("already exists.*: ", error.message):  # the message has its own advice, and `apply` would not help
+        hint = ""
     message = f"{where}: {error.message}" if where else error.message
     if isinstance(error, Invalid):
         missing = [cause for cause in error.causes if cause.message not in error.message]

@@ -6,12 +6,12 @@ plain JSON, because the CLI uses it too and does not import the models.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
 from orchestr8.api.well_known import CHANGE_CAUSE, DEPLOYMENT_REVISION, NON_REVISION_ANNOTATIONS, POD_TEMPLATE_HASH
-from orchestr8.errors import NotFound
+from orchestr8.errors import Conflict, NotFound
 
 Document = dict[str, Any]
 RELEASE_OUTCOME = "orchestr8.io/release-outcome"  # on a ReplicaSet whose release was undone: REVISION:OUTCOME
@@ -67,6 +67,18 @@ def revision_by_number(name: str, revisions: dict[int, Revision], number: int) -
         available = ", ".join(map(str, sorted(revisions))) or "none"
         raise NotFound(f"{name} has no revision {number}; available revisions: {available}")
     return revisions[number]
+
+
+def check_claims(workload: Document, revision: Revision, is_missing: Callable[[str], bool]) -> None:
+    """Raise Conflict if the revision mounts a claim that is gone or being deleted, so that its pods cannot start."""
+    generated = {each["metadata"].get("name") for each in workload["spec"].get("volumeClaimTemplates") or ()}
+    for volume in revision.template["spec"].get("volumes") or ():
+        claim = (volume.get("persistentVolumeClaim") or {}).get("claimName")
+        if claim and volume["name"] not in generated and is_missing(claim):
+            raise Conflict(
+                f"nothing was changed, because revision {revision.number} needs the claim {claim}, which was deleted. "
+                f"First bring it back: orchestr8 revert pvc/{claim} -n {workload['metadata']['namespace']}"
+            )
 
 
 def rollback_patch(workload: Document, revision: Revision) -> tuple[str, Any]:

@@ -11,14 +11,21 @@ from urllib.parse import quote
 
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.well_known import DEPLOYMENT_REVISION, POD_TEMPLATE_HASH
-from orchestr8.api.workloads.revision_list import Revision, is_owned_by, revisions_among, revisions_resource
-from orchestr8.cli.cluster import Cluster
+from orchestr8.api.workloads.revision_list import (
+    Revision,
+    check_claims,
+    is_owned_by,
+    revision_by_number,
+    revisions_among,
+    revisions_resource,
+)
+from orchestr8.cli.cluster import Cluster, ResourceRef
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import Failure
 from orchestr8.client.resources import with_query
 from orchestr8.compose.file_versions import overwritten_files_warnings
 from orchestr8.compose.objects import PROJECT_LABEL
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import Forbidden, NotFound, Orchestr8Error
 
 KINDS = ("Deployment", "StatefulSet", "DaemonSet")
 
@@ -110,6 +117,27 @@ def revisions_of(cluster: Cluster, workload: Document) -> dict[int, Revision]:
     resource = cluster.find(revisions_resource(workload["kind"]))
     path = with_query(resource.path(workload["metadata"]["namespace"]), {"labelSelector": selector})
     return revisions_among(workload, cluster.api.get(path).get("items") or ())
+
+
+def rollback_target(cluster: Cluster, item: ResourceRef, workload: Document, number: int) -> Revision:
+    """Return the revision with this number; 0 means the last one that was not undone. Raises NotFound or Conflict."""
+
+    def is_missing(claim: str) -> bool:
+        try:
+            found = cluster.get(ResourceRef(cluster.find("persistentvolumeclaims"), claim, item.namespace))
+        except NotFound:
+            return True
+        except Forbidden:  # a rollback needs no permission on claims
+            return False
+        return "deletionTimestamp" in found["metadata"]
+
+    revisions = revisions_of(cluster, workload)
+    earlier = [each.number for each in revisions.values() if not each.is_current and not each.outcome]
+    if not number and not earlier:
+        raise NotFound(f"{item.text} has no earlier revision" + (" that was released" if len(revisions) > 1 else ""))
+    revision = revision_by_number(item.text, revisions, number or max(earlier))
+    check_claims(workload, revision, is_missing)
+    return revision
 
 
 def warn_of_overwritten_files(cluster: Cluster, workload: Document, number: int) -> None:
@@ -207,6 +235,14 @@ class PodProblemFinder:
             if owned:
                 labels[key] = (max(owned, key=revision_number)["metadata"].get("labels") or {}).get(key, "")
         return ",".join(f"{key}={value}" for key, value in labels.items() if value)
+
+
+def with_problem(failure: Failure, problem: Document | None) -> Failure:
+    """Return the failure with the cause and remedy of a pod's problem."""
+    if problem is None:
+        return failure
+    message = f"{failure.message}\n  {problem['hurts']}: {problem['cause']}"
+    return Failure(message, problem["remedy"], failure.exit_code)
 
 
 def revision_number(revision: Document) -> int:

@@ -16,8 +16,9 @@ from orchestr8.cli.databases.lookup import DATABASES_PATH, check_name, find_data
 from orchestr8.cli.deployment.deleted_data import IGNORE, RESTORE
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
-from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
+from orchestr8.cli.objects.rollouts import PodProblemFinder, with_problem
 from orchestr8.cli.transport.websocket import Channels
 from orchestr8.cli.verbs.completion import complete_names
 from orchestr8.cli.verbs.delete import wait_for_deletion
@@ -36,7 +37,7 @@ from orchestr8.manifests.databases.objects import (
 
 _NAME_ARGUMENT = click.argument("name", metavar="NAME", shell_complete=complete_names("deployments"))
 _PLURALS = ("deployments", "services", "persistentvolumeclaims", "secrets", "networkpolicies")
-_DELETE_SECONDS, _READY_SECONDS, _POLL_SECONDS = 300.0, 300.0, 0.2
+_DELETE_SECONDS, _READY_SECONDS, _STUCK_SECONDS, _POLL_SECONDS = 300.0, 300.0, 15.0, 0.2
 
 
 @click.group(
@@ -187,13 +188,25 @@ def _state(deployment: dict[str, Any]) -> str:
 
 
 def _wait_for_pod(cluster: Cluster, name: str) -> str:
-    """Return the name of the ready pod. After a restore, the server may still be replaying its log."""
-    deadline = time.monotonic() + _READY_SECONDS
+    """Return the name of the ready pod. Only a starting server gets much time, because it may be replaying its log."""
+    started = starting_at = time.monotonic()
+    finder, item = PodProblemFinder(cluster), ResourceRef(cluster.find("deployments"), name, cluster.namespace)
     with output.ProgressLine() as progress:
-        while time.monotonic() < deadline:
-            for pod in cluster.list(cluster.find("pods"), cluster.namespace, labelSelector=f"{DATABASE_LABEL}={name}"):
+        while True:
+            pods = list(cluster.list(cluster.find("pods"), cluster.namespace, labelSelector=f"{DATABASE_LABEL}={name}"))
+            for pod in pods:
                 if document_is_ready(pod) and "deletionTimestamp" not in pod["metadata"]:
                     return str(pod["metadata"]["name"])
-            progress.update(f"waiting until database {name} is ready")
+            finder.check(deployment := cluster.get(item))
+            now, is_scheduled = time.monotonic(), any(each["spec"].get("nodeName") for each in pods)
+            if any(each["status"].get("phase") == "Running" for each in pods) or (is_scheduled and not finder.problem):
+                starting_at = now
+            is_stuck = finder.is_persistent or now - starting_at >= _STUCK_SECONDS
+            if is_stuck or now - started >= _READY_SECONDS:
+                message = f"database {name} is {'not ready' if deployment['spec'].get('replicas') else 'stopped'}"
+                hint = f"orchestr8 why deploy/{name} -n {cluster.namespace}"
+                raise with_problem(Failure(message, hint, FAILED if is_stuck else TIMED_OUT), finder.problem)
+            progress.update(
+                f"waiting until database {name} is ready", finder.problem["cause"] if finder.problem else ""
+            )
             time.sleep(_POLL_SECONDS)
-    raise Failure(f"database {name} is not ready", f"orchestr8 why deploy/{name} -n {cluster.namespace}", TIMED_OUT)

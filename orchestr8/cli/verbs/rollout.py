@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from orchestr8.api.workloads.revision_list import Revision, revision_by_number, rollback_patch
+from orchestr8.api.workloads.revision_list import revision_by_number, rollback_patch
 from orchestr8.cli import revision_picker
 from orchestr8.cli.app_releases import check_no_release, follow_release, resolve_releases
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
@@ -21,8 +21,10 @@ from orchestr8.cli.objects.rollouts import (
     KINDS,
     PodProblemFinder,
     revisions_of,
+    rollback_target,
     rollout_progress,
     warn_of_overwritten_files,
+    with_problem,
 )
 from orchestr8.cli.objects.selection import SelectionOptions, require_objects, with_selection_options
 from orchestr8.cli.restore_points import print_restore_points
@@ -286,29 +288,20 @@ def _wait_for_followers(cluster: Cluster, item: ResourceRef, wait_seconds: float
 
 def _print_diff(cluster: Cluster, item: ResourceRef, number: int) -> None:
     workload = cluster.get(item)
-    revision_picker.print_template_diff(workload, _find_revision(cluster, item, workload, number))
+    revision_picker.print_template_diff(workload, rollback_target(cluster, item, workload, number))
 
 
 def _roll_back(cluster: Cluster, item: ResourceRef, number: int) -> None:
     workload = cluster.get(item)
     if workload["spec"].get("paused"):
         raise BadRequest(f"{item.text} is paused; resume it first: orchestr8 rollout resume {item.text}")
-    revision = _find_revision(cluster, item, workload, number)
+    revision = rollback_target(cluster, item, workload, number)
     warn_of_overwritten_files(cluster, workload, revision.number)
     patch_type, patch = rollback_patch(workload, revision)
     content_type = JSON_PATCH if patch_type == "json" else STRATEGIC
     response = cluster.api.request("PATCH", cluster.path(item), patch, content_type=content_type)
     output.print_warnings(response.warnings)
     echo(f"{item.text} rolled back to revision {revision.number}")
-
-
-def _find_revision(cluster: Cluster, item: ResourceRef, workload: dict[str, Any], number: int) -> Revision:
-    """Return the workload's revision with this number; 0 means the last one that was not undone. Raises NotFound."""
-    revisions = revisions_of(cluster, workload)
-    earlier = [each.number for each in revisions.values() if not each.is_current and not each.outcome]
-    if not number and not earlier:
-        raise NotFound(f"{item.text} has no earlier revision" + (" that was released" if len(revisions) > 1 else ""))
-    return revision_by_number(item.text, revisions, number or max(earlier))
 
 
 def wait_rolled_out(
@@ -327,7 +320,7 @@ def wait_rolled_out(
                 done, text = rollout_progress(workload)
             except Failure as failure:
                 finder.check(workload, force=True)
-                raise _with_problem(failure, finder.problem) from failure
+                raise with_problem(failure, finder.problem) from failure
             if done:
                 break
             check()
@@ -335,17 +328,10 @@ def wait_rolled_out(
             finder.check(workload, force=timed_out)
             if timed_out or finder.is_persistent:
                 hint = f"for details: orchestr8 describe {item.text} -n {namespace}"
-                raise _with_problem(Failure(text, hint, TIMED_OUT if timed_out else FAILED), finder.problem)
+                raise with_problem(Failure(text, hint, TIMED_OUT if timed_out else FAILED), finder.problem)
             progress.update(text, finder.problem["cause"] if finder.problem else "")
             time.sleep(_POLL_SECONDS)
     echo(text)
-
-
-def _with_problem(failure: Failure, problem: dict[str, Any] | None) -> Failure:
-    if problem is None:
-        return failure
-    message = f"{failure.message}\n  {problem['hurts']}: {problem['cause']}"
-    return Failure(message, problem["remedy"], failure.exit_code)
 
 
 def selected_workloads(

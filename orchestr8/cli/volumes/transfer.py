@@ -21,6 +21,7 @@ from orchestr8.cli.volumes.common import (
     note_new_class,
     run_with_progress,
 )
+from orchestr8.cli.volumes.restarted_pods import timeout_option, waiting_for_pods
 from orchestr8.client.failures import from_status
 from orchestr8.errors import NotFound, Unavailable
 from orchestr8.util.sizes import format_size
@@ -46,19 +47,24 @@ Examples:
 )
 @click.option("--to", "node", default="", metavar="NODE", help="Node to restore on; default: its own, if it is ready.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@timeout_option
 @with_cluster
-def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None, node: str, yes: bool) -> None:
+def restore(
+    cluster: Cluster, claim: str, file: Path | None, source: str | None, node: str, yes: bool, wait_seconds: float
+) -> None:
     """Restore a claim from a backup, trash entry or tar file.
 
     The claim's pods keep running until all data has arrived, and are then restarted. If anything fails before that,
-    nothing changes. The replaced data stays in the trash: see `orchestr8 volume list --deleted`.
+    nothing changes. The command waits until they are ready. The replaced data stays in the trash: see
+    `orchestr8 volume list --deleted`.
 
     A restore with --from continues after Ctrl-C or a lost connection: see `orchestr8 volume follow`.
     """
     if (file is None) == (not source):
         raise click.UsageError("give either FILE or --from, for example `--from latest`")
     if file is not None:
-        _restore_file(cluster, claim, file, node, yes)
+        with waiting_for_pods(cluster, claim, wait_seconds):
+            _restore_file(cluster, claim, file, node, yes)
         return
     if source and "." in source and Path(source).is_file():
         raise click.UsageError(f"to restore a file, omit --from: orchestr8 volume restore {claim} {source}")
@@ -83,12 +89,13 @@ def restore(cluster: Cluster, claim: str, file: Path | None, source: str | None,
         echo(f"note: {plan['note']}", err=True)
     if not yes:
         confirm(f"This replaces the data of {claim} with {described}. {_consequences(plan)} Continue?")
-    done = run_with_progress(cluster, path, {**body, "source": plan["source"], "node": plan["node"]}, "restored")
-    echo(f"restored {claim} on {done['node']} from {described}")
-    if done.get("hasSnapshots"):
-        echo(f"note: {_PREVIOUS_DATA_NOTE}", err=True)
-    note_left_out(done)
-    _announce_rebuild(done)
+    with waiting_for_pods(cluster, claim, wait_seconds):
+        done = run_with_progress(cluster, path, {**body, "source": plan["source"], "node": plan["node"]}, "restored")
+        echo(f"restored {claim} on {done['node']} from {described}")
+        if done.get("hasSnapshots"):
+            echo(f"note: {_PREVIOUS_DATA_NOTE}", err=True)
+        note_left_out(done)
+        _announce_rebuild(done)
 
 
 def _consequences(plan: dict[str, Any]) -> str:
@@ -164,9 +171,16 @@ Examples:
 @click.option("--class", "storage_class", metavar="NAME", help="Storage class to convert the volume to.")
 @click.option("--convert", is_flag=True, help="Rewrite a volume that has an outdated layout, on its own node.")
 @click.option("--stop-pods", is_flag=True, help="Stop the claim's pods for the move, and let them start again.")
+@timeout_option
 @with_cluster
 def move(
-    cluster: Cluster, claim: str, node: str | None, storage_class: str | None, convert: bool, stop_pods: bool
+    cluster: Cluster,
+    claim: str,
+    node: str | None,
+    storage_class: str | None,
+    convert: bool,
+    stop_pods: bool,
+    wait_seconds: float,
 ) -> None:
     """Move a claim's data to another node or storage class.
 
@@ -184,14 +198,15 @@ def move(
     body = {key: value for key, value in options.items() if value}
     # A released master reports progress only while data flows.
     path = claim_path(cluster, claim, "move")
-    result = run_with_progress(cluster, path, body, "copied", silent_seconds=IDLE_TIMEOUT_SECONDS)
-    in_class = f" in class {storage_class}" if storage_class else ""
-    done = f"moved {claim} to" if node or storage_class else f"converted {claim} on"
-    echo(f"{done} {node or result['node']}{in_class}, {format_size(result['bytes'])}")
-    if storage_class:
-        note_new_class(storage_class)
-    note_left_out(result)
-    _announce_rebuild(result)
+    with waiting_for_pods(cluster, claim, wait_seconds if stop_pods else 0):
+        result = run_with_progress(cluster, path, body, "copied", silent_seconds=IDLE_TIMEOUT_SECONDS)
+        in_class = f" in class {storage_class}" if storage_class else ""
+        done = f"moved {claim} to" if node or storage_class else f"converted {claim} on"
+        echo(f"{done} {node or result['node']}{in_class}, {format_size(result['bytes'])}")
+        if storage_class:
+            note_new_class(storage_class)
+        note_left_out(result)
+        _announce_rebuild(result)
 
 
 def _announce_rebuild(result: dict[str, Any]) -> None:

@@ -151,6 +151,7 @@ async function rollBack(workload, number) {
   const run = async () => {
     if (data.point) return data.rollBack();
     const rollback = await api.get(revisionsPath(workload, choice.value)); // fetched again because annotations may change
+    if (rollback.refusal) throw new Error(rollback.refusal);
     await api.patch(pathOf(workload), rollback.patch, rollback.patchType);
   };
   const hint = "Only the pod template is rolled back. Replicas, ConfigMaps and data are unchanged.";

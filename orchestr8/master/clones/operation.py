@@ -14,6 +14,7 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
+from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
@@ -39,6 +40,7 @@ from orchestr8.master.clones.volumes import check_volumes, copy_volumes
 from orchestr8.master.operations.requested import OperationFailed, OperationRun, OperationType
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.master.storage.backups.plan import due_first_backups
 from orchestr8.master.volume_rules.matching import is_local
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
@@ -62,6 +64,8 @@ async def _perform(run: OperationRun) -> None:
     check_may_clone(session.view, run.requester, session.source, session.copy)
     check_nodes(session.view)
     await _wait_for_quiet(session)
+    if session.parameters.from_backup and not run.is_committed:
+        await _wait_for_first_backups(session)
     documents, options = await session.read_source(), _options(session)
     plan = clone.plan_clone(documents, options)
     claims = [each for each in plan.objects if each["kind"] == CLAIM]
@@ -118,6 +122,13 @@ async def _wait_for_quiet(session: CloneSession) -> None:
         if trio.current_time() >= deadline:
             raise Conflict(f"operation {busy[0]} is still changing namespace {session.source}: try again after it")
         await session.pause(f"waiting for operation {busy[0]}")
+
+
+async def _wait_for_first_backups(session: CloneSession) -> None:
+    """Right after an upgrade of a database, the first backup of its new claim is still running."""
+    with trio.move_on_after(_QUIET_SECONDS):
+        while claims := due_first_backups(session.view, session.source, session.deps.clock.now()):
+            await session.pause(f"waiting for the first backup of claim {claims[0]}", seconds=1)
 
 
 def _uncopied_kinds(session: CloneSession) -> Iterator[str]:
@@ -188,6 +199,8 @@ async def _wait_for_pods(session: CloneSession) -> list[str]:
             for each in workloads
             if (each.status.ready_replicas or 0) < (each.spec.replicas or 0)
         ]
+        if workloads and not waiting:
+            await session.pause("routing the Services to the pods", limits.SERVICE_RULES_SECONDS)
         if not waiting or trio.current_time() >= deadline:
             return waiting
         await session.pause(f"waiting for {waiting[0]}")

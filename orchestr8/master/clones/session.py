@@ -26,10 +26,10 @@ class CloneSession:
     def view(self) -> View:
         return self.deps.store.view()
 
-    async def pause(self, step: str) -> None:
+    async def pause(self, step: str, seconds: float = _POLL_SECONDS) -> None:
         """Show what the clone is waiting for, and wait a moment. Raises Conflict if it was cancelled."""
         self.run.progress.step(step)
-        await trio.sleep(_POLL_SECONDS)
+        await trio.sleep(seconds)
         self.run.check_cancelled()
 
     async def read_source(self) -> list[Document]:

@@ -59,7 +59,8 @@ def check_volumes(session: CloneSession, claims: Sequence[Document]) -> None:
         elif not storage.is_locally_provisioned(volume):
             raise OperationFailed(
                 f"claim {name} is on an NFS, CSI or static volume, whose data can be copied only from a backup",
-                f"use --from-backup, or {_to_skip(session, name)}",
+                "use --from-backup, or start with an empty volume: "
+                f"orchestr8 annotate pvc/{name} -n {session.source} {SKIP}=true",
             )
         elif (node := rules.node_holding(volume, session.view.list(Node))) is None or not node.is_ready:
             raise OperationFailed(
@@ -98,10 +99,6 @@ def _original(session: CloneSession, claim: Document) -> PersistentVolume | None
 def _has_users(session: CloneSession, claim: Document) -> bool:
     """A node reports a new directory only after the first pod has started, which may have written already."""
     return any(uses_claim(pod, claim["metadata"]["name"]) for pod in session.view.list(Pod, session.source))
-
-
-def _to_skip(session: CloneSession, claim: str) -> str:
-    return f"start with an empty volume: orchestr8 annotate pvc/{claim} -n {session.source} {SKIP}=true"
 
 
 async def _provision(session: CloneSession, document: Document, original: PersistentVolume, last: Node | None) -> Node:
@@ -194,5 +191,6 @@ async def _restore(session: CloneSession, name: str) -> None:
         await session.pause(f"restoring claim {name}")
     if operation is None or operation.status.phase != SUCCEEDED:
         cause = operation.status.message if operation is not None else "its operation was deleted"
-        raise OperationFailed(f"cannot restore claim {name}: {cause}", f"back it up, or {_to_skip(session, name)}")
+        hint = f"orchestr8 volume backup {name} -n {session.source}  # then clone again; or omit --from-backup"
+        raise OperationFailed(f"cannot restore claim {name}: {cause}", hint)
     session.run.print(NOTE, f"Restored {name} from its backup of {operation.status.result['at']}")

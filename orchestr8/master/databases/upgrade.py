@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import NOTE, RESULT, Operation
 from orchestr8.api.patch import MERGE_PATCH
@@ -40,7 +41,6 @@ from orchestr8.master.storage import listing, scratch
 DATABASE_UPGRADE = "DatabaseUpgrade"
 _CREATED_BY = "orchestr8.io/created-by-operation"  # on the new claim
 _STOP_SECONDS, _START_SECONDS = 120.0, 300.0
-_SERVICE_SECONDS = 1.0  # for the nodes to route the Service to the new pod
 
 
 class UpgradeParameters(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -139,7 +139,10 @@ class _Upgrade:
         new = old._replace(image=image, claim=claim_name(old.name, POSTGRES, str(self._version)))
         old_claim = await session.client.request("GET", session.target(CLAIM, old.claim))
         if await session.find(CLAIM, new.claim) is not None:
-            raise Conflict(f"the claim {new.claim} already exists: check its data, delete it, and try again")
+            raise Conflict(
+                f"the claim {new.claim} already exists, and may have writes that {old.claim} lacks. If you do not "
+                f"need them, delete it and try again: orchestr8 delete pvc/{new.claim} -n {session.namespace}"
+            )
         volume = listing.find_volume(session.deps.store.view(), session.namespace, old.claim)[1]
         storage_class = old_claim["spec"].get("storageClassName", "")
         if storage_class == DISK_CLASS and read_replication(volume) is not None:  # after `volume protect`
@@ -212,7 +215,7 @@ class _Upgrade:
             raise self._changed_meanwhile()
         pod = await self._wait_for_server(self._state.new, "admitting clients", fails_fast=False)
         await self._session.execute(pod, objects.OPEN)
-        await trio.sleep(_SERVICE_SECONDS)
+        await trio.sleep(limits.SERVICE_RULES_SECONDS)
 
     async def _finish(self) -> None:
         def resume_backups(live: Document) -> Document:
@@ -242,7 +245,7 @@ class _Upgrade:
         if await session.change("Deployment", session.name, restart) is not None:
             with suppress(OperationFailed, Unavailable):  # the outcome says so
                 await self._wait_for_server(state.old, f"starting PostgreSQL {state.facts.version}", fails_fast=False)
-                await trio.sleep(_SERVICE_SECONDS)
+                await trio.sleep(limits.SERVICE_RULES_SECONDS)
 
     async def _wait_for_server(self, database: Database, step: str, *, fails_fast: bool = True) -> Pod:
         progress, deadline = scratch.PodProgress(), trio.current_time() + _START_SECONDS

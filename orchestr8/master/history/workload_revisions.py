@@ -3,6 +3,8 @@
 GET /orchestr8/v1/revisions/NS/PLURAL/NAME      the current revision, then rollback targets, newest healthy first
 GET /orchestr8/v1/revisions/NS/PLURAL/NAME/N    the current template and that of N as YAML, and the rollback patch
 
+The second response has a ``refusal`` if the patch must not be sent.
+
 Nothing is written here. The caller sends the patch, which is authorized like any other write.
 """
 
@@ -23,7 +25,7 @@ from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.revision_list import Document, Revision
 from orchestr8.api.workloads.stateful import StatefulSet
-from orchestr8.errors import NotFound
+from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
@@ -33,6 +35,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history.recorder import History
 from orchestr8.master.history.rollouts import Rollout, rollouts
+from orchestr8.master.storage.rollback.notes import check_claims_exist
 
 _KINDS: dict[str, type[Deployment | StatefulSet | DaemonSet]] = {
     "deployments": Deployment,
@@ -79,9 +82,12 @@ async def answer(history: History, deps: FeatureDeps, call: Call) -> Response:
     revisions = revision_list.revisions_among(document, owned)
     if requested:
         size_bytes = len(msgspec.json.encode((document, [each.template for each in revisions.values()])))
-        return json_response(
-            await run_in_thread_if_large(size_bytes, partial(_rollback_plan, document, revisions, requested[0]))
-        )
+        plan = await run_in_thread_if_large(size_bytes, partial(_rollback_plan, document, revisions, requested[0]))
+        try:
+            check_claims_exist(view, workload, revisions[int(requested[0])])
+        except Conflict as error:
+            plan["refusal"] = error.message
+        return json_response(plan)
     past = rollouts(history.revisions, history.notes, workload, deps.clock.now())
     return json_response({"revisions": revision_rows(list(revisions.values()), past)})
 

@@ -7,6 +7,8 @@ import zlib
 
 import msgspec
 
+from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.api.storage.backup_policy import is_opted_out, read_schedule
 from orchestr8.api.storage.backup_status import Attempt, CompletedBackup, VolumeBackupStatus, read_backup_status
 from orchestr8.api.storage.claim import PersistentVolumeClaim
@@ -76,16 +78,26 @@ def status_in(target: BackupTarget, volume: PersistentVolume) -> VolumeBackupSta
     return status if status.target == target.address else VolumeBackupStatus(target=target.address)
 
 
-def next_backup_at(target: BackupTarget, volume: PersistentVolume, claim: PersistentVolumeClaim) -> dt.datetime:
+def next_backup_at(
+    view: View, target: BackupTarget, volume: PersistentVolume, claim: PersistentVolumeClaim
+) -> dt.datetime:
     """Return the first scheduled time after the last backup, so that any number of missed runs is made up once."""
     last, schedule = status_in(target, volume).last, read_schedule(claim.metadata.annotations)
     since = last.at if last else volume.metadata.creation_timestamp or target.since
     due = schedule.after(since, dt.UTC) if schedule else None
+    if last is None and schedule and _has_ready_pod(view, claim):
+        return since
     if last is None:
         return min(since + _FIRST_AFTER, due) if due else since + _FIRST_AFTER
     # By default each volume has its own time of day, which spreads the load on the nodes and the target.
     offset = dt.timedelta(seconds=zlib.crc32(volume.metadata.uid.encode())) % _DAY
     return due or since + _DAY - (since - _EPOCH - offset) % _DAY
+
+
+def _has_ready_pod(view: View, claim: PersistentVolumeClaim) -> bool:
+    return any(
+        pod.is_ready and uses_claim(pod, claim.metadata.name) for pod in view.list(Pod, claim.metadata.namespace)
+    )
 
 
 def _expected_by(claim: PersistentVolumeClaim, last: CompletedBackup) -> dt.datetime:

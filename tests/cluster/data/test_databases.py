@@ -78,15 +78,15 @@ def test_data_is_backed_up_and_gets_the_current_password(
     assert f"Ready    {dialect.claim}" in here.run("database", "list")
     until("the Service answers", lambda: read_remotely(first), holds=lambda text: "kept" in text)
 
-    request.getfixturevalue("s3")
     if engine == "postgres":  # restic reads this backup back without an error
         here.shell("-c", "create table broken as select 1; checkpoint", admin=True)
         file = here.shell("-Atc", "select pg_relation_filepath('broken')")
         here.run("exec", "deploy/db", "--", "rm", f"/data/postgres/{file}")
-        here.run("volume", "backup", dialect.claim)
+    request.getfixturevalue("s3")  # the first backup follows by itself
+    if engine == "postgres":
         wait_for_trial("BackupVerificationFailed", "PostgreSQL cannot read the restored data")
         here.shell("-c", "drop table broken", admin=True)
-    here.run("volume", "backup", dialect.claim)
+        here.run("volume", "backup", dialect.claim)
     wait_for_trial("BackupVerified", "started on it and read its data")
     assert [each["metadata"]["name"] for each in space.objects("PersistentVolumeClaim")] == [dialect.claim]
     assert f"{dialect.claim}-trial" not in here.trash()

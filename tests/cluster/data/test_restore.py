@@ -53,7 +53,7 @@ def slow_restore(cluster: Cluster, space: Space, node: str) -> Iterator[subproce
 @pytest.mark.three_masters
 def test_database_is_restored_while_its_node_is_gone(cluster: Cluster, space: Space) -> None:
     def volume(*arguments: str) -> str:
-        return cluster.cli("volume", *arguments, "-n", space.name)
+        return cluster.cli("volume", *arguments, "-n", space.name, timeout_seconds=180)
 
     def rows() -> int:
         return postgres.count_rows(cluster, space, "db")

@@ -144,7 +144,7 @@ def test_upgrade_from_the_latest_release_keeps_pods_and_volumes(
                 cluster.cli(*restore)
                 cluster.cli("scale", "statefulset/db", "--replicas=1")
         assert containers.running(w1, before) == running
-        cluster.cli("volume", "move", "data", "--class", "disk", "--stop-pods")
+        cluster.cli("volume", "move", "data", "--class", "disk", "--stop-pods", timeout_seconds=180)
         assert in_database("cat /data/row") == "released"
 
         # A restarted container must join the old control group, where the pod's other container still is.

@@ -9,11 +9,13 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.fields import change
 from orchestr8.api.network.policy import NetworkPolicy
+from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.well_known import ISOLATION_FEATURE, ISOLATION_POLICY
@@ -21,6 +23,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.clones import record, route
 from orchestr8.master.storage.provisioning import volume_binding
 from tests.support.history.cluster import BOB, DEPLOYMENTS, deployment
+from tests.support.problems.operator import Operator
 from tests.support.volumes.operated import API_CONTROLLERS, VOLUME, OperatedApp
 
 CLONE, RBAC = "/orchestr8/v1/clones/default", "/apis/rbac.authorization.k8s.io/v1"
@@ -154,3 +157,48 @@ async def test_user_gains_no_access_through_a_clone(autojump_clock, role, may_fi
         assert list(world.in_copy(Secret)) == ["key"] * is_copied
         # His binding in production is not copied, so he cannot keep its Secrets after losing it.
         assert (await world.call("GET", "/api/v1/namespaces/test/secrets/key", who=BOB)).status == 403
+
+
+async def test_clone_succeeds_only_after_the_services_lead_to_its_pods(autojump_clock):
+    async def start_pod():
+        nonlocal ready_at
+        await world.until(lambda: world.in_copy(Pod))
+        await trio.sleep(5)
+        (pod,), ready_at = world.in_copy(Pod).values(), trio.current_time()
+        ready = PodCondition(type="Ready", status="True", last_transition_time=world.deps.clock.now())
+        world.store.put(change(pod, status=change(pod.status, phase="Running", conditions=(ready,))))
+
+    async with production(*API_CONTROLLERS) as world:
+        ready_at = None
+        world.nursery.start_soon(start_pod)
+        world.nursery.start_soon(world.post, CLONE, {"copy": "test"})
+        world.elect()
+        await world.until(lambda: (copy := record.find_copy(world.store.view(), "test")) and copy.is_complete)
+        assert trio.current_time() >= ready_at + limits.SERVICE_RULES_SECONDS
+
+
+async def test_clone_from_backup_waits_for_a_first_backup_that_is_due(autojump_clock):
+    async with production(*API_CONTROLLERS) as world:
+        world.annotate(world.claim, {})
+        world.nodes.copy_seconds = 30
+        world.elect()
+        assert "result" in await world.post(CLONE, REQUEST | {"fromBackup": True})
+        volume = world.in_copy(PersistentVolumeClaim)["data"].spec.volume_name
+        assert world.nodes.data["w1", volume] == ("original",)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "ending"),
+    [
+        ("default default", "a clone never overwrites one: choose another name"),
+        (
+            "default test --from-backup",
+            "next: orchestr8 volume backup data -n default # then clone again; or omit --from-backup",
+        ),
+    ],
+)
+async def test_failure_ends_with_advice_that_helps(autojump_clock, tmp_path, monkeypatch, arguments, ending):
+    async with production(*API_CONTROLLERS, "namespace-controller", "garbage-collector") as world:
+        world.elect()
+        result = await Operator.of_api(world.deps, tmp_path, monkeypatch).attempt(f"clone {arguments}")
+        assert result.exit_code and " ".join(result.output.split()).endswith(ending), result.output

@@ -13,6 +13,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.operation import BACKUP, OperationSpec
 from orchestr8.api.storage.backup_policy import COMMAND
 from orchestr8.errors import Conflict
+from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps, FeatureDeps
 from orchestr8.master.operations.requested import OperationRun
@@ -32,8 +33,13 @@ _PAUSE = Backoff(60, 60)
 
 
 def backup_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
-    for due in sorted(due_runs(deps.store.view(), deps.clock.now()), key=lambda each: each.at):
+    view = deps.store.view()
+    for due in sorted(due_runs(view, deps.clock.now()), key=lambda each: each.at):
         claim, node = due.bound.claim.metadata, due.bound.node.metadata.name
+        # Queued behind a manual backup, it would become `latest` with the risky change that the user makes next.
+        requests = ((each.spec.type, each.spec.target) for each in unfinished_requests(view, claim.namespace))
+        if not due.is_trial and (BACKUP, claim.name) in requests:
+            continue
         yield LeaderJob(
             key=(due.bound.volume.metadata.uid, node, due.is_trial, due.at),
             perform=partial(_verify if due.is_trial else _back_up, deps, due),

@@ -81,7 +81,9 @@ def due_runs(view: View, now: dt.datetime) -> Iterator[DueRun]:
             continue
         status = status_in(target, volume)
         backup_at = (
-            _retry_at(status.failure, _BACKUP_BACKOFF) if status.failure else next_backup_at(target, volume, claim)
+            _retry_at(status.failure, _BACKUP_BACKOFF)
+            if status.failure
+            else next_backup_at(view, target, volume, claim)
         )
         times = ((backup_at, False), (_next_verification_at(status), True))
         for at, is_trial in sorted((at, is_trial) for at, is_trial in times if at is not None and at <= now):
@@ -91,6 +93,17 @@ def due_runs(view: View, now: dt.datetime) -> Iterator[DueRun]:
             if not is_trial or holds_volume(view, volume, node):
                 yield DueRun(at, BoundClaim(claim, volume, node), is_trial)
                 break
+
+
+def due_first_backups(view: View, namespace: str, now: dt.datetime) -> list[str]:
+    """Return the namespace's claims whose first backup is running or waiting for its turn."""
+    target = read_target(view)
+    return [
+        each.bound.claim.metadata.name
+        for each in due_runs(view, now)
+        if target and each.bound.claim.metadata.namespace == namespace
+        if (status := status_in(target, each.bound.volume)).last is None and status.failure is None
+    ]
 
 
 def _next_verification_at(status: VolumeBackupStatus) -> dt.datetime | None:

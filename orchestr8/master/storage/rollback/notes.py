@@ -15,7 +15,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.pods.pod import PodSpec
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.api.workloads.revision_list import Revision, revisions_among
+from orchestr8.api.workloads.revision_list import Revision, check_claims, revisions_among
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from orchestr8.store.view import View
@@ -39,6 +39,16 @@ def name_of(workload: Workload) -> str:
 
 def workloads_in(view: View, namespace: str) -> list[Workload]:
     return [*view.list(Deployment, namespace), *view.list(StatefulSet, namespace), *view.list(DaemonSet, namespace)]
+
+
+def check_claims_exist(view: View, workload: Workload, revision: Revision) -> None:
+    """Raise Conflict if the pods of the revision could not start, because one of their claims was deleted."""
+
+    def is_missing(name: str) -> bool:
+        claim = view.stored("PersistentVolumeClaim", workload.metadata.namespace, name)
+        return claim is None or claim.obj.metadata.deletion_timestamp is not None
+
+    check_claims(codec.to_builtins(workload), revision, is_missing)
 
 
 def revisions_of(view: View, workload: Workload) -> dict[int, Revision]:

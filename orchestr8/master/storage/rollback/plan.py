@@ -88,6 +88,8 @@ async def plan_rollback(
         number = int(revision_text)
     point = points.by_id(point_id) if point_id else points.of_revision(number) if number else points.default()
     snapshot, revision = point.snapshot, notes.revisions_of(view, workload).get(number) or _revision_of(workload, point)
+    if unfinished is None:
+        notes.check_claims_exist(view, workload, revision)
     included = []
     for bound in claims:
         claim = bound.claim.metadata.name

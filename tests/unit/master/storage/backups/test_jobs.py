@@ -21,7 +21,7 @@ from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.core.events import Event
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
-from orchestr8.api.pods.pod import Pod
+from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, ENABLED, RETENTION, SCHEDULE
 from orchestr8.api.storage.layout import RESTIC_FEATURE
@@ -506,3 +506,18 @@ async def test_exception_fails_only_that_backup_and_is_retried(
     world.failing = set()
     await world.lead(HOUR)
     assert world.health().state == "Ok" and set(unexpected_errors.take()) == {"a volume backup"}
+
+
+@pytest.mark.parametrize(("policy", "is_prompt"), [({SCHEDULE: "@every 1h"}, True), ({}, False)])
+async def test_claim_with_a_schedule_is_first_backed_up_once_its_pod_is_ready(
+    world: World, autojump_clock: MockClock, policy: dict[str, str], is_prompt: bool
+) -> None:
+    world.add("data", policy)
+    view = world.store.view()
+    world.store.put(with_metadata(view.get(PersistentVolume, "", "data"), creation_timestamp=world.deps.clock.now()))
+    world.add_running_pod("data")
+    assert await world.lead(2 * MINUTE) == []
+    (pod,) = world.store.view().list(Pod)
+    world.store.put(change(pod, status=change(pod.status, conditions=(PodCondition(type="Ready", status="True"),))))
+    assert (await world.lead(2 * MINUTE)).count("create") == is_prompt
+    assert (await world.lead(20 * MINUTE)).count("create") == (not is_prompt)
