@@ -155,3 +155,11 @@ def test_failures_and_a_new_leader_lose_no_acknowledged_row(cluster: Cluster, sp
 
     shop.sql("delete from notes where id = 1")
     assert len(shop.lost_rows()) == 1  # the checker notices a lost row
+
+    assert f"orchestr8 revert pvc/{OLD_CLAIM}" in " ".join(
+        shop.run("rollout", "undo", "deploy/db", check=False).split()
+    )
+    shop.run("revert", f"pvc/{OLD_CLAIM}", "--yes")
+    shop.run("rollout", "undo", "deploy/db", "--wait")
+    assert shop.sql("show server_version").startswith(f"{OLD_POSTGRES}.")
+    assert f"orchestr8 delete pvc/{NEW_CLAIM}" in " ".join(shop.run(*shop.upgrade, check=False).split())
