@@ -21,7 +21,7 @@ from tests.vm.replicated.workload import purge_volumes
 ADDRESS = "192.0.2.100"
 DEPLOY, MOVE, UPGRADE, REBOOT = "deploy", "move the application", "upgrade", "reboot every host"
 BATCH_MILLISECONDS = 500  # a commit takes both emulated VMs about 60 ms
-_EMULATED_REQUESTS_PER_SECOND = 5  # at 50, a VM with the proxy and both pods needs longer to start one than a hold lasts
+_EMULATED_REQUESTS_PER_SECOND = 5  # at 50, a VM with the proxy and both pods cannot start one within a hold
 _ENABLE_INGRESS = '{"spec": {"ingress": {"enabled": true}}}'
 _DRAIN_TIMEOUT = "--timeout=25m"
 
