@@ -29,7 +29,7 @@ BUILD_POD_HINT = f"To lower its limits, set `max` in a LimitRange, or {LOCAL_HIN
 STAYS_SHARED = "Every namespace can use the image, because an earlier build of it is shared"
 _DIGEST_CHARS = 16
 _SMALL_REQUESTS = {"cpu": "0", "memory": "0"}  # a build must also be possible on a node that is fully reserved
-_RESTRICTED = {
+RESTRICTED_CONTEXT = {
     "runAsNonRoot": True,
     "runAsUser": 65534,
     "allowPrivilegeEscalation": False,
@@ -56,7 +56,7 @@ def build_pod(node: Document, limit_ranges: Iterable[Document]) -> Document:
         "name": "build",
         "image": PAUSE_IMAGE,
         "imagePullPolicy": "Never",
-        "securityContext": _RESTRICTED,
+        "securityContext": RESTRICTED_CONTEXT,
         "resources": {"limits": ceilings, "requests": requests},
     }
     spec = {

@@ -22,18 +22,12 @@ from orchestr8.cli.transport.http import MERGE
 from orchestr8.compose.live import annotation
 from orchestr8.compose.objects import Object, claims_in, new_object
 from orchestr8.errors import NotFound
+from orchestr8.manifests.build_objects import RESTRICTED_CONTEXT
 
 _CONFLICT = 4
 _POLL_SECONDS = 0.2
 _TRASH_SECONDS = 60.0  # the node moves the data shortly after the claim is gone
 _HEADROOM_BYTES = 256 << 20
-_RESTRICTED = {
-    "runAsNonRoot": True,
-    "runAsUser": 65534,
-    "allowPrivilegeEscalation": False,
-    "capabilities": {"drop": ["ALL"]},
-    "seccompProfile": {"type": "RuntimeDefault"},
-}
 
 
 def claim_size(data_bytes: int) -> int:
@@ -106,7 +100,7 @@ def mount(objects: ProjectObjects, names: Iterable[str], node: str, deadline: fl
         "name": "idle",
         "image": PAUSE_IMAGE,
         "imagePullPolicy": "Never",
-        "securityContext": _RESTRICTED,
+        "securityContext": RESTRICTED_CONTEXT,
         "volumeMounts": [{"name": each, "mountPath": f"/{each}"} for each in volumes],
     }
     spec = {

@@ -1,4 +1,4 @@
-"""Carries out a plan: copy while Docker runs the project, then switch."""
+"""Applies a plan: copies the data while Docker runs the project, then switches."""
 
 from __future__ import annotations
 
