@@ -55,10 +55,10 @@ def commit() -> str:
 
 
 def memory_mb(pid: int) -> dict[str, float]:
-    """Proportional (PSS) and resident (RSS) memory in MB (10^6 bytes)."""
+    """Proportional (PSS), resident (RSS) and anonymous memory in MB (10^6 bytes)."""
     lines = (line.split() for line in _read(f"/proc/{pid}/smaps_rollup").splitlines()[1:])
     kib = {words[0].rstrip(":"): int(words[1]) for words in lines}
-    return {"pss": kib["Pss"] * 1.024e-3, "rss": kib["Rss"] * 1.024e-3}
+    return {name.lower(): kib[name] * 1.024e-3 for name in ("Pss", "Rss", "Anonymous")}
 
 
 def cpu_seconds(pid: int) -> float:

@@ -2,6 +2,7 @@
 
 Each round creates, patches and deletes 400 pods and 400 ConfigMaps with new names. Only five of the pods run on the
 worker, because Podman would otherwise set the pace. The result is each process's RSS after every tenth of the rounds.
+Its anonymous memory follows in parentheses. That figure excludes the pages of libraries, which the kernel may reclaim.
 """
 
 from __future__ import annotations
@@ -56,8 +57,9 @@ def main() -> int:
                 with ThreadPoolExecutor(_CLIENTS) as pool:
                     list(pool.map(partial(_churn, way, number), range(_CLIENTS)))
             if number % max(1, options.rounds // 10) == 0:
-                sizes = (f"{name} {memory_mb(each.inner_pid)['rss']:.0f}" for name, each in cluster.processes.items())
-                print(f"round {number}, RSS in MB: {', '.join(sizes)}", flush=True)
+                memory = {name: memory_mb(each.inner_pid) for name, each in cluster.processes.items()}
+                sizes = (f"{name} {each['rss']:.0f} ({each['anonymous']:.0f})" for name, each in memory.items())
+                print(f"round {number}, RSS (anonymous) in MB: {', '.join(sizes)}", flush=True)
     return 1 if traces(lab.id) else 0
 
 

@@ -3,7 +3,8 @@
 Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine. Parts: requests (maximum get,
 list, create and patch throughput), paced (latency at 50 requests per second, a typical load from users and tools),
 watches (event latency and the cost of a watch), reconnects (500 clients at once), services (the cost of a new Service
-when many exist), against (CPU time per request and watch event, interleaved with kube-apiserver).
+when many exist), against (CPU time per request and watch event, interleaved with kube-apiserver), addons (the memory
+and idle CPU time of a single master with 79 CRDs and 300 watches).
 
 To measure one kind of request in half a minute, run ``make kubernetes-server`` once and then pass
 ``--quick --only against --rows "create pod"``. The rows are: get pod, create pod, create ConfigMap, patch pod, list 500
@@ -17,7 +18,7 @@ import sys
 from pathlib import Path
 
 from tests.bench import machine
-from tests.bench.api import against, paced, requests, services, watches
+from tests.bench.api import addons, against, paced, requests, services, watches
 from tests.bench.client import Requests, Way
 from tests.bench.objects import PODS
 from tests.bench.run import Run, parts_of
@@ -25,7 +26,7 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, traces
 from tests.cluster.lab.inside import Inside
 
-_PARTS = ("against", "watches", "reconnects", "requests", "paced", "services")
+_PARTS = ("against", "watches", "reconnects", "requests", "paced", "services", "addons")
 _PODS_THERE = 5_000
 
 
@@ -43,6 +44,15 @@ def with_masters(run: Run, seconds: float, watchers: tuple[int, ...]) -> list[st
             run.part("requests", lambda: requests.measure(cluster, seconds))
             run.part("paced", lambda: paced.measure(way, 4 * seconds))
         run.part("services", lambda: services.measure(cluster, way))
+    return traces(lab.id)
+
+
+def with_addons(run: Run) -> list[str]:
+    """Run the part that needs a new master of its own. Return any leaked resources."""
+    lab = Lab(hosts=["m1"])
+    with lab, Cluster(lab, ["m1"], []) as cluster:
+        cluster.start_masters()
+        run.part("addons", lambda: addons.measure(cluster))
     return traces(lab.id)
 
 
@@ -69,6 +79,8 @@ def main() -> int:
         run.cluster("masters beside Kubernetes", lambda: against.measure(run, options.rows, *length))
     if run.wants("watches", "reconnects", "requests", "paced", "services"):
         run.cluster("a cluster of masters", lambda: with_masters(run, seconds, watchers))
+    if run.wants("addons"):
+        run.cluster("a master with add-ons", lambda: with_addons(run))
     return run.finish(options.output)
 
 
