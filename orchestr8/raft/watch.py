@@ -86,6 +86,8 @@ class _TopicEvent:
 class TopicWaiters:
     """One event for each watched topic. A topic is a key, a kind and namespace, or only a kind.
 
+    The topic of a custom kind includes the definitions of its group, because a watch ends when its kind is redefined.
+
     ``notify`` must be called immediately after each advance of the state, so that a watcher that starts waiting cannot
     miss a change.
     """
@@ -123,6 +125,10 @@ class TopicWaiters:
             kind, namespace, _ = change.key
             for topic in (change.key, Key(kind, namespace, ""), Key(kind, "", "")):
                 if topic in self._events:
+                    self._events.pop(topic).fire(change.revision - 1)
+            if kind == "CustomResourceDefinition":
+                group = change.key.name.partition(".")[2]
+                for topic in [each for each in self._events if each.kind.partition(".")[2] == group]:
                     self._events.pop(topic).fire(change.revision - 1)
 
 

@@ -122,3 +122,15 @@ async def test_heavy_backlog_arrives_in_batches_with_a_checkpoint_between_them(m
     assert [change.revision for change in await anext(watch)] == [1, 2]
     with assert_checkpoints():
         assert [change.revision for change in await anext(watch)] == [3]
+
+
+async def test_watcher_of_a_custom_kind_is_woken_by_the_definitions_of_its_group() -> None:
+    held = Held()
+    topic = Key("Berth.example.com", "default", "")
+    subscription = held.topics.subscribe(topic)
+    held.write(MINE)
+    held.write(Key("CustomResourceDefinition", "", "berths.example.org"))
+    assert not subscription.fired.is_set()
+    held.write(Key("CustomResourceDefinition", "", "berths.example.com"))
+    assert subscription.fired.is_set()
+    assert held.topics.unsubscribe(topic, subscription) == held.state.revision - 1

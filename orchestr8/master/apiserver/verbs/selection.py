@@ -9,7 +9,6 @@ from dataclasses import dataclass
 import trio
 
 from orchestr8.api import kinds
-from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.machinery import selectors
 from orchestr8.api.machinery.kind import Kind
 from orchestr8.api.machinery.selectors import FieldTerm, Selector
@@ -53,15 +52,10 @@ class ObjectSelection:
         return next((term.value for term in self.fields if term.field == field and not term.negated), "")
 
     @property
-    def watch_key(self) -> Key | None:
-        """Return the key whose changes may affect the request.
-
-        None means all changes, which is needed for a custom kind because its definition can change too.
-        """
-        if isinstance(self.kind, CustomKind):
-            return None
+    def watch_key(self) -> Key:
+        """Return the key whose changes may affect the request."""
         name = self.required_value("metadata.name") if self.namespace is not None or not self.kind.namespaced else ""
-        return Key(self.kind.kind, self.namespace or "", name)
+        return Key(self.kind.name, self.namespace or "", name)
 
     def covers(self, key: Key) -> bool:
         """Return whether an object with this key could be selected."""

@@ -85,7 +85,7 @@ class EventEncoder:
         return id(selected.kind), selected.namespace, selected.labels, selected.fields
 
     @property
-    def topic(self) -> Key | None:
+    def topic(self) -> Key:
         return self._selection.watch_key
 
     def added(self, stored: StoredObject) -> bytes:
