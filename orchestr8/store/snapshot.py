@@ -68,10 +68,13 @@ _decoder: msgspec.msgpack.Decoder[_Part] = msgspec.msgpack.Decoder(_Part)
 def write(
     head: DumpHead,
     objects: Sequence[StoredObject],
-    requests: Sequence[tuple[str, Result]],
+    requests: Sequence[tuple[int, bytes]],
     staged: tuple[str, Sequence[bytes]] | None = None,
 ) -> Iterator[bytes]:
-    """Yield the chunks lazily. ``staged`` is the ID and the chunks of a restore in progress."""
+    """Yield the chunks lazily.
+
+    ``requests`` comes from ``RecentResults.split``. ``staged`` is the ID and the chunks of a restore in progress.
+    """
     checksum = _checksum()
     count = 0
     for part in _parts(head, objects, requests, staged):
@@ -161,7 +164,7 @@ def verify(head: DumpHead, digest: str) -> None:
 def _parts(
     head: DumpHead,
     objects: Sequence[StoredObject],
-    requests: Sequence[tuple[str, Result]],
+    requests: Sequence[tuple[int, bytes]],
     staged: tuple[str, Sequence[bytes]] | None,
 ) -> Iterator[Any]:
     yield head
@@ -175,8 +178,9 @@ def _parts(
         size += len(stored.json)
     if batch:
         yield _Objects(batch)
-    for start in range(0, len(requests), OBJECTS_PER_CHUNK):
-        yield _Requests(list(requests[start : start + OBJECTS_PER_CHUNK]))
+    for count, encoded in requests:
+        array_header = _encoder.encode([None] * count)[:-count]
+        yield _Requests.__struct_config__.tag, msgspec.Raw(array_header + encoded)
     if staged is not None:
         yield from (_Staged(staged[0], chunk) for chunk in staged[1])
 
@@ -220,21 +224,20 @@ def state_digest(
     claim: int,
     leader: str,
     total: int,
-    results: Iterable[tuple[str, Result]],
+    results: Iterable[bytes | bytearray],
     staged: bytes = b"",
     level: int = 0,
 ) -> str:
     """Return the digest of a whole state.
 
-    ``staged`` is the digest of a restore in progress, or b"". Level 0 is omitted for compatibility with versions that
-    have no feature level.
+    ``results`` is the msgpack of each (request ID, result), in parts of any size. ``staged`` is the digest of a restore
+    in progress, or b"". Level 0 is omitted for compatibility with versions that have no feature level.
     """
     result = hashlib.blake2b(digest_size=_BITS // 8)
     head = (revision, claim, leader, f"{total:x}")
     result.update(msgspec.msgpack.encode((*head, level) if level else head))
-    requests = list(results)
-    header_bytes = 1 if len(requests) < 16 else 3 if len(requests) < 65_536 else 5  # size of the msgpack array header
-    result.update(memoryview(msgspec.msgpack.encode(requests))[header_bytes:])
+    for part in results:
+        result.update(part)
     result.update(staged)
     return result.hexdigest()
 

@@ -13,6 +13,8 @@ import hashlib
 from collections import OrderedDict
 from collections.abc import Callable
 
+import msgspec
+
 from orchestr8 import limits
 from orchestr8.errors import BadRequest, Conflict, CorruptState, LimitExceeded
 from orchestr8.store import snapshot
@@ -62,7 +64,7 @@ class StagedRestore:
         if swap.chunks != len(self.chunks):
             raise CorruptState(f"restore {self.restore_id}: {len(self.chunks)} of {swap.chunks} chunks are here")
         head = self._reader.finish()
-        requests = self._results.items()
+        requests = map(msgspec.msgpack.encode, self._results.items())
         digest_read = snapshot.state_digest(
             head.revision, head.claim, head.leader, self.total, requests, level=head.level
         )

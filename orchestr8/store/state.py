@@ -17,7 +17,6 @@ timestamps.
 from __future__ import annotations
 
 import sys
-from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
@@ -26,6 +25,7 @@ from orchestr8 import limits
 from orchestr8.api import kinds
 from orchestr8.errors import AlreadyExists, BadRequest, Conflict, Invalid, LimitExceeded, NotFound, Orchestr8Error
 from orchestr8.store import snapshot, staging
+from orchestr8.store.changes import Change, ChangeHistory
 from orchestr8.store.command import (
     ABSENT,
     PRESENT,
@@ -45,9 +45,10 @@ from orchestr8.store.command import (
     describe,
 )
 from orchestr8.store.index import ObjectIndex
+from orchestr8.store.results import RecentResults
 from orchestr8.store.staging import StagedRestore
 from orchestr8.store.stored import DecodedCache, StoredObject, from_put
-from orchestr8.store.view import Change, ChangeHistory, View
+from orchestr8.store.view import View
 
 # Updates may exceed limits.STORE_BYTES by this much, so that a full store remains usable while objects are deleted.
 _UPDATE_HEADROOM_BYTES = limits.STORE_BYTES // 8
@@ -68,7 +69,7 @@ class State:
         self._index = ObjectIndex()
         self._history = ChangeHistory(0)
         self._decoded = DecodedCache()
-        self._results: OrderedDict[str, Result] = OrderedDict()
+        self._results = RecentResults()
         self._fingerprint_sum = 0
         self._staging: StagedRestore | None = None
         self._view: View | None = None  # cached; the index and history are only replaced together with the revision
@@ -93,9 +94,7 @@ class State:
         except Orchestr8Error as error:
             result = Result(self.revision, error.code, error.message)
         if request_id and len(request_id) <= REQUEST_ID_CHARS:
-            self._results[request_id] = result
-            if len(self._results) > limits.REQUEST_IDS_KEPT:
-                self._results.popitem(last=False)
+            self._results.add(request_id, result)
         return result
 
     def _execute(self, command: Command) -> Result:
@@ -257,7 +256,7 @@ class State:
         """
         staged = self._staging.digest() if self._staging is not None else b""
         return snapshot.state_digest(
-            self.revision, self.claim, self.leader, self._fingerprint_sum, self._results.items(), staged, self.level
+            self.revision, self.claim, self.leader, self._fingerprint_sum, [self._results.encoded], staged, self.level
         )
 
     # -- snapshots ------------------------------------------------------------------------------------
@@ -277,7 +276,7 @@ class State:
 
     def _chunks(self, staged: tuple[str, list[bytes]] | None, staged_digest: bytes = b"") -> Iterator[bytes]:
         """Copy the references now, and defer the expensive work until the first chunk is requested."""
-        objects, requests = self._index.all_objects(), dict(self._results)
+        objects, requests = self._index.all_objects(), self._results.split(snapshot.OBJECTS_PER_CHUNK)
         revision, claim, leader, total, level = (
             self.revision,
             self.claim,
@@ -287,10 +286,10 @@ class State:
         )
 
         def chunks() -> Iterator[bytes]:
-            items = list(requests.items())
-            state_digest = snapshot.state_digest(revision, claim, leader, total, items, staged_digest, level)
+            results = (part for _, part in requests)
+            state_digest = snapshot.state_digest(revision, claim, leader, total, results, staged_digest, level)
             yield from snapshot.write(
-                snapshot.DumpHead(revision, claim, leader, state_digest, level=level), objects, items, staged
+                snapshot.DumpHead(revision, claim, leader, state_digest, level=level), objects, requests, staged
             )
 
         return chunks()
@@ -316,7 +315,10 @@ class State:
         The results of claims are dropped, because their request IDs contain terms that the new log may reuse.
         """
         self._expire_history()
-        self._results = OrderedDict((id, result) for id, result in self._results.items() if not result.claim)
+        results, self._results = self._results, RecentResults()
+        for request_id, result in results:
+            if not result.claim:
+                self._results.add(request_id, result)
 
     def _expire_history(self) -> None:
         """Jump past every revision that a client may hold, so that all watches expire and all clients list again."""
@@ -336,7 +338,7 @@ class StateLoader:
         if base is not None:
             state._decoded = base._decoded
         self._reader = snapshot.DumpReader(
-            state._decoded, self._add_object, state._results.__setitem__, self._restage, known=known
+            state._decoded, self._add_object, state._results.add, self._restage, known=known
         )
 
     def feed(self, chunk: bytes) -> None:

@@ -6,7 +6,7 @@ all masters, even on an older one that does not know one of the fields.
 A decoded pod needs four times as much memory as its JSON, so only limits.DECODED_OBJECTS objects stay decoded. The
 object that was decoded longest ago is evicted first, and decoding it again takes microseconds. The cache affects only
 memory use and speed. Replaced versions are only kept for watches that have fallen behind, so their JSON is compressed
-too.
+too, and so is the JSON of older Events.
 
 The error messages here become command results, so they must not change (see state.py).
 """
@@ -17,6 +17,7 @@ import re
 import sys
 import weakref
 import zlib
+from array import array
 from collections import OrderedDict, deque
 from functools import cached_property, lru_cache
 
@@ -24,7 +25,9 @@ import msgspec
 
 from orchestr8 import limits
 from orchestr8.api import kinds
+from orchestr8.api.custom.definition import CustomResourceDefinition
 from orchestr8.api.custom.object import CustomObject
+from orchestr8.api.custom.shared_schemas import with_shared_schemas
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, with_metadata
 from orchestr8.errors import BadRequest, Invalid, NotFound
@@ -33,22 +36,41 @@ from orchestr8.store.weight import weight_of
 
 _DEPTH = limits.STORED_JSON_DEPTH
 _RECENT_OBJECTS, _RECENT_WEIGHT = 256, 8 * limits.MIB  # enough for watchers that keep up
-_UNCOMPRESSED_BYTES = 512 * limits.KIB  # of the most recently replaced versions
+_RECENT_DEFINITIONS = 4  # one CustomResourceDefinition can be as large as hundreds of other objects
+_UNCOMPRESSED_BYTES = 256 * limits.KIB  # of the most recently replaced versions
 _GROUP_BYTES = 32 * limits.KIB  # decompressing this much takes as long as decoding one pod
+_EVENT_BYTES, _EVENT_WINDOW_BITS = 2 * limits.KIB, -12  # the window holds the dictionary and the Event
+_EVENTS_PER_DICTIONARY = 100
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _ONE_BRACKET_TYPE = bytes.maketrans(b"{}", b"[]")
 _NO_BRACKETS = bytes(set(range(256)) - set(b'{}[]"'))
 _NESTING = re.compile(rb'[{}\[\]]|"(?:[^"\\]|\\.)*"', re.DOTALL)
 
 
-class _CompressedGroup(msgspec.Struct, eq=False, gc=False):
-    """The JSON of several replaced versions."""
+class CompressedGroup(msgspec.Struct, eq=False, gc=False):
+    """Several replaced versions, without their keys."""
 
     data: bytes
+    revisions: array[int]
+    weights: array[int]
+    decoded: weakref.ref[DecodedCache]
+
+    def version(self, key: Key, position: int) -> StoredObject:
+        return StoredObject(*key, self.revisions[position], self, self.weights[position], None, self.decoded, position)
+
+
+class _CompressedEvent(msgspec.Struct, eq=False, gc=False):
+    """The JSON of a current Event, compressed with an earlier Event as the dictionary.
+
+    A group would be smaller, but lists read Events in another order than they were written in.
+    """
+
+    data: bytes
+    dictionary: bytes
 
 
 @lru_cache(8)
-def _decompress(group: _CompressedGroup) -> list[bytes]:
+def _decompress(group: CompressedGroup) -> list[bytes]:
     return msgspec.msgpack.decode(zlib.decompress(group.data), type=list[bytes])
 
 
@@ -65,7 +87,7 @@ class StoredObject(msgspec.Struct, eq=False, gc=False):
     namespace: str
     name: str
     revision: int
-    _json: bytes | _CompressedGroup
+    _json: bytes | CompressedGroup | _CompressedEvent
     weight: int
     _obj: Object | None
     _decoded: weakref.ref[DecodedCache]
@@ -74,7 +96,16 @@ class StoredObject(msgspec.Struct, eq=False, gc=False):
     @property
     def json(self) -> bytes:
         json = self._json
-        return json if isinstance(json, bytes) else _decompress(json)[self._position]
+        if isinstance(json, bytes):
+            return json
+        if isinstance(json, CompressedGroup):
+            return _decompress(json)[self._position]
+        return zlib.decompressobj(_EVENT_WINDOW_BITS, json.dictionary).decompress(json.data)
+
+    @property
+    def place(self) -> tuple[StoredObject | CompressedGroup, int]:
+        """Return the group and position from which this version can be rebuilt, or the version itself."""
+        return self._json if isinstance(self._json, CompressedGroup) else self, self._position
 
     @property
     def key(self) -> Key:
@@ -84,7 +115,7 @@ class StoredObject(msgspec.Struct, eq=False, gc=False):
     def obj(self) -> Object:
         obj = self._obj
         if obj is None:
-            obj = self._obj = codec.decode(self.kind, self.json)
+            obj = self._obj = _decode(self.kind, self.json)
             decoded = self._decoded()
             if decoded is not None:
                 decoded.add(self)
@@ -111,7 +142,10 @@ class DecodedCache:
         while len(self._objects) > self._max_objects or (self._objects and self._total_weight > self._max_weight):
             oldest, _ = self._objects.popitem(last=False)
             self._total_weight -= oldest.weight
-            oldest._obj = None
+            self._evict(oldest)
+
+    def _evict(self, stored: StoredObject) -> None:
+        stored._obj = None
 
     def retire(self, stored: StoredObject) -> None:
         """Move a replaced or deleted version to a small cache, so that it does not displace current objects."""
@@ -121,22 +155,48 @@ class DecodedCache:
         if stored in cache._objects:
             del cache._objects[stored]
             cache._total_weight -= stored.weight
-        stored._decoded = weakref.ref(self._replaced)
-        self._replaced.add(stored)
+        replaced = self._replaced_definitions if stored.kind == "CustomResourceDefinition" else self._replaced
+        stored._decoded = weakref.ref(replaced)
+        replaced.add(stored)
         self._compressor.add(stored)
 
     @cached_property
     def events(self) -> DecodedCache:
         """Return the small cache for Events, which outnumber all other objects and are rarely read."""
-        return DecodedCache(_RECENT_OBJECTS, _RECENT_WEIGHT)
+        return _EventCache()
 
     @cached_property
     def _replaced(self) -> DecodedCache:
         return DecodedCache(_RECENT_OBJECTS, _RECENT_WEIGHT)
 
     @cached_property
+    def _replaced_definitions(self) -> DecodedCache:
+        return DecodedCache(_RECENT_DEFINITIONS, _RECENT_WEIGHT)
+
+    @cached_property
     def _compressor(self) -> _Compressor:
         return _Compressor()
+
+
+class _EventCache(DecodedCache):
+    """Compresses the Events that it evicts."""
+
+    def __init__(self) -> None:
+        super().__init__(_RECENT_OBJECTS, _RECENT_WEIGHT)
+        self._dictionary = b""
+        self._uses_left = 0
+
+    def _evict(self, stored: StoredObject) -> None:
+        stored._obj, json = None, stored._json
+        if not isinstance(json, bytes) or len(json) > _EVENT_BYTES:
+            return
+        compressor = zlib.compressobj(wbits=_EVENT_WINDOW_BITS, memLevel=4, zdict=self._dictionary)
+        data = compressor.compress(json) + compressor.flush()
+        if self._uses_left and 2 * len(data) < len(json):
+            self._uses_left -= 1
+            stored._json = _CompressedEvent(data, self._dictionary)
+        else:  # the next Events probably resemble this one more
+            self._dictionary, self._uses_left = json, _EVENTS_PER_DICTIONARY
 
 
 class _Compressor:
@@ -147,10 +207,11 @@ class _Compressor:
         self._waiting_bytes = 0
 
     def add(self, stored: StoredObject) -> None:
-        if len(stored.json) > _GROUP_BYTES:
+        json = stored._json = stored.json
+        if len(json) > _GROUP_BYTES or stored.revision >> 64:  # a restored object can have any revision
             return
         self._waiting.append(stored)
-        self._waiting_bytes += len(stored.json)
+        self._waiting_bytes += len(json)
         if self._waiting_bytes <= _UNCOMPRESSED_BYTES:
             return
         members = []
@@ -158,7 +219,12 @@ class _Compressor:
             members.append(self._waiting.popleft())
             self._waiting_bytes -= len(members[-1].json)
         encoded = msgspec.msgpack.encode([each.json for each in members])
-        group = _CompressedGroup(zlib.compress(encoded, zlib.Z_BEST_SPEED))
+        group = CompressedGroup(
+            zlib.compress(encoded, zlib.Z_BEST_SPEED),
+            array("Q", [each.revision for each in members]),
+            array("I", [each.weight for each in members]),
+            stored._decoded,
+        )
         for position, each in enumerate(members):
             each._position = position  # first, because a thread may be reading the object for a snapshot
             each._json = group
@@ -252,4 +318,4 @@ def _decode(kind: str, json: bytes) -> Object:
     obj = codec.decode(kind, json)
     if not isinstance(obj, Object):
         raise BadRequest(f"{kind} is not a kind with metadata")
-    return obj
+    return with_shared_schemas(obj) if isinstance(obj, CustomResourceDefinition) else obj

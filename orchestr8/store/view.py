@@ -3,99 +3,24 @@
 A view shows the current state. It reads the live indexes, so it is free to create but may change at the reader's next
 await. A reader that needs a fixed revision across awaits, such as a paginated list, calls ``at(revision)``, which
 undoes the newer changes. Lists are ordered by (namespace, name). Objects have ``metadata.resource_version`` set.
-
-``ChangeHistory`` keeps the most recent changes in order, for watches and for reads of earlier revisions. It is a ring
-buffer of limits.HISTORY_CHANGES changes, or fewer if the objects that they replaced exceed limits.HISTORY_BYTES. Every
-write has its own revision and revisions have no gaps, so a revision's position in the ring can be calculated. A reader
-whose revision has left the ring gets Expired and lists again. The history is not part of the state's digest: a replica
-that started from a snapshot has a shorter history but the same state.
 """
 
 from __future__ import annotations
 
 import builtins
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from itertools import islice
+from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-import msgspec
-
-from orchestr8 import limits
 from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import Object
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Expired
+from orchestr8.store.changes import Change as Change
+from orchestr8.store.changes import ChangeHistory
 from orchestr8.store.command import Key
 from orchestr8.store.index import NO_USAGE, ObjectIndex, ServiceEntry, Usage, node_of, owner_uids, service_entries
 from orchestr8.store.stored import StoredObject
-
-
-class Change(msgspec.Struct, frozen=True, gc=False):
-    """One write. ``before`` is None if it created the object, and ``after`` is None if it deleted the object.
-
-    ``author`` and ``unix_millis`` come from its transaction.
-    """
-
-    revision: int
-    key: Key
-    before: StoredObject | None
-    after: StoredObject | None
-    author: str = ""
-    unix_millis: int = 0
-
-
-class ChangeHistory:
-    """The changes from ``oldest + 1`` to ``newest``. ``oldest`` is the earliest revision that can still be read."""
-
-    def __init__(self, revision: int, bound: int = limits.HISTORY_CHANGES) -> None:
-        self._changes: deque[Change] = deque()
-        self._bound = bound
-        self._bytes = 0  # size of the replaced objects, which only the history keeps in memory
-        self.newest = revision
-
-    @property
-    def oldest(self) -> int:
-        return self.newest - len(self._changes)
-
-    def append(self, change: Change) -> None:
-        self._changes.append(change)
-        self._bytes += _replaced_bytes(change)
-        self.newest = change.revision
-        while len(self._changes) > self._bound or self._bytes > limits.HISTORY_BYTES:
-            self._bytes -= _replaced_bytes(self._changes.popleft())
-
-    def since(self, revision: int, at_most: int = limits.HISTORY_CHANGES) -> list[Change]:
-        """Return the first changes after ``revision``, oldest first.
-
-        Raises Expired if some of them are no longer in the history, or if ``revision`` is in the future.
-        """
-        changes = self.newest_first(revision)
-        if self.newest - revision > at_most:
-            first = revision - self.oldest
-            return list(islice(self._changes, first, first + at_most))
-        # iterate from the end, so that a reader that is nearly up to date does not walk the whole ring
-        newest_first = list(changes)
-        newest_first.reverse()
-        return newest_first
-
-    def newest_first(self, revision: int) -> Iterator[Change]:
-        """Return the changes after ``revision``, newest first, which is the order in which they are undone."""
-        if revision > self.newest:
-            raise Expired(
-                f"revision {revision} is newer than this master's {self.newest}: list again and watch from there"
-            )
-        if revision < self.oldest:
-            raise Expired(
-                f"revision {revision} is older than the retained history (which starts at {self.oldest}): list again"
-            )
-        return islice(reversed(self._changes), self.newest - revision)
-
-
-def _replaced_bytes(change: Change) -> int:
-    return change.before.weight if change.before is not None else 0
-
 
 T = TypeVar("T", bound=Object)
 Derived = TypeVar("Derived")
@@ -220,7 +145,7 @@ class View:
         if revision == self.revision:
             return self
         undone: dict[Key, StoredObject | None] = {}
-        for change in self._history.newest_first(revision):
+        for change in reversed(self._history.since(revision)):
             undone[change.key] = change.before
         return PastView(self._index, self._history, revision, undone)
 

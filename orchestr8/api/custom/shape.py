@@ -6,6 +6,8 @@ free-form. Source: Kubernetes, "Server-Side Apply", section on custom resources.
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+
 from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.custom.kind import CustomKind
 from orchestr8.api.machinery.shape import FieldInfo, Scalar, Shape, fields_of
@@ -17,8 +19,23 @@ _FREE = Shape(form="free")
 
 def shape_of(kind: CustomKind) -> Shape:
     """Return the shape of a whole object of this kind."""
-    fields = {name: _field(name, schema, kind.schema) for name, schema in kind.schema.properties.items()}
-    return Shape(form="object", fields={**fields, **fields_of(Object)})
+    return Shape(form="object", fields={**_Fields(kind.schema), **fields_of(Object)})
+
+
+class _Fields(Mapping[str, FieldInfo]):
+    """The fields of a schema. They are converted on demand, because objects use a small part of a large schema."""
+
+    def __init__(self, schema: JSONSchemaProps) -> None:
+        self._schema = schema
+
+    def __getitem__(self, name: str) -> FieldInfo:
+        return _field(name, self._schema.properties[name], self._schema)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._schema.properties)
+
+    def __len__(self) -> int:
+        return len(self._schema.properties)
 
 
 def _field(name: str, schema: JSONSchemaProps, parent: JSONSchemaProps) -> FieldInfo:
@@ -44,9 +61,7 @@ def _shape(schema: JSONSchemaProps) -> Shape:
     if schema.type != "object":
         return Shape(form="scalar", scalar=_SCALARS[schema.type]) if schema.type in _SCALARS else _FREE
     if schema.properties:
-        return Shape(
-            form="object", fields={name: _field(name, each, schema) for name, each in schema.properties.items()}
-        )
+        return Shape(form="object", fields=_Fields(schema))
     if isinstance(schema.additional_properties, JSONSchemaProps):
         return Shape(form="map", item=_shape(schema.additional_properties))
     return _FREE

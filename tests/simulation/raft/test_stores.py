@@ -10,6 +10,7 @@ from collections.abc import Callable
 import pytest
 
 from orchestr8.raft.store import ReplicatedStore
+from orchestr8.store.results import RecentResults
 from orchestr8.store.state import State
 from tests.simulation import parallel
 from tests.simulation.faultpoints import POINTS
@@ -50,7 +51,7 @@ _apply_once: Callable[[State, object], object] = State._apply_once  # type: igno
 
 
 def _forgets_requests(state: State, command: object) -> object:
-    state._results.clear()
+    state._results = RecentResults()
     return _apply_once(state, command)
 
 

@@ -9,6 +9,7 @@ from orchestr8.raft.core.guard import Guard
 from orchestr8.raft.core.messages import Message
 from orchestr8.raft.core.replica import ReadCallback, Replica
 from orchestr8.store.command import LeaderClaim, encode_batch
+from orchestr8.store.results import RecentResults
 from tests.simulation.replica.node import Node
 from tests.simulation.replica.roster import Roster
 from tests.simulation.replica.world import World
@@ -50,7 +51,7 @@ class _WithoutProbe(Replica):
 
 class _WithoutMemoryOfRequests(Replica):
     def _apply(self, index: int, command: bytes) -> object:
-        self.state._results.clear()
+        self.state._results = RecentResults()
         return super()._apply(index, command)
 
 

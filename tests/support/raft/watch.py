@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from orchestr8.api import kinds
 from orchestr8.raft.watch import Signal, StoreWatch, TopicWaiters
+from orchestr8.store.changes import ChangeHistory
 from orchestr8.store.command import Key, Put, Txn, encode_batch
 from orchestr8.store.state import State
-from orchestr8.store.view import ChangeHistory
 
 MINE = Key("ConfigMap", "default", "mine")
 

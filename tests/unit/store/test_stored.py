@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import tracemalloc
 
+import msgspec
+
 from orchestr8 import limits
 from orchestr8.api.core.configuration import ConfigMap
+from orchestr8.api.custom.definition import CustomResourceDefinition, schemas_of
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.store.command import Key
@@ -62,3 +65,30 @@ def test_replaced_versions_are_compressed_and_read_back_exactly():
     for size, each in zip(sizes, versions, strict=True):
         original = from_put(KEY, encoded(size), size, cache, 99)
         assert (each.json, each.obj) == (original.json, original.obj)
+
+
+def test_older_events_are_compressed_and_read_back_exactly():
+    def event(number, cache):
+        document = {"metadata": {"name": f"e{number}", "namespace": "a"}, "message": str(list(range(300)))}
+        return from_put(Key("Event", "a", f"e{number}"), msgspec.json.encode(document), number, cache, 99)
+
+    cache = DecodedCache()
+    tracemalloc.start()
+    try:
+        events = [event(number, cache) for number in range(3_000)]
+        held_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert held_bytes < sum(len(each.json) for each in events) / 2
+    assert [each.json for each in events] == [event(number, DecodedCache()).json for number in range(3_000)]
+
+
+def test_identical_schemas_of_a_definition_are_decoded_once():
+    properties = {name: {"items": {"default": value}} for name, value in zip("abcd", (1, 1, True, 1.0), strict=True)}
+    versions = [{"name": name, "schema": {"openAPIV3Schema": {"properties": properties}}} for name in ("v1", "v2")]
+    data = msgspec.json.encode({"metadata": {"name": "a"}, "spec": {"versions": [*versions, {"name": "v3"}]}})
+    stored = from_put(Key("CustomResourceDefinition", "", "a"), data, 1, DecodedCache(), 99)
+    assert isinstance(stored.obj, CustomResourceDefinition)
+    first, second = (schema for _, schema, is_root in schemas_of(stored.obj) if is_root)
+    assert first is second and first.properties["a"] is first.properties["b"]
+    assert msgspec.json.encode(stored.obj) == msgspec.json.encode(codec.decode(stored.kind, stored.json))

@@ -9,8 +9,9 @@ from orchestr8.api.meta import LabelSelector, LabelSelectorRequirement, ObjectMe
 from orchestr8.api.network.service import Service, ServicePort, ServiceSpec
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Expired
+from orchestr8.store.changes import Change, ChangeHistory
 from orchestr8.store.state import State
-from orchestr8.store.view import Change, ChangeHistory, View
+from orchestr8.store.view import View
 from tests.support.store.build import config_map, delete, filled, key, owned, pod, put, run, txn
 
 
