@@ -1,14 +1,19 @@
 """Serve the OpenAPI documents below /openapi.
 
 Building a document takes long enough to delay heartbeats, so it happens in a thread. Most documents are cached until a
-custom resource definition changes.
+custom resource definition changes. The v2 documents contain every schema, so they are cached in compressed form.
 
 Source: Kubernetes, "The Kubernetes API", section on OpenAPI.
 """
 
 from __future__ import annotations
 
+import gzip
+import re
+import zlib
+from collections.abc import Iterable
 from functools import cache, lru_cache
+from itertools import chain
 from urllib.parse import urlencode
 
 import msgspec
@@ -19,12 +24,14 @@ from orchestr8.api.openapi import swagger
 from orchestr8.errors import NotFound
 from orchestr8.master.apiserver.aggregation.documents import RemoteVersions
 from orchestr8.master.apiserver.formats import openapi_protobuf
-from orchestr8.master.apiserver.messages import Request, Response
+from orchestr8.master.apiserver.messages import JSON, Request, Response
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.versions.catalog import ServedKinds
 
 _PROTOBUF_ACCEPTED = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
 _PROTOBUF = _PROTOBUF_ACCEPTED.replace("@", ".")  # clients reject the type that they requested
+_ACCEPTS_GZIP = re.compile(r"\bgzip\s*(,|$)")  # without a weight, which could be zero
+_GZIP_WINDOW_BITS = 16 + zlib.MAX_WBITS
 _CACHED_INDEXES = 8  # several sets of kinds are only in use while definitions are changing
 _THREAD = trio.CapacityLimiter(1)  # so that concurrent requests find the cached document instead of building it again
 
@@ -44,10 +51,22 @@ def _response(request: Request, served: ServedKinds, remote: RemoteVersions) -> 
         case ["openapi", "v3", "apis", group, version]:
             return Response(body=_v3_document(served, group, version))
         case ["openapi", "v2"] if _PROTOBUF_ACCEPTED in accept or _PROTOBUF in accept:
-            return Response(body=_v2_protobuf(served), content_type=_PROTOBUF)
+            return _compressed_response(request, _v2_protobuf(served), _PROTOBUF)
         case ["openapi", "v2"]:
-            return Response(body=_v2_json(served))
+            return _compressed_response(request, _v2_json(served), JSON)
     raise NotFound(NO_SUCH_RESOURCE)
+
+
+def _compressed_response(request: Request, compressed: bytes, content_type: str) -> Response:
+    vary = ("vary", "accept-encoding")
+    if _ACCEPTS_GZIP.search(request.headers.get("accept-encoding", "")):
+        return Response(body=compressed, content_type=content_type, headers=(vary, ("content-encoding", "gzip")))
+    return Response(body=gzip.decompress(compressed), content_type=content_type, headers=(vary,))
+
+
+def _compress(parts: Iterable[bytes]) -> bytes:
+    compressor = zlib.compressobj(zlib.Z_BEST_SPEED, wbits=_GZIP_WINDOW_BITS)
+    return b"".join((*map(compressor.compress, parts), compressor.flush()))
 
 
 def _v3_document(served: ServedKinds, group: str, version: str) -> bytes:
@@ -72,14 +91,15 @@ def _v3_index(served: ServedKinds, remote: RemoteVersions) -> bytes:
 
 @lru_cache(1)  # the document can be several megabytes
 def _v2_json(served: ServedKinds) -> bytes:
-    return swagger.text(served.custom)
+    return _compress([swagger.text(served.custom)])
 
 
 @cache
 def _built_in_protobuf() -> bytes:
-    return b"".join((openapi_protobuf.header(), *openapi_protobuf.encode(swagger.built_in_parts())))
+    return _compress(chain([openapi_protobuf.header()], openapi_protobuf.encode(swagger.built_in_parts())))
 
 
 @lru_cache(1)
 def _v2_protobuf(served: ServedKinds) -> bytes:
-    return b"".join((_built_in_protobuf(), *openapi_protobuf.encode(swagger.custom_parts(served.custom))))
+    custom = openapi_protobuf.encode(swagger.custom_parts(served.custom))
+    return _compress(chain([gzip.decompress(_built_in_protobuf())], custom))

@@ -74,7 +74,7 @@ def _read_documents(way: Way, send: Requests) -> None:
     documents += [(each["serverRelativeURL"], JSON) for each in send("GET", "/openapi/v3")["paths"].values()]
     with closing(way.connect(way.servers[0], timeout_seconds=60)) as connection:
         for path, accept in documents:
-            connection.request("GET", path, headers={"Accept": accept})
+            connection.request("GET", path, headers={"Accept": accept, "Accept-Encoding": "gzip"})
             response = connection.getresponse()
             assert response.read() and response.status == 200, (path, response.status)
 

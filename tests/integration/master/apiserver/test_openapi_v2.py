@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 import re
 from typing import Any
@@ -79,3 +80,10 @@ async def test_document_has_no_dangling_refs_or_openapi_v3_constructs(api: Api) 
     parameters = {each["name"]: each for each in create["parameters"]}
     assert parameters["body"]["schema"] == {"$ref": "#/definitions/com.example.stable.v1.CronTab"}
     assert parameters["dryRun"]["type"] == "string"
+
+
+async def test_document_is_compressed_only_for_clients_that_accept_gzip(api: Api) -> None:
+    plain = await api.call("GET", "/openapi/v2", accept_encoding="identity, gzip;q=0")
+    compressed = await api.call("GET", "/openapi/v2", accept_encoding="gzip, deflate")
+    assert "content-encoding" not in plain.headers and plain.value["swagger"] == "2.0"
+    assert compressed.headers["content-encoding"] == "gzip" and gzip.decompress(compressed.body) == plain.body
