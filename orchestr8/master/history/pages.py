@@ -18,9 +18,10 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.master.history.entry import HistoryEntry
 
-_PAGE_BYTES = 64 * limits.KIB
+_PAGE_BYTES = 128 * limits.KIB
 _MAX_COMPRESSED_BYTES = 512 * limits.KIB  # compressing more would block the event loop for over 20 ms
 _OPEN_PAGES = 4
+_COMPRESSION_LEVEL = 4  # the lowest at which zlib searches for the long matches between versions of an object
 
 _Entries = dict[int, HistoryEntry]
 _decoder = msgspec.msgpack.Decoder(_Entries)
@@ -97,6 +98,7 @@ class PagedEntries:
             page.size_bytes += size_bytes
             page.oldest_millis, page.packed = min(page.oldest_millis, entry.unix_millis), b""
         elif revision > page.revisions[-1]:
+            self._close(page)
             self._insert_page(position + 1, [entry])
         else:  # split the full page at the new entry
             entries = [self[each] for each in page.revisions]
@@ -137,10 +139,13 @@ class PagedEntries:
     def _keep_open(self, page: _Page, entries: _Entries) -> None:
         self._open_pages[page] = entries
         if len(self._open_pages) > _OPEN_PAGES:
-            closed, its_entries = self._open_pages.popitem(last=False)
-            if not closed.packed:
-                level = zlib.Z_BEST_SPEED if closed.size_bytes <= _MAX_COMPRESSED_BYTES else zlib.Z_NO_COMPRESSION
-                closed.packed, closed.removed_bytes = zlib.compress(msgspec.msgpack.encode(its_entries), level), 0
+            self._close(next(iter(self._open_pages)))
+
+    def _close(self, page: _Page) -> None:
+        entries = self._open_pages.pop(page, None)
+        if not page.packed:
+            level = _COMPRESSION_LEVEL if page.size_bytes <= _MAX_COMPRESSED_BYTES else zlib.Z_NO_COMPRESSION
+            page.packed, page.removed_bytes = zlib.compress(msgspec.msgpack.encode(entries), level), 0
 
 
 def _unpack(packed: bytes) -> _Entries:
