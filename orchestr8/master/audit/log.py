@@ -52,14 +52,17 @@ class AuditLog:
 
     async def run(self) -> None:
         """Write entries until cancelled, then flush the queue."""
+        write_at = trio.current_time()
         try:
             while True:
                 await self._available.wait()
+                if trio.current_time() < write_at:  # pausing after each write would wake a quiet master once more
+                    await trio.sleep_until(write_at)
                 self._available = trio.Event()
                 with trio.CancelScope(shield=True):  # dequeued entries must be written
                     lost = await trio.to_thread.run_sync(self._write_entries, *self._drain())
                     self._lost += lost
-                await trio.sleep(_BATCH_SECONDS)
+                write_at = trio.current_time() + _BATCH_SECONDS
         finally:
             self._lost += self._write_entries(*self._drain())
 

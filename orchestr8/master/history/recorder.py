@@ -6,7 +6,7 @@ list before they are read, or that precede a snapshot sent to this master, form 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import suppress
 
 import msgspec
@@ -120,8 +120,16 @@ class History:
             await self.catch_up()
             with suppress(Expired):
                 async with self._store.watch(self.revision) as changes:
-                    await anext(changes)
+                    await self._skip_leases(changes)
             await trio.sleep(_GATHER_SECONDS)
+
+    async def _skip_leases(self, changes: AsyncIterator[list[Change]]) -> None:
+        """Wait for a change that may need recording. Lease renewals, the only writes of a quiet cluster, never do."""
+        while True:
+            batch = await anext(changes)
+            if batch[0].revision != self.revision + 1 or any(each.key.kind != "Lease" for each in batch):
+                return
+            self.revision = batch[-1].revision
 
     def _record(self, change: Change) -> None:
         self.revision = change.revision

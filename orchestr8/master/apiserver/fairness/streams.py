@@ -17,6 +17,7 @@ from orchestr8.rpc.service import NODES
 from orchestr8.util.wakeup import next_tick
 
 RECHECK_SECONDS = 10.0
+_RECHECKS_PER_STEP = 8  # yielding to other tasks costs several times as much as a check
 _REPORT_SECONDS = 5.0
 
 
@@ -88,13 +89,14 @@ class StreamReauthorizer:
         return msgspec.structs.replace(response, run=bounded)
 
     async def run(self, wait_changed: Callable[[], Awaitable[None]]) -> None:
-        """Recheck all streams every few seconds and when trust changes, until cancelled. Yields between streams."""
+        """Recheck all streams every few seconds and when trust changes, until cancelled."""
         while True:
             with trio.move_on_at(next_tick(RECHECK_SECONDS)):
                 await wait_changed()
-            for each in list(self._open):
+            for count, each in enumerate(list(self._open), start=1):
                 each.recheck()
-                await trio.lowlevel.checkpoint()
+                if count % _RECHECKS_PER_STEP == 0:
+                    await trio.lowlevel.checkpoint()
 
 
 class _OpenStream:

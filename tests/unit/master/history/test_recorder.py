@@ -127,3 +127,17 @@ async def test_corrupt_history_is_recovered_from_another_master(api, tmp_path, k
     compact(api)
     async with running(api, tmp_path, keys) as (history, _):
         assert names(history) == ["a", "b", "c"]
+
+
+async def test_leases_are_skipped_without_a_timer_and_later_writes_are_recorded(api, tmp_path, keys, mock_clock):
+    async with running(api, tmp_path, keys) as (history, _):
+        await trio.testing.wait_all_tasks_blocked()
+        lease = {"metadata": {"name": "leader"}}
+        await api.request("POST", "/apis/coordination.k8s.io/v1/namespaces/default/leases", lease)
+        await trio.testing.wait_all_tasks_blocked()
+        assert history.revision == api.store.revision
+        await write(api, "a")
+        await trio.testing.wait_all_tasks_blocked()
+        mock_clock.jump(1)
+        await trio.testing.wait_all_tasks_blocked()
+        assert names(history) == ["a"]
