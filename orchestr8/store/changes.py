@@ -73,6 +73,11 @@ class _Page:
             if after < self.first + row <= until
         ]
 
+    def add_versions_at(self, revision: int, versions: dict[Key, StoredObject | None]) -> None:
+        for row, (key, _, _) in enumerate(_rows.decode(zlib.decompress(self._rows))):
+            if key not in versions and self.first + row > revision:
+                versions[key] = self._version(key, 2 * row)
+
     def _version(self, key: Key, slot: int) -> StoredObject | None:
         source = self._sources[slot]
         return source.version(key, self._positions[slot]) if isinstance(source, CompressedGroup) else source
@@ -111,6 +116,15 @@ class ChangeHistory:
             return changes
         pages = (page for page in self._pages if revision - _PAGE_CHANGES < page.first <= until)
         return [*chain.from_iterable(page.between(revision, until) for page in pages), *changes]
+
+    def versions_at(self, revision: int) -> dict[Key, StoredObject | None]:
+        """Return the version at ``revision`` of each object that has changed since. Raises Expired."""
+        self._check(revision)
+        versions: dict[Key, StoredObject | None] = {}
+        for page in self._pages:
+            if page.first + _PAGE_CHANGES - 1 > revision:
+                page.add_versions_at(revision, versions)
+        return {each.key: each.before for each in islice(reversed(self._changes), self.newest - revision)} | versions
 
     def _check(self, revision: int) -> None:
         if revision > self.newest:

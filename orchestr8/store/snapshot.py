@@ -171,11 +171,12 @@ def _parts(
     batch: list[tuple[Key, int, bytes]] = []
     size = 0
     for stored in objects:
-        if batch and (len(batch) == OBJECTS_PER_CHUNK or size + len(stored.json) > limits.SNAPSHOT_CHUNK_BYTES):
+        json = stored.json
+        if batch and (len(batch) == OBJECTS_PER_CHUNK or size + len(json) > limits.SNAPSHOT_CHUNK_BYTES):
             yield _Objects(batch)
             batch, size = [], 0
-        batch.append((stored.key, stored.revision, stored.json))
-        size += len(stored.json)
+        batch.append((stored.key, stored.revision, json))
+        size += len(json)
     if batch:
         yield _Objects(batch)
     for count, encoded in requests:

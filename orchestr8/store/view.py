@@ -144,10 +144,7 @@ class View:
         """Return the state as it was at ``revision``. Raises Expired when the history does not reach back that far."""
         if revision == self.revision:
             return self
-        undone: dict[Key, StoredObject | None] = {}
-        for change in reversed(self._history.since(revision)):
-            undone[change.key] = change.before
-        return PastView(self._index, self._history, revision, undone)
+        return PastView(self._index, self._history, revision, self._history.versions_at(revision))
 
     def _services_under(self, entry: ServiceEntry) -> builtins.list[Service]:
         return [_as(Service, stored) for stored in self._index.services_under(entry)]

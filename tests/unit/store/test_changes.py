@@ -46,6 +46,15 @@ def test_old_changes_are_read_back_exactly():
         state.since(999)
 
 
+def test_old_revisions_are_listed_exactly():
+    def listed(view):
+        return [(each.revision, each.json) for kind in ("ConfigMap", "Event") for each in view.stored_list(kind)]
+
+    state, revisions = remembering(2_000), {500, 511, 512, 513, 1_407, 1_408, 1_409, 2_499}
+    expected = {each.revision: listed(state.view()) for each in churn(state, 2_500) if each.revision in revisions}
+    assert {revision: listed(state.view().at(revision)) for revision in revisions} == expected
+
+
 def test_packed_changes_count_towards_the_size_limit(monkeypatch):
     monkeypatch.setattr(limits, "HISTORY_BYTES", limits.MIB)
     state = remembering(10_000)
