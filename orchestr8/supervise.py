@@ -24,7 +24,7 @@ import trio
 from orchestr8.config import SystemdEnvironment
 from orchestr8.errors import ConfigError
 from orchestr8.logs import get_logger
-from orchestr8.util import heap
+from orchestr8.util import heap, huge_pages
 from orchestr8.util.wakeup import next_tick
 
 _SWITCH_SECONDS = 0.001  # how long a CPU-bound thread may hold the GIL; Python's default is 5 ms
@@ -33,6 +33,7 @@ _SWITCH_SECONDS = 0.001  # how long a CPU-bound thread may hold the GIL; Python'
 _YOUNG_OBJECTS = 5_000
 _BUSY_RELEASE_SECONDS, _IDLE_RELEASE_SECONDS = 1.0, 10.0
 _BUSY_CPU_SECONDS = 0.1  # between two releases
+_COLLAPSE_SECONDS = 60.0
 _START_CHECK_SECONDS, _START_CHECKS_MAX = 5.0, 360
 _START_EXTENSION_SECONDS = 60
 _WORKING_CPU_SECONDS = 0.05  # between two checks; a process that is only waiting uses less
@@ -139,7 +140,7 @@ async def run_role(
             await nursery.start(_handle_signals, lifetime, grace_seconds, reload, nursery.cancel_scope)
             if environment.watchdog_seconds:
                 nursery.start_soon(_feed_watchdog, lifetime, environment.watchdog_seconds / 3)
-            nursery.start_soon(_release_memory)
+            nursery.start_soon(_manage_memory)
             await role(lifetime)
             nursery.cancel_scope.cancel()
 
@@ -233,14 +234,21 @@ async def _reload(lifetime: Lifetime, reload: Callable[[], None]) -> None:
     lifetime.reloaded()
 
 
-async def _release_memory() -> None:
-    """Return freed memory to the system: often while the process is busy, and rarely while it is idle."""
-    is_busy = True
+async def _manage_memory() -> None:
+    """Return freed memory to the system: often while the process is busy, and rarely while it is idle.
+
+    Under sustained load, also move the remaining memory into huge pages.
+    """
+    is_busy, collapse_at = True, trio.current_time() + _IDLE_RELEASE_SECONDS  # starting up does not count as load
     while True:
-        used_seconds = time.process_time()
+        started_seconds = time.process_time()
         await trio.sleep_until(next_tick(_BUSY_RELEASE_SECONDS if is_busy else _IDLE_RELEASE_SECONDS))
-        is_busy = time.process_time() - used_seconds > _BUSY_CPU_SECONDS
+        used_seconds = time.process_time() - started_seconds
         heap.release_free_pages()
+        if is_busy and used_seconds > _BUSY_CPU_SECONDS and trio.current_time() >= collapse_at:
+            await trio.to_thread.run_sync(huge_pages.collapse_resident_memory)
+            collapse_at = trio.current_time() + _COLLAPSE_SECONDS
+        is_busy = used_seconds > _BUSY_CPU_SECONDS
 
 
 async def _feed_watchdog(lifetime: Lifetime, period_seconds: float) -> None:
