@@ -4,7 +4,7 @@ Usage: ``python -m tests.bench [--output FILE] [--quick] [--only NAME,...] [--da
 
 Requires root, the Debian packages listed in the Makefile, and an otherwise idle machine, and takes about 25 minutes.
 Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
-store, bounds, idle, pods, restart, leader, worker, scale, api, recovery.
+store, bounds, idle, pods, restart, leader, worker, scale, api, release, recovery.
 """
 
 from __future__ import annotations
@@ -23,7 +23,20 @@ from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.inside import Inside
 
-_PARTS = ("decisions", "store", "bounds", "idle", "pods", "restart", "leader", "worker", "scale", "api", "recovery")
+_PARTS = (
+    "decisions",
+    "store",
+    "bounds",
+    "idle",
+    "pods",
+    "restart",
+    "leader",
+    "worker",
+    "scale",
+    "api",
+    "release",
+    "recovery",
+)
 
 
 @dataclass(frozen=True)
@@ -42,9 +55,10 @@ class Length:
     etcd_idle_seconds: float = 20.0
     recoveries: int = 3
     database_mib: int = 1024
+    release_rounds: int = 9
 
 
-_QUICK = Length(3, 1, 2, 1, 1, 1, 1, 1.0, 5.0, 3.0, 1, 8)
+_QUICK = Length(3, 1, 2, 1, 1, 1, 1, 1.0, 5.0, 3.0, 1, 8, 1)
 
 
 class Suite(Run):
@@ -122,6 +136,7 @@ def main() -> int:
             run.cluster("a cluster with workers", lambda: with_workers(run, peer))
         if run.wants("scale", "api"):
             run.cluster("a cluster of masters", lambda: with_masters_only(run, peer))
+    run.part("release", lambda: writes.against_the_release(run.length.load_seconds, run.length.release_rounds))
     run.part(
         "recovery", lambda: recovery.measure(options.database_mib or run.length.database_mib, run.length.recoveries)
     )

@@ -11,6 +11,7 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Sequence
+from contextlib import ExitStack
 from itertools import product
 from pathlib import Path
 from typing import Any
@@ -25,10 +26,13 @@ from tests.bench.machine import wait_until_quiet
 from tests.bench.objects import CONFIG_MAPS
 from tests.cluster.api import Refused
 from tests.cluster.cluster import API_PORT, Cluster
+from tests.cluster.faults import previous
+from tests.cluster.lab import Lab
 from tests.cluster.raft.masters import masters
 
 WRITERS = (1, 16, 128)
 _ROUNDS = 3
+_RELEASE = "961f5a10"
 TARGETS = {16: 2_468.0, 128: 4_772.0}
 _PUBLISHED = {1: "", 16: "etcd 2,468/s by its own client", 128: "etcd 4,772/s by its own client"}
 _CONFIG_MAP = '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"bench-@"},"data":{"x":"%s#"}}' % ("x" * 200)
@@ -80,6 +84,28 @@ def through_the_api(cluster: Cluster, way: Way, seconds: float, peer: EtcdCluste
         compared = [Series("follower", rates[follower, writers])]
         figures.append(_rate(name, writers, rates[leader, writers], theirs, compared, {}))
     return [*figures, *_eight_clients(cluster, urls[leader], headers, seconds)]
+
+
+def against_the_release(seconds: float, rounds: int) -> list[Figure]:
+    """Alternate between three of our masters and three of the last release's, with 16 clients."""
+    names = (["m1", "m2", "m3"], ["r1", "r2", "r3"])
+    with Lab(hosts=[*names[0], *names[1]]) as lab, ExitStack() as stack:
+        ours, released = (stack.enter_context(Cluster(lab, each, [])) for each in names)
+        program = previous.unpacked_latest(lab.directory / "release", previous.BINARY_RELEASES[_RELEASE].archive)
+        released.programs = dict.fromkeys(names[1], program)
+        released.kubeconfig = lab.directory / "released.kubeconfig"
+        rates: dict[Cluster, list[float]] = {ours: [], released: []}
+        for cluster in rates:
+            cluster.start_masters()
+        for _, cluster in product(range(rounds), rates):
+            way, url = Way(cluster.inside, cluster.kubeconfig), f"https://{lab[cluster.leader()].ip}:{API_PORT}"
+            with Requests(way, url) as ask:
+                for number in range(16):
+                    _make(ask, number)
+            rates[cluster].append(kept.request_rate([way.connect(url).sock for _ in range(16)], _update, seconds))
+            wait_until_quiet([process.inner_pid for process in cluster.processes.values()])
+    peer = Series(f"commit {_RELEASE}", rates[released])
+    return [Figure("writes/s, 16 clients, against the last release", "/s", rates[ours], at_least=True, peer=peer)]
 
 
 def _update(client: int, _number: int) -> bytes:

@@ -51,9 +51,9 @@ def unpacked(directory: Path) -> list[str]:
     return _command(directory)
 
 
-def unpacked_latest(directory: Path) -> list[str]:
-    """Unpack the latest release into ``directory``, and return the command that runs its `orchestr8`."""
-    extract_source(directory, LATEST_ARCHIVE)
+def unpacked_latest(directory: Path, source: Path = LATEST_ARCHIVE) -> list[str]:
+    """Unpack a binary release's source into ``directory``, and return the command that runs its `orchestr8`."""
+    extract_source(directory, source)
     return _command(directory)
 
 
