@@ -16,6 +16,7 @@ _FREE_LABELS = 16
 _LABEL_WEIGHT = 192
 _LABELS = re.compile(rb'"labels":\{[^}]*')
 _UNCOUNTED_BYTES = bytes(set(range(256)) - set(b'",[{'))
+_NO_SEPARATORS = _UNCOUNTED_BYTES + b'"'
 
 
 def count_values(json: bytes) -> int:
@@ -25,6 +26,9 @@ def count_values(json: bytes) -> int:
 
 
 def weight_of(json: bytes) -> int:
-    extra_values = max(0, count_values(json) - min(_FREE_VALUES, len(json) // _BYTES_PER_FREE_VALUE))
-    extra_labels: int = sum(max(0, labels.count(b",") + 1 - _FREE_LABELS) for labels in _LABELS.findall(json))
-    return len(json) + _VALUE_WEIGHT * extra_values + _LABEL_WEIGHT * extra_labels
+    weight, free_values = len(json), min(_FREE_VALUES, len(json) // _BYTES_PER_FREE_VALUE)
+    if len(json.translate(None, _NO_SEPARATORS)) > free_values:  # an upper bound, since it counts inside strings too
+        weight += _VALUE_WEIGHT * max(0, count_values(json) - free_values)
+    for labels in _LABELS.findall(json):
+        weight += _LABEL_WEIGHT * max(0, labels.count(b",") + 1 - _FREE_LABELS)
+    return weight

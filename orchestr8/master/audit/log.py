@@ -30,7 +30,7 @@ from orchestr8.raft.health.disk_reserve import reserve_bytes
 
 FILE_NAME = "audit.log"
 _JOURNAL_NOTICE = b"<5>"  # journal priority "notice"
-_BATCH_SECONDS = 0.02  # pause between writes: a thread hop plus a file write costs as much as a request
+_BATCH_SECONDS = 0.1  # pause between writes: a thread hop plus a file write costs as much as a request
 Write = Callable[[bytes], None]
 
 

@@ -203,10 +203,13 @@ class _Worker:
         return (kinds is None or kind in kinds) and (not subjects or any(each in present for each in subjects))
 
     def queue_change(self, change: Change, view: View) -> None:
-        with self._boundary(change.key):  # the next resync queues the keys
+        try:
             for key in self._controller.affected(change, view):
                 self._queue.add(key)
                 self._woken.set()
+        except Exception:  # creating a boundary for every change would cost more than the work above
+            with self._boundary(change.key):  # the next resync queues the keys
+                raise
 
     def queue_all_keys(self, view: View) -> None:
         with ErrorBoundary(f"the {self._controller.name} controller"):

@@ -39,7 +39,10 @@ class RevisionIndex:
 
     def _column(self, key_hash: int, column: int) -> list[int]:
         rows = self._buckets.get(key_hash % _BUCKETS, ())
-        return list(compress(rows[column::_ROW], map(key_hash.__eq__, rows[1::_ROW])))
+        cells, hashes = rows[column::_ROW], rows[1::_ROW]
+        if hashes == array("q", (key_hash,)) * len(hashes):  # a busy object usually has its array to itself
+            return list(cells)
+        return list(compress(cells, map(key_hash.__eq__, hashes)))
 
 
 def _offset(rows: array[int], revision: int) -> int:

@@ -115,6 +115,7 @@ class _SourceRunner:
                     self._changed.set()
                     async for _ in changes:
                         self._changed.set()
+                        await trio.sleep(_BATCH_SECONDS)  # ``run`` waits this long anyway
             await trio.lowlevel.checkpoint()
 
     async def _repeat(self, run: StartedJob) -> None:

@@ -60,6 +60,8 @@ _METHODS = (
     "parseChangeClusterRequest",
     "sendAppendEntries",
     "onBecomeLeader",
+    "getCurrentLogIndex",
+    "tryLogCompaction",
 )
 _GLOBALS = ("monotonicTime", "createJournal", "createPoller", "pickle", "PIPE_NOTIFIER_ENABLED")
 
@@ -173,9 +175,6 @@ class _SnapshotRequests:
     def __init__(self, core: RaftCore) -> None:
         self._core = core
 
-    def checkSerializing(self) -> tuple[int, None]:
-        return 0, None  # always NOT_SERIALIZING, because we compact the log ourselves
-
     def getTransmissionData(self, node: RaftNode) -> None:
         # Advance the next index, or the library would loop until its clock advances, which never happens within a step.
         self._core.next_index[node] = self._core.last_index() + 1
@@ -228,8 +227,6 @@ class RaftCore(SyncObj):  # type: ignore[misc]
             appendEntriesUseBatch=True,  # the replica triggers sending, once per round
             appendEntriesBatchSizeBytes=append_batch_bytes,
             useFork=False,
-            logCompactionMinEntries=2**60,
-            logCompactionMinTime=2**60,
             dynamicMembershipChange=False,
             journalFile=journal,
         )
@@ -253,6 +250,8 @@ class RaftCore(SyncObj):  # type: ignore[misc]
         The library would apply all of them at once, which after a restart would block heartbeats for seconds.
         """
         committed, end, size_bytes = self.commit_index, self.applied_index, 0
+        if end >= committed:
+            return False
         while end < committed and size_bytes < limits.APPLY_BYTES_IN_TICK:
             end += 1
             size_bytes += len(self._SyncObj__raftLog[end - self._SyncObj__raftLog[0][1]][0])
@@ -261,6 +260,9 @@ class RaftCore(SyncObj):  # type: ignore[misc]
             return bool(super()._SyncObj__applyLogEntries())
         finally:
             self.commit_index = committed
+
+    def _SyncObj__tryLogCompaction(self) -> None:
+        """Do nothing, because we compact the log ourselves."""
 
     def _SyncObj__parseChangeClusterRequest(self, command: bytes) -> None:
         return None  # we do not use the library's membership changes; see membership/
