@@ -59,6 +59,7 @@ async def run_worker(settings: WorkerSettings, lifetime: Lifetime) -> None:
     podman = functools.partial(
         open_podman,
         worker.podman_socket or f"{worker.run_dir}/podman.sock",
+        run_dir=run_dir,
         wait_seconds=_PODMAN_SECONDS,
         idle_seconds=worker.podman_idle_seconds if worker.podman_on_demand or not worker.podman_socket else 0,
     )

@@ -36,10 +36,10 @@ def run_seconds(host: Host, network: str = "none") -> float:
 
 
 def run_many_seconds(hosts: Sequence[Host], each: int) -> float:
-    """Time starting ``each`` containers per host, sequentially on each host and concurrently across hosts."""
+    """Time starting ``each`` containers with a network on every host, one at a time on each host."""
     started = time.monotonic()
     with ThreadPoolExecutor(len(hosts)) as pool:
-        loops = [["sh", "-c", _LOOP, "loop", str(each), *run()] for _ in hosts]
+        loops = [["sh", "-c", _LOOP, "loop", str(each), *run(network="bridge")] for _ in hosts]
         list(pool.map(lambda host, argv: host.run(argv, timeout_seconds=180), hosts, loops))
         seconds = time.monotonic() - started
         list(pool.map(remove_all, hosts))

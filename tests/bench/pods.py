@@ -18,7 +18,7 @@ from tests.bench.objects import DEPLOYMENTS, IMAGE, PODS, deployment, is_running
 from tests.cluster.cluster import Cluster
 
 ONE_TARGET_SECONDS = 0.40
-START_TARGET_RATIO = 0.9  # of `podman run`
+START_TARGET_RATIO = 0.8  # of `podman run` with a network
 REMOVAL_TARGET_RATIO = 0.7  # of the CPU time of the start
 REPLACEMENT_TARGET_RATIO = 1.3  # of the start on idle workers
 RESTART_TARGET_SECONDS = 0.5
@@ -92,7 +92,7 @@ def fifty(cluster: Cluster, way: Way, repetitions: int, replicas: int = 50) -> l
         start_cpu.append(sum(map(host_cpu_seconds, workers)) - before)
         remove(f"first-{number}")
         replacing.append(start(f"second-{number}"))
-        before = bare.wait_until_idle(workers, containers=2 * replicas)  # each pod also has an infra container
+        before = bare.wait_until_idle(workers, containers=replicas)
         remove(f"second-{number}")
         removal_cpu.append(bare.wait_until_idle(workers) - before)
         podman.append(bare.run_many_seconds(workers, replicas // len(workers)))
@@ -105,7 +105,7 @@ def fifty(cluster: Cluster, way: Way, repetitions: int, replicas: int = 50) -> l
             f"{replicas} replicas on two workers, apply to all Running",
             on_idle,
             START_TARGET_RATIO,
-            Series(f"{replicas // len(workers)} podman run on each of the two", podman),
+            Series(f"{replicas // len(workers)} podman run with a network on each of the two", podman),
             "Docker Swarm 7.6 s",
         ),
         compared(

@@ -44,6 +44,11 @@ def only(host: Host, pod: dict[str, Any]) -> Container:
     return container
 
 
+def enter_network(pod_uid: str) -> tuple[str, ...]:
+    """Return the prefix that runs a command in the network namespace of a pod without an infra container."""
+    return "nsenter", f"--net=/run/orchestr8/worker/sandboxes/{pod_uid}/net"
+
+
 def kill(host: Host, container: Container) -> None:
     """Send SIGKILL to the container's main process."""
     host.run(["kill", "-9", str(container.pid)])

@@ -26,7 +26,7 @@ from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
 class FakeNetwork:
     """A ``PodNetwork`` that records the agent's changes. It outlives the agent, as the kernel does.
 
-    Tests can read the latest state from ``pids`` and ``addresses`` (by pod UID), ``routes`` and ``ports``. ``problem``
+    Tests can read the latest state from ``netns`` and ``addresses`` (by pod UID), ``routes`` and ``ports``. ``problem``
     is the reason why WireGuard is unavailable, or "". ``paths`` holds the results of path probes, ``findings`` the
     host's problems, and ``moved_to`` the host's addresses after a move. With ``refuses_policies``, loading policies
     fails. ``lose`` removes the link of a sandbox that died.
@@ -38,7 +38,7 @@ class FakeNetwork:
         self.pod_cidrs: tuple[str, ...] = ()
         self.service_cidrs: tuple[str, ...] = ()
         self.addresses: dict[str, tuple[str, ...]] = {}
-        self.pids: dict[str, int] = {}
+        self.netns: dict[str, str] = {}
         self.routes: tuple[NodeRoute, ...] = ()
         self.overlay = DIRECT
         self.problem = "the kernel has no WireGuard support (modprobe wireguard)"
@@ -71,23 +71,23 @@ class FakeNetwork:
         await trio.lowlevel.checkpoint()
         self.node_ips, self.pod_cidrs, self.service_cidrs = node_ips, pod_cidrs, service_cidrs
 
-    async def attach(self, pod_uid: str, network_pid: int, ips: tuple[str, ...]) -> None:
+    async def attach(self, pod_uid: str, netns: str, ips: tuple[str, ...]) -> None:
         await trio.lowlevel.checkpoint()
         self._opened()
-        if network_pid <= 0:
-            raise NetworkFailed(f"the sandbox process {network_pid} no longer exists: the sandbox must be restarted")
+        if not netns:
+            raise NetworkFailed(f"the namespace {netns} no longer exists: the sandbox must be restarted")
         for uid, taken in self.addresses.items():
             if uid != pod_uid and set(taken) & set(ips):
                 raise NetworkFailed(f"{taken[0]} belongs to pod {uid} on this node")
-        self.addresses[pod_uid], self.pids[pod_uid] = ips, network_pid
+        self.addresses[pod_uid], self.netns[pod_uid] = ips, netns
 
-    async def add_docker_resolver(self, network_pid: int) -> None:
+    async def add_docker_resolver(self, netns: str) -> None:
         await trio.lowlevel.checkpoint()
 
     async def detach(self, pod_uid: str) -> None:
         await trio.lowlevel.checkpoint()
         self.addresses.pop(pod_uid, None)
-        self.pids.pop(pod_uid, None)
+        self.netns.pop(pod_uid, None)
 
     async def attached(self) -> Mapping[str, tuple[str, ...]]:
         await trio.lowlevel.checkpoint()
@@ -116,11 +116,11 @@ class FakeNetwork:
             raise NetworkFailed("nft: no such device")
         self.policies = policies
 
-    async def dial(self, network_pid: int, port: int, address: str = "") -> trio.abc.HalfCloseableStream:
+    async def dial(self, netns: str, port: int, address: str = "") -> trio.abc.HalfCloseableStream:
         """Connect to the echo server that listens on ``echo_ports`` in every pod."""
         await trio.lowlevel.checkpoint()
-        if network_pid not in self.pids.values():
-            raise NetworkFailed(f"the network namespace of process {network_pid} is gone")
+        if netns not in self.netns.values():
+            raise NetworkFailed(f"the network namespace {netns} is gone")
         if port not in self.echo_ports:
             raise PodPortRefused(f"connect to {address or 'localhost'}:{port} inside the pod: connection refused")
         pipe = memory_stream_one_way_pair()
@@ -145,12 +145,12 @@ class FakeNetwork:
     async def close(self) -> None:
         await trio.lowlevel.checkpoint()
         self.addresses.clear()
-        self.pids.clear()
+        self.netns.clear()
         self.routes, self.ports, self.node_ips = (), (), ()
 
-    def lose(self, network_pid: int) -> None:
-        for uid in [uid for uid, pid in self.pids.items() if pid == network_pid]:
-            del self.addresses[uid], self.pids[uid]
+    def lose(self, netns: str) -> None:
+        for uid in [uid for uid, path in self.netns.items() if path == netns]:
+            del self.addresses[uid], self.netns[uid]
 
     def _opened(self) -> None:
         if not self.node_ips:

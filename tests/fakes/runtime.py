@@ -119,7 +119,7 @@ class FakeRuntime:
     def lose_power(self) -> None:
         """Kill every process without recording its exit code."""
         for sandbox in self._sandboxes.values():
-            self._sandboxes[sandbox.id] = msgspec.structs.replace(sandbox, network_pid=0)
+            self._sandboxes[sandbox.id] = msgspec.structs.replace(sandbox, netns="")
         for container in self._containers.values():
             if container.state.phase is ContainerPhase.RUNNING and container.process is not None:
                 process, container.process = container.process, None
@@ -150,7 +150,7 @@ class FakeRuntime:
             id=self._names.uid(),
             pod_uid=spec.pod_uid,
             labels={**spec.labels, **own},
-            network_pid=self._pid(),
+            netns=f"/proc/{self._pid()}/ns/net",
             created_at=self._clock.now(),
         )
         self._sandboxes[sandbox.id] = sandbox
@@ -160,7 +160,7 @@ class FakeRuntime:
         await self._verb("start_sandbox")
         if sandbox_id not in self._sandboxes:
             raise ContainerNotFound(f"no sandbox {sandbox_id}")
-        started = msgspec.structs.replace(self._sandboxes[sandbox_id], network_pid=self._pid())
+        started = msgspec.structs.replace(self._sandboxes[sandbox_id], netns=f"/proc/{self._pid()}/ns/net")
         self._sandboxes[sandbox_id] = started
         return self._with_containers(started)
 

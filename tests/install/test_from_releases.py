@@ -55,3 +55,7 @@ def test_release_upgrades_itself_and_rolls_back_with_its_pod_running(
             status = json.loads(host.text("orchestr8", "status", "-o", "json"))
             assert {each["version"].removeprefix("v") for each in status["masters"] + status["nodes"]} == {version}
             assert containers(host) == running
+            if argument == FILE:  # a pod that the new version starts must survive the rollback too
+                host.run("orchestr8", "apply", "-f", "-", input=POD.replace("keeper", "later"))
+                host.wait_for("both pods run", lambda: ready_pods(host) == ["h1", "h1"])
+                running = containers(host)

@@ -130,6 +130,7 @@ def test_quick_start_runs_a_container_and_uninstall_cleans_up(hosts: Hosts, bare
     assert host.type(f"command -v {debian.SPARE_PACKAGE}")
     assert "rolled out: 3 of 3 available" in answers[1]
     assert answers[2].count(" Running ") == 4
+    assert len(host.type("ls /run/orchestr8/worker/sandboxes").split()) == 4, "the unit lets the worker pin namespaces"
     # The node programs the node port shortly after the pods have become ready.
     host.wait_for("a pod responds", lambda: host.type_as("jo", curl).stdout.startswith("Hello from pod web-"))
     assert host.type("stat -c '%U %a' ~jo/.kube ~jo/.kube/config").splitlines() == ["jo 700", "jo 600"]

@@ -41,10 +41,10 @@ def test_pods_start_after_a_power_cut_in_the_middle_of_their_start(cluster: Clus
     node_port = service("cut", {"port": 80, "targetPort": 8080, "nodePort": 30081}, type="NodePort")
     # Start two pods early, so that the cut interrupts the creation of both containers and sandboxes.
     cluster.apply(node_port, deployment("cut", replicas=2, containers=[web_container()]))
-    vm.run("until pgrep -x pause; do sleep 0.1; done")
+    vm.run("until pgrep -x conmon; do sleep 0.1; done")
     cluster.kubectl("scale", "deployment/cut", f"--replicas={REPLICAS}")
     # The sync makes Podman's half-finished work reach the disk. Without it, the cut would simply undo the work.
-    vm.run(f"while [ {count} -le {REPLICAS} ]; do sleep 0.1; done; pkill -STOP -x podman; sync")
+    vm.run(f"while [ {count} -le {REPLICAS // 2} ]; do sleep 0.1; done; pkill -STOP -x podman; sync")
     running = int(vm.run("pgrep -xc httpd || true"))
     vm.power_off()
     vm.power_on()

@@ -15,6 +15,7 @@ import msgspec
 
 from orchestr8.api.cluster.extended_resources import DEVICES_ANNOTATION, advertised, device_resources
 from orchestr8.api.cluster.node import AWAITS_HOST, Node, NodeCondition, NodeSpec, NodeStatus
+from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.machinery import quantity
 from orchestr8.api.machinery.conditions import transition_time
 from orchestr8.api.meta import ObjectMeta, with_metadata
@@ -32,6 +33,8 @@ from orchestr8.api.well_known import (
     ZONE_LABEL,
 )
 from orchestr8.errors import Cause, Invalid
+from orchestr8.master.state.record_keys import UPGRADE_FIELD, UPGRADE_KEY
+from orchestr8.store.view import View
 from orchestr8.util.addresses import unicast_address
 from orchestr8.util.clock import to_seconds
 
@@ -77,6 +80,21 @@ def merged_registration(existing: Node | None, sent: Node, now: dt.datetime, uid
         annotations={**kept, **annotations},
     )
     return _with_report(msgspec.structs.replace(existing, metadata=metadata), sent.status, now)
+
+
+class _LastUpgrade(msgspec.Struct, frozen=True, rename="camel"):
+    """The part of upgrade/record.py's record that concerns workers."""
+
+    old_can_pin: bool = False
+
+
+def may_pin_sandboxes(view: View) -> bool:
+    """Return whether pods without an infra container would survive a rollback of the last upgrade, if there is one."""
+    record = view.get(ConfigMap, UPGRADE_KEY.namespace, UPGRADE_KEY.name)
+    try:
+        return record is None or msgspec.json.decode(record.data.get(UPGRADE_FIELD, ""), type=_LastUpgrade).old_can_pin
+    except msgspec.MsgspecError:
+        return False
 
 
 def detect_nat(sent: Node, local_ip: str, source_ip: str) -> str:

@@ -148,7 +148,8 @@ class NodeService:
         node = self._store.view().get(Node, "", name)
         pod_cidr = (node.spec.pod_cidr or "") if node is not None else ""
         masters = list(self._members.values())
-        return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, limits.HEARTBEAT_SECONDS, masters)
+        may_pin = registration.may_pin_sandboxes(self._store.view())
+        return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, limits.HEARTBEAT_SECONDS, masters, may_pin)
 
     async def _leave(self, peer: RpcPeer, params: node_rpc.LeaveParams) -> None:
         """Remove the node of an uninstalled worker, unless another machine has since taken its name."""

@@ -8,3 +8,4 @@ CHANNEL_OWNER_PREFIX = "orchestr8-channel-owner-"
 CLONE_PREFIX = "orchestr8-clone."
 SOURCE_PREFIX = "orchestr8-source."
 UPGRADE_KEY = Key("ConfigMap", "kube-system", "orchestr8-upgrade")
+UPGRADE_FIELD = "upgrade.json"

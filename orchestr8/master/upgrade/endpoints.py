@@ -116,6 +116,7 @@ class UpgradeHandler:
             from_version=oldest,
             old_level=kinds.LEVEL,
             old_can_isolate=oldest == observation.leader_version,
+            old_can_pin=oldest == observation.leader_version,
             started_at=to_seconds(self._clock.now()),
             workers_at_once=_WORKERS_AT_ONCE,
             timeout_seconds=_TIMEOUT_SECONDS,

@@ -14,11 +14,9 @@ import msgspec
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta
-from orchestr8.master.state.record_keys import UPGRADE_KEY
+from orchestr8.master.state.record_keys import UPGRADE_FIELD, UPGRADE_KEY
 from orchestr8.store.command import ABSENT, Compare, Put, Txn
 from orchestr8.store.view import View
-
-_FIELD = "upgrade.json"
 
 RUNNING, PAUSED, STOPPED, DONE = "Running", "Paused", "Stopped", "Done"
 WAITING, COPYING, PREPARED, SWITCHING, FAILED, AWAY = "Waiting", "Copying", "Prepared", "Switching", "Failed", "Away"
@@ -61,7 +59,8 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     ``old_level`` is the feature level of the older of the two versions. ``requests`` counts the requests to hosts.
     ``message`` says why it has stopped, or what it is waiting for. With ``ignore_replication``, it does not wait for
-    replicated volumes. ``old_can_isolate`` means that the older version is known to confine copies of namespaces.
+    replicated volumes. ``old_can_isolate`` means that the older version is known to confine copies of namespaces,
+    and ``old_can_pin`` that it adopts pods without an infra container.
     """
 
     id: str
@@ -70,6 +69,7 @@ class Upgrade(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     old_level: int
     started_at: dt.datetime
     old_can_isolate: bool = False
+    old_can_pin: bool = False
     rollback: bool = False
     backup: str = ""
     pause_after: str = ""
@@ -96,7 +96,7 @@ def read(view: View) -> tuple[Upgrade | None, int]:
     if stored is None or config_map is None:
         return None, ABSENT
     try:
-        return msgspec.json.decode(config_map.data.get(_FIELD, ""), type=Upgrade), stored.revision
+        return msgspec.json.decode(config_map.data.get(UPGRADE_FIELD, ""), type=Upgrade), stored.revision
     except msgspec.MsgspecError:
         return None, stored.revision
 
@@ -110,7 +110,7 @@ def write(view: View, upgrade: Upgrade, revision: int, uid: str) -> Txn:
         uid=before.metadata.uid if before is not None else uid,
         creation_timestamp=before.metadata.creation_timestamp if before is not None else upgrade.started_at,
     )
-    config_map = ConfigMap(metadata=metadata, data={_FIELD: msgspec.json.encode(upgrade).decode()})
+    config_map = ConfigMap(metadata=metadata, data={UPGRADE_FIELD: msgspec.json.encode(upgrade).decode()})
     return Txn(f"upgrade-{uid}", (Compare(UPGRADE_KEY, revision),), (Put(UPGRADE_KEY, codec.encode(config_map)),))
 
 

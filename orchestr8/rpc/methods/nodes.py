@@ -32,6 +32,7 @@ class NodeRegistration(msgspec.Struct, frozen=True):
     service_cidr: str = ""
     heartbeat_seconds: float = limits.HEARTBEAT_SECONDS
     masters: list[str] = []
+    may_pin_sandboxes: bool = False  # no rollback leads to a worker that would remove pods without an infra container
 
 
 class HeartbeatParams(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -210,6 +210,7 @@ class NodeComponents:
             node_ips=node_ips,
             allocatable=core.allocatable,
             wait_for_holds=lambda pod: wait_for_holds(assignments, core.connection, pod),
+            may_pin_sandboxes=lambda: core.link.may_pin_sandboxes,
         )
         self.history = UsageHistory(host, clock, assignments)
         self.traffic = TrafficHistory(host, clock, assignments)

@@ -238,14 +238,14 @@ class PodNetwork(Protocol):
         """
         ...
 
-    async def attach(self, pod_uid: str, network_pid: int, ips: tuple[str, ...]) -> None:
-        """Assign the addresses, IPv4 first, to the network namespace of ``network_pid``. Idempotent.
+    async def attach(self, pod_uid: str, netns: str, ips: tuple[str, ...]) -> None:
+        """Assign the addresses, IPv4 first, to the network namespace at the path ``netns``. Idempotent.
 
         If the sandbox was restarted, its new namespace is attached.
         """
         ...
 
-    async def add_docker_resolver(self, network_pid: int) -> None:
+    async def add_docker_resolver(self, netns: str) -> None:
         """Forward an attached pod's DNS queries for 127.0.0.11 to the node's DNS server. Idempotent."""
         ...
 
@@ -305,8 +305,8 @@ class PodNetwork(Protocol):
         """
         ...
 
-    async def dial(self, network_pid: int, port: int, address: str = "") -> trio.abc.HalfCloseableStream:
-        """Open a TCP connection to ``address`` or localhost from inside the network namespace of ``network_pid``.
+    async def dial(self, netns: str, port: int, address: str = "") -> trio.abc.HalfCloseableStream:
+        """Open a TCP connection to ``address`` or localhost from inside the network namespace at the path ``netns``.
 
         Raises PodPortRefused if nothing is listening, and NetworkFailed if the namespace is gone.
         """

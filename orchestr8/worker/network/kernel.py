@@ -73,12 +73,12 @@ class KernelNetwork:
         self._local_addresses, self._node_ips = local_addresses, node_ips
         await self._load()
 
-    async def attach(self, pod_uid: str, network_pid: int, ips: tuple[str, ...]) -> None:
-        await self._links.attach(pod_uid, network_pid, ips, self._overlay.mtu)
+    async def attach(self, pod_uid: str, netns: str, ips: tuple[str, ...]) -> None:
+        await self._links.attach(pod_uid, netns, ips, self._overlay.mtu)
         await self._services.route_loopback()
 
-    async def add_docker_resolver(self, network_pid: int) -> None:
-        await self._links.add_docker_resolver(network_pid)
+    async def add_docker_resolver(self, netns: str) -> None:
+        await self._links.add_docker_resolver(netns)
 
     async def detach(self, pod_uid: str) -> None:
         await self._links.detach(pod_uid)
@@ -128,8 +128,8 @@ class KernelNetwork:
     async def sync_policies(self, policies: PodPolicies) -> None:
         await self._policies.load(policies)
 
-    async def dial(self, network_pid: int, port: int, address: str = "") -> trio.abc.HalfCloseableStream:
-        return await dial(network_pid, port, address)
+    async def dial(self, netns: str, port: int, address: str = "") -> trio.abc.HalfCloseableStream:
+        return await dial(netns, port, address)
 
     async def close(self, pod_cidrs: tuple[str, ...] = ()) -> None:
         """Remove everything. Pass the node's ``pod_cidrs`` if another process opened the network."""

@@ -22,13 +22,13 @@ _CONNECT_SECONDS = 10
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-async def dial(network_pid: int, port: int, address: str = "") -> trio.SocketStream:
+async def dial(netns: str, port: int, address: str = "") -> trio.SocketStream:
     """Implement ``PodNetwork.dial``. For localhost, try IPv4 first and then IPv6."""
     targets = ((socket.AF_INET6 if ":" in address else socket.AF_INET, address),) if address else _LOCALHOST
     reason = ""
     for family, host in targets:
         try:
-            sock = await trio.to_thread.run_sync(_create_socket, network_pid, family)
+            sock = await trio.to_thread.run_sync(_create_socket, netns, family)
         except OSError as error:
             if family == socket.AF_INET6 and reason:
                 break  # this kernel has no IPv6
@@ -49,9 +49,9 @@ async def _connect(sock: trio.socket.SocketType, address: str, port: int) -> tri
     return trio.SocketStream(sock)
 
 
-def _create_socket(pid: int, family: socket.AddressFamily) -> socket.socket:
-    """Create a TCP socket in the network namespace of ``pid``. Blocking."""
-    with _namespace("/proc/thread-self/ns/net") as own_namespace, _namespace(f"/proc/{pid}/ns/net") as pod_namespace:
+def _create_socket(netns: str, family: socket.AddressFamily) -> socket.socket:
+    """Create a TCP socket in the network namespace at the path ``netns``. Blocking."""
+    with _namespace("/proc/thread-self/ns/net") as own_namespace, _namespace(netns) as pod_namespace:
         _enter(pod_namespace)
         try:
             return socket.socket(family, socket.SOCK_STREAM)

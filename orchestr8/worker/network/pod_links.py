@@ -34,26 +34,26 @@ class PodLinks:
     def __init__(self, commands: CommandRunner) -> None:
         self._commands = commands
 
-    async def attach(self, pod_uid: str, network_pid: int, ips: tuple[str, ...], mtu: int = 0) -> None:
+    async def attach(self, pod_uid: str, netns: str, ips: tuple[str, ...], mtu: int = 0) -> None:
         """Connect the pod. An ``mtu`` of 0 leaves the kernel's default."""
-        _reject_host_namespace(network_pid)
+        _reject_host_namespace(netns)
         name = link_name(pod_uid)
         try:
-            await self._create(name, pod_uid, network_pid, ips, mtu)
+            await self._create(name, pod_uid, netns, ips, mtu)
         except NetworkFailed as error:
             if "File exists" not in error.message:
                 raise
-            if await self._is_configured(name, network_pid, ips):
+            if await self._is_configured(name, netns, ips):
                 await self._commands.ip(*_host_lines(name, ips))
                 return
             # The link is left over from before a sandbox restart, or was only partly created.
             await self.delete(name)
-            await self._delete_inside(network_pid)
-            await self._create(name, pod_uid, network_pid, ips, mtu)
+            await self._delete_inside(netns)
+            await self._create(name, pod_uid, netns, ips, mtu)
 
-    async def add_docker_resolver(self, network_pid: int) -> None:
-        _reject_host_namespace(network_pid)
-        await self._run_inside(network_pid, "nft", "-f", "-", stdin=resolver_rules(GATEWAY))
+    async def add_docker_resolver(self, netns: str) -> None:
+        _reject_host_namespace(netns)
+        await self._run_inside(netns, "nft", "-f", "-", stdin=resolver_rules(GATEWAY))
 
     async def detach(self, pod_uid: str) -> None:
         await self.delete(link_name(pod_uid))
@@ -81,22 +81,22 @@ class PodLinks:
         links = await self._commands.ip_json("link", "show", "type", "veth")
         return [link for link in links if str(link.get("ifname", "")).startswith(LINK_PREFIX)]
 
-    async def _create(self, name: str, pod_uid: str, network_pid: int, ips: tuple[str, ...], mtu: int) -> None:
+    async def _create(self, name: str, pod_uid: str, netns: str, ips: tuple[str, ...], mtu: int) -> None:
         size = f" mtu {mtu}" if mtu else ""
         await self._commands.ip(
-            f"link add {name}{size} type veth peer name eth0{size} netns {network_pid}",
+            f'link add {name}{size} type veth peer name eth0{size} netns "{netns}"',
             f"link set {name} alias {pod_uid} up",
             *_host_lines(name, ips),
         )
-        await self._ip_inside(network_pid, *_pod_lines(ips))
+        await self._ip_inside(netns, *_pod_lines(ips))
 
-    async def _is_configured(self, name: str, network_pid: int, ips: tuple[str, ...]) -> bool:
+    async def _is_configured(self, name: str, netns: str, ips: tuple[str, ...]) -> bool:
         """Return whether the pod's eth0 is the peer of our link and is fully configured."""
         ends = [link for link in await self.ours() if link["ifname"] == name]
         try:
-            inner = parse_ip_json(await self._run_inside(network_pid, "ip", "-j", "addr", "show", "dev", "eth0"))
+            inner = parse_ip_json(await self._run_inside(netns, "ip", "-j", "addr", "show", "dev", "eth0"))
             routes = [
-                await self._run_inside(network_pid, "ip", "-j", family, "route", "show", "default")
+                await self._run_inside(netns, "ip", "-j", family, "route", "show", "default")
                 for family in ("-4", *(["-6"] if families.of(6, ips) else []))
             ]
         except NetworkFailed:
@@ -108,19 +108,19 @@ class PodLinks:
             if all(parse_ip_json(each) for each in routes)
         )
 
-    async def _delete_inside(self, network_pid: int) -> None:
+    async def _delete_inside(self, netns: str) -> None:
         try:
-            await self._ip_inside(network_pid, "link delete eth0")
+            await self._ip_inside(netns, "link delete eth0")
         except NetworkFailed as error:
             if "Cannot find device" not in error.message:
                 raise
 
-    async def _ip_inside(self, network_pid: int, *lines: str) -> None:
+    async def _ip_inside(self, netns: str, *lines: str) -> None:
         stdin = "".join(f"{line}\n" for line in lines)
-        await self._run_inside(network_pid, "ip", "-batch", "-", stdin=stdin)
+        await self._run_inside(netns, "ip", "-batch", "-", stdin=stdin)
 
-    async def _run_inside(self, network_pid: int, *argv: str, stdin: str = "") -> str:
-        return await self._commands.run("nsenter", "--target", str(network_pid), "--net", "--", *argv, stdin=stdin)
+    async def _run_inside(self, netns: str, *argv: str, stdin: str = "") -> str:
+        return await self._commands.run("nsenter", f"--net={netns}", "--", *argv, stdin=stdin)
 
 
 def _host_lines(name: str, ips: tuple[str, ...]) -> list[str]:
@@ -146,16 +146,14 @@ def _global_addresses(link: Mapping[str, Any]) -> set[str]:
     return {address["local"] for address in link.get("addr_info", ()) if address.get("scope") == "global"}
 
 
-def _reject_host_namespace(network_pid: int) -> None:
-    """Raise NetworkFailed if the process is gone or is in the host's network namespace.
+def _reject_host_namespace(netns: str) -> None:
+    """Raise NetworkFailed if the namespace is gone or is the host's.
 
     A host process may have reused the PID of a dead sandbox, and the host's eth0 must not be modified.
     """
     try:
-        namespace = Path(f"/proc/{network_pid}/ns/net").readlink()
+        is_of_host = Path(netns).samefile("/proc/self/ns/net")
     except OSError as error:
-        raise NetworkFailed(
-            f"the sandbox process {network_pid} no longer exists: the sandbox must be restarted"
-        ) from error
-    if namespace == Path("/proc/self/ns/net").readlink():
-        raise NetworkFailed(f"process {network_pid} is in the host's network namespace, so it is not a pod sandbox")
+        raise NetworkFailed(f"the namespace {netns} no longer exists: the sandbox must be restarted") from error
+    if is_of_host:
+        raise NetworkFailed(f"{netns} is the host's network namespace, so it is not a pod sandbox")

@@ -1,6 +1,6 @@
 """The agent's interface to the container runtime, which podman.py implements.
 
-A *sandbox* holds the network, IPC and UTS namespaces that a pod's containers share. Labels alone identify our sandboxes
+A *sandbox* holds the namespaces and the hostname that a pod's containers share. Labels alone identify our sandboxes
 and containers, so ``list_sandboxes`` recovers everything after a restart. Every method either succeeds, raises an error
 defined here, or is cancelled by the caller's deadline. An unknown ID raises ContainerNotFound unless stated otherwise.
 """
@@ -110,6 +110,9 @@ class SandboxSpec(msgspec.Struct, frozen=True, kw_only=True):
     ``labels`` are added to the pod's uid, namespace and name labels. With ``share_processes``, the containers share a
     PID namespace whose init process reaps orphans. ``sysctls`` apply to the sandbox's namespaces. Its ``user_count``
     user IDs map to host IDs starting at ``first_user_id``; 0 means no user namespace.
+
+    With ``may_pin``, the runtime may omit the sandbox's own process. Each container then has its own copy of the
+    hostname, and applies ``sysctls`` again when it starts.
     """
 
     pod_uid: str
@@ -122,10 +125,11 @@ class SandboxSpec(msgspec.Struct, frozen=True, kw_only=True):
     sysctls: Mapping[str, str] = {}
     first_user_id: int = 0
     user_count: int = 65_536
+    may_pin: bool = False
 
 
 class Sandbox(msgspec.Struct, frozen=True, kw_only=True):
-    """A pod's sandbox. ``network_pid`` is a process in its network namespace, or 0 if it is not running.
+    """A pod's sandbox. ``netns`` is the path of its network namespace, or "" if it is not running.
 
     ``containers`` is sorted by name, then by attempt.
     """
@@ -133,7 +137,7 @@ class Sandbox(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     pod_uid: str
     labels: Mapping[str, str]
-    network_pid: int
+    netns: str
     created_at: dt.datetime
     containers: tuple[RuntimeContainer, ...] = ()
 

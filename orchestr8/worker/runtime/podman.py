@@ -2,7 +2,7 @@
 
 client.py makes the API calls. podman_containers.py determines the state of each container, logs.py reads the log files,
 and podman_repair.py cleans up after an interrupted Podman. user_files.py and blocked_starts.py keep a pod's files from
-blocking Podman. No call ever refers to a container that is not ours.
+blocking Podman. pinned_sandboxes.py replaces most infra containers. No call refers to a container that is not ours.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ from orchestr8.worker.runtime.idle import IdleTracker
 from orchestr8.worker.runtime.isolation import ResourceLimits, are_limits_applied, memory_used, process_limits
 from orchestr8.worker.runtime.log_directories import LogDirectories, ignore_log_directory_errors
 from orchestr8.worker.runtime.logs import read_log, rotate_logs
+from orchestr8.worker.runtime.pinned_sandboxes import PinnedSandboxes
 from orchestr8.worker.runtime.pod_cgroups import PodGroups
 from orchestr8.worker.runtime.podman_containers import PodmanContainers
 from orchestr8.worker.runtime.podman_images import INFRA_IMAGE, PodmanImages
@@ -61,19 +62,25 @@ _REMOVE_TRIES = 3
 
 @contextlib.asynccontextmanager
 async def open_podman(
-    socket_path: str, *, foreign: bool = False, wait_seconds: float = START_SECONDS, idle_seconds: float = 0
+    socket_path: str,
+    *,
+    foreign: bool = False,
+    wait_seconds: float = START_SECONDS,
+    idle_seconds: float = 0,
+    run_dir: Path | None = None,
 ) -> AsyncIterator[PodmanRuntime]:
     """Use the service at ``socket_path``, starting one unless it is ``foreign``. Containers outlive the context.
 
     If it does not respond within ``wait_seconds``, continue anyway; calls fail until it does. The service may
-    exit once the node has been idle for ``idle_seconds``, unless that is 0.
+    exit once the node has been idle for ``idle_seconds``, unless that is 0. ``run_dir`` holds the mounts of
+    sandboxes, and defaults to the socket's directory.
     """
     client = PodmanClient(socket_path, IdleTracker(idle_seconds))
     service = open_service(
         socket_path, foreign=foreign, wait_seconds=wait_seconds, on_failure=client.idle.record_activity
     )
     async with service as is_up, trio.open_nursery() as nursery:
-        runtime = PodmanRuntime(socket_path, client, nursery)
+        runtime = PodmanRuntime(socket_path, client, nursery, run_dir or Path(socket_path).parent)
         nursery.start_soon(runtime.apparmor.ensure_loaded)
         if is_up:
             with trio.move_on_after(wait_seconds):
@@ -85,13 +92,14 @@ async def open_podman(
 class PodmanRuntime:
     """The implementation of ``Runtime`` for one Podman socket."""
 
-    def __init__(self, socket_path: str, client: PodmanClient, nursery: trio.Nursery) -> None:
+    def __init__(self, socket_path: str, client: PodmanClient, nursery: trio.Nursery, run_dir: Path) -> None:
         self._socket_path = socket_path
         self._nursery = nursery
         self._client = client
         self.images = PodmanImages(socket_path, self._client)
         self._containers = PodmanContainers(self._client, nursery, self._publish_event)
-        self._repair = PodmanRepair(self._client)
+        self._pinned = PinnedSandboxes(self._client, run_dir.absolute() / "sandboxes")
+        self._repair = PodmanRepair(self._client, self._pinned.remember)
         self._user_files = UserFiles(self._client, self._containers)
         self._blocked_starts = BlockedStarts(nursery)
         self.stats = PodmanStats(self._client, self._containers)
@@ -103,7 +111,7 @@ class PodmanRuntime:
         self.builder = PodmanBuilder(socket_path, self._client, self._pod_groups, self._limits)
         self.apparmor = DefaultProfile()
         self._version = ""
-        self._prepared = False
+        self._prepared = self._can_pin = False
         self._preparing = trio.Lock()
         self._mounting = trio.Lock()
 
@@ -128,6 +136,7 @@ class PodmanRuntime:
             if not self._prepared:
                 await self.version()
                 await self.images.build_infra_image()
+                self._can_pin = await self._pinned.are_supported()
                 self._prepared = True
 
     async def try_to_prepare(self) -> None:
@@ -155,29 +164,38 @@ class PodmanRuntime:
                 await self._repair.remove_unreadable(item)
         for gone in known_before - {item["Id"] for item in ours}:
             self._forget(gone)  # removed externally
+        pinned = await self._pinned.list_all({item["Pod"] for item in ours if translate.is_pinned(item["Labels"])})
         if known_before != set(self._containers.pods) or not known_before:
             await self._remove_stray_logs()
-        return translate.group_sandboxes(ours, states)
+        return translate.group_sandboxes(ours, states, pinned)
 
     async def create_sandbox(self, spec: SandboxSpec) -> Sandbox:
         await self.prepare()
+        if self._can_pin and translate.can_pin(spec):
+            with self._repair.creating(spec.pod_uid):
+                return await self._pinned.create(spec)
+        async with self._preparing:  # usually no container uses the image, so `podman image prune` removes it
+            await self.images.build_infra_image()
         body = translate.sandbox_body(fit_sandbox(spec, self._ids), INFRA_IMAGE, self._version)
         with self._repair.creating(spec.pod_uid):
             created = await self._client.call("POST", "/pods/create", body=body)
         return await self._start_infra(str(created.json()["Id"]), body["labels"])
 
     async def start_sandbox(self, sandbox_id: str) -> Sandbox:
-        """Start only the infra container. The agent starts the others."""
+        """Create only the namespaces. The agent starts the pod's containers."""
         pod = (await self._client.call("GET", f"/pods/{sandbox_id}/json")).json()
-        with self._repair.suspected_on_failure():
-            if not pod.get("InfraContainerID"):
+        labels, infra_id = pod.get("Labels") or {}, pod.get("InfraContainerID")
+        if translate.is_pinned(labels):
+            started = await self._pinned.start(translate.listed_sandbox(pod["Id"], pod))
+        elif infra_id:
+            started = await self._start_infra(sandbox_id, labels)
+        else:
+            with self._repair.suspected_on_failure():
                 raise RuntimeFailed(f"podman has lost the infra container of sandbox {sandbox_id[:12]}")
-        started = await self._start_infra(sandbox_id, pod.get("Labels") or {})
-        members = [item["Id"] for item in pod.get("Containers") or () if item["Id"] != pod["InfraContainerID"]]
+        members = [item["Id"] for item in pod.get("Containers") or () if item["Id"] != infra_id]
         states = [await self.inspect_container(container_id) for container_id in members]
-        named = (state for state in states if state.name)  # unnamed containers back image volumes
-        ordered = tuple(sorted(named, key=lambda state: (state.name, state.attempt)))
-        return msgspec.structs.replace(started, containers=ordered)
+        named = [state for state in states if state.name]  # unnamed containers back image volumes
+        return translate.with_containers(started, named)
 
     async def _start_infra(self, sandbox_id: str, labels: dict[str, str]) -> Sandbox:
         pod_uid = labels[LABEL_POD_UID]
@@ -186,7 +204,7 @@ class PodmanRuntime:
         if state.created_at is None or not state.pid:
             raise RuntimeFailed(f"the infra container of sandbox {sandbox_id[:12]} exited immediately")
         return Sandbox(
-            id=sandbox_id, pod_uid=pod_uid, labels=labels, network_pid=state.pid, created_at=state.created_at
+            id=sandbox_id, pod_uid=pod_uid, labels=labels, netns=translate.netns_of(state), created_at=state.created_at
         )
 
     async def mount_image(self, sandbox: Sandbox, volume: str, image: str) -> str:
@@ -220,6 +238,7 @@ class PodmanRuntime:
                 self._forget(container_id)
             await trio.to_thread.run_sync(self._log_dirs.remove_pods, [pod["Labels"][LABEL_POD_UID]])
             await self._pod_groups.remove(pod["Labels"][LABEL_POD_UID])
+        await self._pinned.forget(sandbox_id)
 
     # -- containers -----------------------------------------------------------------------------------
 
@@ -228,14 +247,16 @@ class PodmanRuntime:
         log: Path | None = None
         with ignore_log_directory_errors():
             log = await trio.to_thread.run_sync(self._log_dirs.prepare, sandbox, spec)
-        if translate.lacks_writable_shm(spec):
-            infra = await self._containers.report(translate.infra_name(sandbox.pod_uid))
-            spec = msgspec.structs.replace(
-                spec, mounts=(*spec.mounts, translate.shm_mount(infra, host_ipc=spec.host_ipc))
-            )
+        is_pinned = translate.is_pinned(sandbox.labels)
+        if translate.lacks_writable_shm(spec) and (spec.host_ipc or not is_pinned):
+            infra = translate.infra_name(sandbox.pod_uid)
+            shm = translate.HOST_SHM if spec.host_ipc else translate.shm_mount(await self._containers.report(infra))
+            spec = msgspec.structs.replace(spec, mounts=(*spec.mounts, shm))
         if translate.mounts_user_files(spec):
             spec = await trio.to_thread.run_sync(with_mounted_home, spec, abandon_on_cancel=True)
         body = translate.container_body(sandbox, spec, self._limits, str(log or ""))
+        if is_pinned:
+            body = translate.in_pinned_sandbox(body, sandbox, self._pinned.directory(sandbox.pod_uid))
         parent = await self._pod_groups.parent(sandbox.pod_uid if spec.in_pod_group else None)
         body |= translate.in_group(parent, of_one_pod=spec.in_pod_group)
         if not (spec.security.apparmor or spec.security.privileged):
@@ -374,7 +395,7 @@ class PodmanRuntime:
     async def _remove_stray_logs(self) -> None:
         """Remove the logs of pods whose sandboxes were removed externally. Call this after listing the sandboxes."""
         with_logs = await trio.to_thread.run_sync(self._log_dirs.pod_uids)
-        if strays := with_logs - set(self._containers.pods.values()):
+        if strays := with_logs - set(self._containers.pods.values()) - self._pinned.pod_uids():
             await trio.to_thread.run_sync(self._log_dirs.remove_pods, strays)
 
     async def _kill_exec_sessions(self, container_id: str) -> None:

@@ -118,7 +118,7 @@ def _ignore(progress: PullProgress) -> None:
     """Discard a progress update."""
 
 
-INFRA_IMAGE = PAUSE_IMAGE  # the image of every sandbox's infra container
+INFRA_IMAGE = PAUSE_IMAGE  # the image of infra containers
 
 
 class PodmanImages:
@@ -235,7 +235,7 @@ class PodmanImages:
         catatonit = shutil.which("catatonit", path="/usr/libexec/podman:/usr/lib/podman:/usr/bin:/usr/local/bin")
         if catatonit is None:
             remedy = install_command("catatonit")
-            raise RuntimeFailed(f"catatonit is not installed, but every pod's infra container needs it: {remedy}")
+            raise RuntimeFailed(f"catatonit is not installed, but infra containers need it: {remedy}")
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w", dereference=True) as tar:
             tar.add(catatonit, arcname="pause")

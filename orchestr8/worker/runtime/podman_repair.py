@@ -3,7 +3,7 @@
 Podman records a container in both its database and its storage, and an infra container also in the pod's record. It
 updates them one at a time and never repairs them, so each of these states would be permanent:
 
-    a pod without an infra container     invisible in listings, but its name blocks a new sandbox
+    a pod without an infra container     invisible in listings, but its name blocks a new sandbox (unless it is pinned)
     a container only in the storage      its name blocks the container's next creation
     a container only in the database     it cannot be inspected, which would fail every listing
     a container with an unsynced layer   the same
@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import trio
@@ -32,9 +32,13 @@ _FORCE_REMOVE = {"force": "true", "timeout": "0", "volumes": "true"}  # includes
 
 
 class PodmanRepair:
-    """Finds and removes leftovers of our pods. Failed removals are retried on the next listing."""
+    """Finds and removes leftovers of our pods. Failed removals are retried on the next listing.
 
-    def __init__(self, client: PodmanClient) -> None:
+    ``on_pod`` receives every pod that a search finds.
+    """
+
+    def __init__(self, client: PodmanClient, on_pod: Callable[[Mapping[str, Any]], None]) -> None:
+        self._on_pod = on_pod
         self._client = client
         self._are_suspected = True
         self._creating: list[str] = []  # pod uids, once for each creation in progress
@@ -63,7 +67,7 @@ class PodmanRepair:
             raise
 
     async def remove_suspected(self) -> None:
-        """If leftovers are suspected, remove pods without an infra container and storage-only containers."""
+        """If leftovers are suspected, remove pods that have lost their infra container, and storage-only containers."""
         async with self._searching:
             if not self._are_suspected:
                 return
@@ -82,10 +86,13 @@ class PodmanRepair:
         await self._remove(f"/pods/{item['Pod']}" if item["IsInfra"] else f"/containers/{item['Id']}")
 
     async def _remove_found(self) -> None:
+        pods = (await self._client.call("GET", "/pods/json")).json()
+        for pod in pods:
+            self._on_pod(pod)
         found = [
             (pod["Labels"][LABEL_POD_UID], f"/pods/{pod['Id']}")
-            for pod in (await self._client.call("GET", "/pods/json")).json()
-            if translate.is_ours(pod) and pod.get("InfraId") == ""
+            for pod in pods
+            if translate.is_ours(pod) and pod.get("InfraId") == "" and not translate.is_pinned(pod["Labels"])
         ]
         found += [
             (name[1], f"/containers/{item['Id']}")

@@ -12,8 +12,10 @@ import posixpath
 import re
 import signal
 from collections.abc import Mapping, Sequence
-from pathlib import PurePosixPath
+from pathlib import PurePath, PurePosixPath
 from typing import Any
+
+import msgspec
 
 from orchestr8.worker.runtime.base import (
     EXIT_CODE_UNKNOWN,
@@ -30,10 +32,14 @@ from orchestr8.worker.runtime.base import (
     SandboxSpec,
 )
 from orchestr8.worker.runtime.isolation import ProcessLimits, ResourceLimits, oci_resources, security_body
+from orchestr8.worker.runtime.namespaces import IPC, NET, SHM
 
+_LABEL_HOSTNAME = "io.orchestr8.pod.hostname"  # marks a pinned sandbox and its containers
+_LABEL_SYSCTLS = "io.orchestr8.pod.sysctls"
 _EXIT_CODE_SIGKILL = 137
 _HOST = {"nsmode": "host"}
 _SHM = PurePosixPath("/dev/shm")
+HOST_SHM = Mount(source=str(_SHM), target=str(_SHM))
 _USER_FILE_TARGETS = ("/etc", "/etc/passwd", "/etc/group")
 _FRACTION = re.compile(r"\.(\d{1,6})\d*")
 
@@ -50,25 +56,61 @@ def sandbox_body(spec: SandboxSpec, infra_image: str, podman_version: str) -> di
     crun versions of that time spend 30 to 50 ms compiling the filter on every start. The pod's own containers keep
     their filters.
     """
-    labels = {
-        **spec.labels,
-        LABEL_POD_UID: spec.pod_uid,
-        LABEL_POD_NAMESPACE: spec.namespace,
-        LABEL_POD_NAME: spec.name,
-    }
     unfiltered = {"security_opt": ["seccomp=unconfined"]} if podman_version.startswith("4.") else {}
     shared = {"shared_namespaces": ["pid", "ipc", "net", "uts"]} if spec.share_processes else {}
     return {
         **unfiltered,
         **shared,
         **_user_namespace(spec.first_user_id, spec.user_count),
-        "name": f"o8-{spec.pod_uid}",
+        **_pod_fields(spec, {}),
         "infra_name": infra_name(spec.pod_uid),
         "hostname": spec.hostname,
-        "labels": labels,
         "infra_image": infra_image,
         "netns": _HOST if spec.host_network else {"nsmode": "none"},
         "sysctl": dict(spec.sysctls),
+    }
+
+
+def can_pin(spec: SandboxSpec) -> bool:
+    """Return whether a sandbox works without an infra container."""
+    return spec.may_pin and not (spec.host_network or spec.share_processes or spec.first_user_id)
+
+
+def is_pinned(labels: Mapping[str, str]) -> bool:
+    return _LABEL_HOSTNAME in labels
+
+
+def pinned_sandbox_body(spec: SandboxSpec) -> dict[str, Any]:
+    """Return the request body that creates a pod without an infra container."""
+    labels = {_LABEL_HOSTNAME: spec.hostname, _LABEL_SYSCTLS: msgspec.json.encode(dict(spec.sysctls)).decode()}
+    return {**_pod_fields(spec, labels), "no_infra": True}
+
+
+def in_pinned_sandbox(body: Mapping[str, Any], sandbox: Sandbox, directory: PurePath) -> dict[str, Any]:
+    """Return a container's request body with the settings that it would inherit from an infra container."""
+    has_shm = "ipcns" in body or any(PurePosixPath(each["destination"]) == _SHM for each in body["mounts"])
+    options = ["bind", "rprivate", "rw", "nosuid", "nodev", "noexec"]
+    shm = {"destination": str(_SHM), "source": str(directory / SHM), "type": "bind", "options": options}
+    return {
+        "ipcns": {"nsmode": "path", "value": str(directory / IPC)},
+        **body,
+        "netns": {"nsmode": "path", "value": str(directory / NET)},
+        "labels": {**body["labels"], _LABEL_HOSTNAME: sandbox.labels[_LABEL_HOSTNAME]},
+        "utsns": {"nsmode": "private"},
+        "hostname": sandbox.labels[_LABEL_HOSTNAME],
+        "sysctl": msgspec.json.decode(sandbox.labels[_LABEL_SYSCTLS]),  # or Podman would apply its own defaults
+        "mounts": [*([] if has_shm else [shm]), *body["mounts"]],
+        # The agent mounts both files. Podman would generate them from the host's.
+        "use_image_hosts": True,
+        "use_image_resolve_conf": True,
+    }
+
+
+def _pod_fields(spec: SandboxSpec, labels: Mapping[str, str]) -> dict[str, Any]:
+    identity = {LABEL_POD_UID: spec.pod_uid, LABEL_POD_NAMESPACE: spec.namespace, LABEL_POD_NAME: spec.name}
+    return {
+        "name": f"o8-{spec.pod_uid}",
+        "labels": {**spec.labels, **labels, **identity},
         "share_parent": False,  # after a reboot, 4.3 loses the pod's cgroup and cannot add containers to it
     }
 
@@ -106,8 +148,7 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         "labels": labels,
         "mounts": [
             {
-                # Podman looks up users in a mount's source if the destination is spelled exactly so: see user_files.py.
-                "destination": f"/{mount.target}" if mount.target in _USER_FILE_TARGETS else mount.target,
+                "destination": _destination(mount.target),
                 "source": mount.source,
                 "type": "bind",
                 "options": [
@@ -142,6 +183,13 @@ def container_body(sandbox: Sandbox, spec: ContainerSpec, limits: ProcessLimits,
         "stop_signal": int(signal.Signals[spec.stop_signal]) if spec.stop_signal else 0,
     }
     return body | security_body(spec.security) | {key: value for key, value in optional.items() if value}
+
+
+def _destination(target: str) -> str:
+    """Return the spelling of a mount's target, which Podman compares literally with the paths that it knows."""
+    if target in _USER_FILE_TARGETS:
+        return f"/{target}"  # or Podman would look up users in the mount's source: see user_files.py
+    return str(_SHM) if PurePosixPath(target) == _SHM else target  # or Podman would cover it with its own
 
 
 def mounts_user_files(spec: ContainerSpec) -> dict[str, str]:
@@ -180,9 +228,9 @@ def lacks_writable_shm(spec: ContainerSpec) -> bool:
     return spec.security.read_only_root and not any(PurePosixPath(each.target) == _SHM for each in spec.mounts)
 
 
-def shm_mount(inspected_infra: Mapping[str, Any], *, host_ipc: bool) -> Mount:
+def shm_mount(inspected_infra: Mapping[str, Any]) -> Mount:
     """Return the mount of the pod's shared memory, which Podman keeps next to the infra container's OCI config."""
-    source = _SHM if host_ipc else PurePosixPath(inspected_infra["OCIConfigPath"]).with_name("shm")
+    source = PurePosixPath(inspected_infra["OCIConfigPath"]).with_name("shm")
     return Mount(source=str(source), target=str(_SHM))
 
 
@@ -275,24 +323,35 @@ def _phase(status: str, started: dt.datetime | None, alive: bool) -> ContainerPh
     return ContainerPhase.CREATED if started is None else ContainerPhase.EXITED
 
 
-def group_sandboxes(listed: Sequence[Mapping[str, Any]], states: Mapping[str, RuntimeContainer]) -> list[Sandbox]:
-    """Return the sandboxes in the *unfiltered* container list. ``states`` holds our containers' states by ID."""
+def group_sandboxes(
+    listed: Sequence[Mapping[str, Any]], states: Mapping[str, RuntimeContainer], pinned: Sequence[Sandbox] = ()
+) -> list[Sandbox]:
+    """Return the sandboxes in the container list and the ``pinned`` ones, with their containers' ``states``."""
     members: dict[str, list[RuntimeContainer]] = {}
     for item in listed:
         if is_ours(item) and not item["IsInfra"] and item["Id"] in states:
             members.setdefault(item["Pod"], []).append(states[item["Id"]])
-    return [
-        Sandbox(
-            id=item["Pod"],
-            pod_uid=item["Labels"][LABEL_POD_UID],
-            labels=item["Labels"],
-            network_pid=states[item["Id"]].pid,
-            created_at=parse_time(item["Created"]) or dt.datetime.fromtimestamp(0, dt.UTC),
-            containers=tuple(sorted(members.get(item["Pod"], ()), key=lambda state: (state.name, state.attempt))),
-        )
+    with_infra = [
+        listed_sandbox(item["Pod"], item, netns_of(states[item["Id"]]))
         for item in listed
         if is_ours(item) and item["IsInfra"] and item["Id"] in states
     ]
+    return [with_containers(sandbox, members.get(sandbox.id, ())) for sandbox in (*with_infra, *pinned)]
+
+
+def listed_sandbox(sandbox_id: str, item: Mapping[str, Any], netns: str = "") -> Sandbox:
+    """Convert Podman's description of a pod or of its infra container."""
+    labels, created_at = item["Labels"], parse_time(item["Created"]) or dt.datetime.fromtimestamp(0, dt.UTC)
+    return Sandbox(id=sandbox_id, pod_uid=labels[LABEL_POD_UID], labels=labels, netns=netns, created_at=created_at)
+
+
+def with_containers(sandbox: Sandbox, states: Sequence[RuntimeContainer]) -> Sandbox:
+    ordered = tuple(sorted(states, key=lambda state: (state.name, state.attempt)))
+    return msgspec.structs.replace(sandbox, containers=ordered)
+
+
+def netns_of(infra: RuntimeContainer) -> str:
+    return f"/proc/{infra.pid}/ns/net" if infra.pid else ""
 
 
 def is_ours(item: Mapping[str, Any]) -> bool:

@@ -60,7 +60,7 @@ def _attached(host: Host) -> tuple[list[float], list[float]]:
     try:
         ask("open", [host.ip], ["10.70.1.0/24"], ["10.96.0.0/16"])
         attach = [
-            ask("attach", f"pod-{number}", _inner_pid(process.inner_pid), [f"10.70.1.{10 + number}"])
+            ask("attach", f"pod-{number}", f"/proc/{_inner_pid(process.inner_pid)}/ns/net", [f"10.70.1.{10 + number}"])
             for number, process in enumerate(pids)
         ]
         detach = [ask("detach", f"pod-{number}") for number in range(_PODS)]

@@ -43,7 +43,7 @@ def measure(cluster: Cluster, way: Way) -> list[Figure]:
 
 
 def _keepers_mb(worker: Host) -> float:
-    """Return the total PSS of each container's conmon and each pod's catatonit."""
+    """Return the total PSS of each container's conmon and any infra container's catatonit."""
     total = 0.0
     for pid in worker.processes():
         words = command_line(pid)

@@ -89,7 +89,7 @@ async def main(services: int, changes: int, pause_seconds: float) -> None:
     await network.open(("10.77.0.11",), ("10.70.1.0/24",), ("10.96.0.0/16",))
     pods = [_pod(f"pod-{ip}") for ip in _PODS]
     for ip, (_, pid) in zip(_PODS, pods, strict=True):
-        await network.attach(f"uid-{ip}", pid, (ip,))
+        await network.attach(f"uid-{ip}", f"/proc/{pid}/ns/net", (ip,))
     ready, changed = trio.Event(), Wakeup()
     ready.set()
     loop = NodeServices(

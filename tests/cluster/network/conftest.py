@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypedDict, Unpack
@@ -118,6 +118,9 @@ class Network:
             return value
 
         return call
+
+    def attach(self, pod_uid: str, pid: int, ips: Sequence[str]) -> None:
+        self.__getattr__("attach")(pod_uid, f"/proc/{pid}/ns/net", ips)
 
     def catch_up(self) -> None:
         """Wait until the agent has processed the frames and the ``outside`` calls that it has received so far."""

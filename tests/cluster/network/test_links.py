@@ -69,7 +69,7 @@ def test_recreated_sandbox_keeps_its_address_and_detach_removes_the_link(nodes: 
 
 
 def test_attach_rejects_host_processes_and_missing_pids(nodes: Nodes) -> None:
-    with pytest.raises(RuntimeError, match="is in the host's network namespace"):
+    with pytest.raises(RuntimeError, match="is the host's network namespace"):
         nodes.w1.attach("uid-x", 1, ["10.70.1.99"])
     with pytest.raises(RuntimeError, match="no longer exists"):
         nodes.w1.attach("uid-x", 32_000, ["10.70.1.99"])

@@ -16,6 +16,7 @@ from orchestr8.api.machinery.quantity import memory_bytes as memory_bytes_of
 from orchestr8.worker.runtime.isolation import process_limits
 from tests.cluster.api import NODES
 from tests.cluster.cluster import Cluster
+from tests.cluster.containers import enter_network
 from tests.cluster.manifests import container, pod
 from tests.cluster.pods.helpers import ended_by_deadline, output, state_of
 from tests.cluster.space import Space
@@ -279,9 +280,8 @@ def test_non_root_users_can_bind_low_ports_and_ping(cluster: Cluster, here: Spac
     """The lab's busybox can ping only as root, so the host's Python opens the socket that other pings use."""
     assert "bind ok" in outputs["low-port"].splitlines()
     host, uid = cluster.workers[0], here.get("Pod", "low-port")["metadata"]["uid"]
-    pid = host.run(["podman", "inspect", "-f", "{{.State.Pid}}", f"o8-{uid}-infra"]).stdout.strip()
     user = ["setpriv", "--reuid=1000", "--regid=1000", "--clear-groups"]
-    assert host.run(["nsenter", f"--target={pid}", "--net", *user, sys.executable, "-c", PING]).stdout == "ping ok\n"
+    assert host.run([*enter_network(uid), *user, sys.executable, "-c", PING]).stdout == "ping ok\n"
 
 
 @pytest.mark.conformance("DNS, custom dnsConfig")

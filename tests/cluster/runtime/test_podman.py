@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import sys
 
+import pytest
+
 from tests.cluster.lab import Host
 from tests.cluster.lab.host import USES_CONDA_CRUN
 from tests.cluster.runtime.conftest import ROOT, SOCKET, RunInside
@@ -26,6 +28,10 @@ def test_leftovers_of_an_interrupted_podman_are_removed(run_inside: RunInside) -
     run_inside("tests/cluster/runtime/inside/leftovers.py")
 
 
+def test_sandboxes_without_an_infra_container(run_inside: RunInside) -> None:
+    run_inside("tests/cluster/runtime/inside/sandboxes.py")
+
+
 def test_service_exits_on_an_idle_node(run_inside: RunInside) -> None:
     run_inside("tests/cluster/runtime/inside/idle.py")
 
@@ -35,9 +41,10 @@ def test_full_agent_with_podman_and_kernel_networking(run_inside: RunInside) -> 
     run_inside("tests/cluster/runtime/inside/node.py", "not user_namespace" if USES_CONDA_CRUN else "")
 
 
-def test_power_cut_marks_containers_exited_and_the_sandbox_restarts(podman_host: Host) -> None:
+@pytest.mark.parametrize("kind", ["pinned", "infra"])
+def test_power_cut_marks_containers_exited_and_the_sandbox_restarts(podman_host: Host, kind: str) -> None:
     def step(name: str) -> dict[str, object]:
-        command = [sys.executable, "-m", "tests.cluster.runtime.inside.power", name, SOCKET]
+        command = [sys.executable, "-m", "tests.cluster.runtime.inside.power", name, SOCKET, kind]
         report = json.loads(podman_host.run(command, cwd=str(ROOT)).stdout)
         assert isinstance(report, dict)
         return report
@@ -48,6 +55,6 @@ def test_power_cut_marks_containers_exited_and_the_sandbox_restarts(podman_host:
     podman_host.boot()
     after = step("look")
     assert after["id"] == before["id"]
-    assert (after["phase"], after["exit_code"], after["network_pid"]) == ("exited", -1, 0)
+    assert (after["phase"], after["exit_code"], after["netns"]) == ("exited", -1, "")
     again = step("again")
     assert again["phase"] == "running"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.cluster.api import until
 from tests.cluster.cluster import Cluster
+from tests.cluster.containers import enter_network
 from tests.cluster.manifests import service
 from tests.cluster.space import Space
 
@@ -24,10 +25,9 @@ def test_service_in_an_added_cidr_is_reachable_and_blocks_its_deletion(cluster: 
         answers = []
         for pod in here.live_pods("web", 2):
             host = cluster.lab[pod["spec"]["nodeName"]]
-            pid = host.run(["podman", "inspect", "-f", "{{.State.Pid}}", f"o8-{pod['metadata']['uid']}-infra"]).stdout
             answers += [
                 host.run([*entering, *curl], check=False).stdout
-                for entering in ((), ("nsenter", f"--target={pid.strip()}", "--net"))
+                for entering in ((), enter_network(pod["metadata"]["uid"]))
             ]
         return answers
 

@@ -6,6 +6,7 @@ import pytest
 
 from tests.cluster.api import NODES, is_live, until
 from tests.cluster.cluster import Cluster
+from tests.cluster.containers import enter_network
 from tests.cluster.manifests import pod, service, web_container
 from tests.cluster.services.conftest import PATIENTLY, SETTINGS, who
 from tests.cluster.space import Space
@@ -45,8 +46,7 @@ def test_host_ports_work_on_localhost_without_exposing_it_to_pods(cluster: Clust
     until("both host ports respond", lambda: [ask(8092), ask(8093)], holds=lambda pages: pages == ["web:1\n"] * 2)
     assert who(cluster, f"{host.ip}:8092", *PATIENTLY) and not who(cluster, f"{host.ip}:8093")
 
-    pid = host.run(["podman", "inspect", "-f", "{{.State.Pid}}", f"o8-{uid}-infra"]).stdout.strip()
-    in_pod = ("nsenter", f"--target={pid}", "--net")
+    in_pod = enter_network(uid)
     reroute = "echo 1 >/proc/sys/net/ipv4/conf/eth0/route_localnet && ip address flush dev lo"
     host.run([*in_pod, "sh", "-c", reroute])
 

@@ -99,7 +99,7 @@ async def test_a_container_without_a_pod_is_found(autojump_clock: MockClock) -> 
                     id=sandbox.id,
                     pod_uid="stranger",
                     labels=sandbox.labels,
-                    network_pid=sandbox.network_pid,
+                    netns=sandbox.netns,
                     created_at=sandbox.created_at,
                 )
         assert [line for line in await checks.converged(world) if "which no pod owns" in line]

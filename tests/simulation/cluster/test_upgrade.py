@@ -21,6 +21,7 @@ from orchestr8.errors import BadRequest, Conflict, Forbidden
 from orchestr8.manifests.clone import isolation_policy
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.messages import Query, Request
+from orchestr8.master.nodes.registration import may_pin_sandboxes
 from orchestr8.master.state.batches import key_of, put
 from orchestr8.master.status import report
 from orchestr8.master.status.problems.stale import version_skew
@@ -145,7 +146,10 @@ async def test_single_master_upgrade_resumes_pauses_and_rolls_back(autojump_cloc
         await store.propose(Txn("copy", (), (put(policy),)))
         assert not (await cluster.ask("POST", "rollback", {"dryRun": True}))["obstacles"]
         last, revision = record.read(store.view())  # as a master of an earlier release would have written it
-        await store.propose(record.write(store.view(), replace(last, old_can_isolate=False), revision, "older"))
+        older = replace(last, old_can_isolate=False, old_can_pin=False)
+        assert may_pin_sandboxes(store.view())
+        await store.propose(record.write(store.view(), older, revision, "older"))
+        assert not may_pin_sandboxes(store.view())
         (obstacle,) = (await cluster.ask("POST", "rollback"))["obstacles"]
         assert "cannot close the outgoing traffic of the copies default" in obstacle
         await store.propose(Txn("no copy", (), (Delete(key_of(policy)),)))

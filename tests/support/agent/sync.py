@@ -32,9 +32,11 @@ def state(
     )
 
 
-def observed(*states: RuntimeContainer, pid: int = 7, attached: int = 7, exited_at: float = 100.0) -> ObservedPod:
-    sandbox = Sandbox(id="s", pod_uid="u", labels={}, network_pid=pid, created_at=WALL, containers=states)
-    observed_pod = ObservedPod(ips=("10.0.0.1",), attached_pid=attached, files=Generation(1, 1)).with_sandbox(
+def observed(
+    *states: RuntimeContainer, netns: str = "net", attached: str = "net", exited_at: float = 100.0
+) -> ObservedPod:
+    sandbox = Sandbox(id="s", pod_uid="u", labels={}, netns=netns, created_at=WALL, containers=states)
+    observed_pod = ObservedPod(ips=("10.0.0.1",), attached_netns=attached, files=Generation(1, 1)).with_sandbox(
         sandbox, exited_at
     )
     messages = {each.id: "" for each in states if each.phase is ContainerPhase.EXITED}

@@ -155,7 +155,7 @@ class Master:
     async def _register(self, peer: RpcPeer, params: Any) -> Any:
         await trio.lowlevel.checkpoint()
         self.cluster.node = codec.decode("Node", params["node"])
-        return {"pod_cidr": "", "heartbeat_seconds": 1.0, "masters": self.knows}
+        return {"pod_cidr": "", "heartbeat_seconds": 1.0, "masters": self.knows, "may_pin_sandboxes": True}
 
     async def _heartbeat(self, peer: RpcPeer, params: Any) -> Any:
         await trio.lowlevel.checkpoint()

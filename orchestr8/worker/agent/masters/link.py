@@ -34,6 +34,7 @@ class MasterLink:
         self.book = MasterAddresses(configured, remembered, random)
         self.connection: RpcConnection | None = None
         self.reconnect_due = trio.Event()
+        self.may_pin_sandboxes = False  # from the last registration
         self._clock = clock
         self._answered_at = -float("inf")  # send time of the last heartbeat acknowledged by a master with quorum
         self._is_current = False  # whether the assignments were received in this session

@@ -153,6 +153,7 @@ class Session:
         params = node_rpc.RegisterParams(codec.encode(self._node()), connection.peer.local_ip)
         response = await node_rpc.NODE_REGISTER.call(connection, params)
         self._update_addresses(response)
+        self._link.may_pin_sandboxes = response.may_pin_sandboxes
         self._on_registered(response)
 
     def _update_addresses(self, response: node_rpc.NodeRegistration | node_rpc.HeartbeatResult) -> None:

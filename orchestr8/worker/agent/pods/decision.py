@@ -32,7 +32,7 @@ class PrepareSandbox(PodStep, frozen=True, kw_only=True):
 class AttachNetwork(PodStep, frozen=True, kw_only=True):
     """Attach the network namespace of the sandbox process to the pod network."""
 
-    network_pid: int
+    netns: str
 
 
 class EnsureImage(PodStep, frozen=True, kw_only=True):

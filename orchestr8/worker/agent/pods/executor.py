@@ -36,6 +36,7 @@ from orchestr8.worker.agent.pods.sandbox_spec import (
     hostname,
     hosts_file,
     kernel_parameters,
+    needs_infra_container,
     resolv_conf,
     user_count,
 )
@@ -91,7 +92,7 @@ class StepExecutor:
             case decision.PrepareSandbox():
                 return await self._pod.prepare_sandbox(pod, step.sandbox_id)
             case decision.AttachNetwork():
-                return await self._pod.attach(pod, step.network_pid)
+                return await self._pod.attach(pod, step.netns)
             case decision.FreePod():
                 return await self._pod.free(pod, observed)
             case decision.RemovePod():
@@ -175,6 +176,7 @@ class PodSteps:
                 user_count=user_count(pod),
                 share_processes=bool(pod.spec.share_process_namespace),
                 sysctls=kernel_parameters(pod),
+                may_pin=self._node.may_pin_sandboxes() and not needs_infra_container(pod),
             )
             created = await self._context.runtime.create_sandbox(spec)
         except ConfigMissing as error:
@@ -203,19 +205,19 @@ class PodSteps:
         ips = self._addresses(pod) if pod.spec.host_network else from_label(sandbox.labels.get(LABEL_POD_IP, ""))
         return lambda now: msgspec.structs.replace(now.with_sandbox(sandbox, seconds), ips=ips)
 
-    async def attach(self, pod: Pod, network_pid: int) -> ObservedChange:
+    async def attach(self, pod: Pod, netns: str) -> ObservedChange:
         ips = self._addresses(pod)
         try:
             if not pod.spec.host_network:
                 await self._node.policy_gate.wait(
                     self._uid, lambda: policy_of(pod, self._context.assignments().policies())
                 )
-                await self._node.network.attach(self._uid, network_pid, ips)
+                await self._node.network.attach(self._uid, netns, ips)
             if has_docker_resolver(pod):
-                await self._node.network.add_docker_resolver(network_pid)
+                await self._node.network.add_docker_resolver(netns)
         except NetworkFailed as error:
             return self.problem(pod, "FailedCreatePodSandBox", f"network: {error.message}")
-        return lambda now: msgspec.structs.replace(now, attached_pid=network_pid, ips=ips, pod_problem=None)
+        return lambda now: msgspec.structs.replace(now, attached_netns=netns, ips=ips, pod_problem=None)
 
     def _addresses(self, pod: Pod) -> tuple[str, ...]:
         """Return the node IPs for a host-network pod, else the pod IPs. Raises the errors of ``Addresses.take``."""
@@ -225,12 +227,12 @@ class PodSteps:
         """Release all of the pod's resources but keep its task, because the pod has not been deleted yet."""
         await self._remove(pod, observed)
         return lambda now: msgspec.structs.replace(
-            now, sandbox=None, attached_pid=0, containers={}, files=now.files.next(), paths={}
+            now, sandbox=None, attached_netns="", containers={}, files=now.files.next(), paths={}
         )
 
     async def remove(self, pod: Pod, observed: ObservedPod) -> ObservedChange:
         await self._remove(pod, observed)
-        return lambda now: msgspec.structs.replace(now, sandbox=None, attached_pid=0, containers={}, removed=True)
+        return lambda now: msgspec.structs.replace(now, sandbox=None, attached_netns="", containers={}, removed=True)
 
     async def keep_logs(self, pod: Pod, observed: ObservedPod, only: str = "") -> None:
         """Save the logs of all the pod's containers, latest runs first, or ``only`` of the one with that ID."""

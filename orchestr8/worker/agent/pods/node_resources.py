@@ -22,6 +22,7 @@ class NodeResources:
 
     ``node_ips()`` returns the host's addresses, which host-network pods also use. ``allocatable()`` returns the node's
     allocatable resources. ``wait_for_holds(pod)`` returns when the proxies are ready for a deleted pod's stop.
+    ``may_pin_sandboxes()`` returns whether the masters allow new sandboxes without an infra container.
     """
 
     images: ImageManager
@@ -35,4 +36,5 @@ class NodeResources:
     node_ips: Callable[[], tuple[str, ...]]
     allocatable: Callable[[], Mapping[str, str]]
     wait_for_holds: Callable[[PodName], Awaitable[None]]
+    may_pin_sandboxes: Callable[[], bool]
     steps: StepQueue = field(default_factory=StepQueue)

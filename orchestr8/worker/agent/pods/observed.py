@@ -65,7 +65,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
     - ``removed``: nothing of the pod is left on this node.
     - ``paths``: the host path of each volume and pod-level file.
     - ``files``: pending until the files are written, and again after a source of files or variables changes.
-    - ``attached_pid``: the process whose network namespace has the pod's address.
+    - ``attached_netns``: the path of the network namespace that has the pod's address.
     - ``resize_pending``: the reason and message if the desired resources are not allocated.
     - ``halting``: the time of SIGKILL, set when the host shuts down.
     - ``sandbox_since``: when the sandbox was restarted.
@@ -92,7 +92,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
     ips: tuple[str, ...] = ()
     sandbox: Sandbox | None = None
     removed: bool = False
-    attached_pid: int = 0
+    attached_netns: str = ""
     files: Generation = Generation()
     paths: Mapping[str, str] = {}
     pod_problem: PodProblem | None = None
@@ -219,7 +219,8 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
 
     def with_sandbox(self, sandbox: Sandbox, now: float) -> ObservedPod:
         """Apply a runtime listing of the sandbox. Attempts that it does not include are dropped."""
-        changed = msgspec.structs.replace(self, sandbox=sandbox, containers={})
+        attached = self.attached_netns if sandbox.netns else ""  # the next namespace may get the same path
+        changed = msgspec.structs.replace(self, sandbox=sandbox, attached_netns=attached, containers={})
         for state in sandbox.containers:
             changed = changed.with_state(state)
         exits = {

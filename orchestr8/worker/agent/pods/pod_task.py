@@ -229,7 +229,7 @@ class PodTask:
         if sandbox is None:
             if self._observed.sandbox is None:
                 return
-            self._observed = msgspec.structs.replace(self._observed, sandbox=None, attached_pid=0, containers={})
+            self._observed = msgspec.structs.replace(self._observed, sandbox=None, attached_netns="", containers={})
         else:
             changed = self._observed.with_sandbox(sandbox, now)
             self._observed = msgspec.structs.replace(changed, ips=self._observed.ips or self._sandbox_ips(sandbox))

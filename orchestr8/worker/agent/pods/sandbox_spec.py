@@ -25,6 +25,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import DOCKER_OPTIONS
 from orchestr8.worker.agent.environment import ConfigMissing
+from orchestr8.worker.agent.pods.security_context import has_sys_admin
 from orchestr8.worker.network import docker_resolver
 
 HOSTS, RESOLV_CONF = "/etc/hosts", "/etc/resolv.conf"  # paths inside the container
@@ -179,6 +180,18 @@ def user_count(pod: Pod) -> int:
 def _is_idle_build_pod(pod: Pod) -> bool:
     images = [each.image for each in (*pod.spec.init_containers, *pod.spec.containers)]
     return BUILD_LABEL in pod.metadata.labels and images == [PAUSE_IMAGE]
+
+
+def needs_infra_container(pod: Pod) -> bool:
+    """Return whether the pod sets sysctls, or has a container that can change them or the hostname for the others.
+
+    A pod that runs the infra image also gets one, because the runtime then rebuilds the image if it has been pruned.
+    """
+    if any(each.image == PAUSE_IMAGE for each in pod.spec.containers):
+        return True
+    contexts = (each.security_context for each in (*pod.spec.init_containers, *pod.spec.containers))
+    has_sysctls = pod.spec.security_context is not None and bool(pod.spec.security_context.sysctls)
+    return has_sysctls or any(has_sys_admin(each) for each in contexts if each is not None)
 
 
 def kernel_parameters(pod: Pod) -> dict[str, str]:

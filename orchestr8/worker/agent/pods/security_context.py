@@ -66,9 +66,12 @@ def _may_escalate(security: SecurityContext, defaults: ContainerDefaults) -> boo
     """Return whether privilege escalation is allowed. By default, a privileged container may always escalate."""
     if security.allow_privilege_escalation is not None:
         return security.allow_privilege_escalation
+    return has_sys_admin(security) or defaults.allow_privilege_escalation
+
+
+def has_sys_admin(security: SecurityContext) -> bool:
     added = map(_capability, (security.capabilities or Capabilities()).add)
-    powerful = bool(security.privileged) or not {"CAP_SYS_ADMIN", "ALL"}.isdisjoint(added)
-    return powerful or defaults.allow_privilege_escalation
+    return bool(security.privileged) or not {"CAP_SYS_ADMIN", "ALL"}.isdisjoint(added)
 
 
 def _extra_capabilities(pod: Pod, user: str, may_escalate: bool) -> tuple[str, ...]:

@@ -63,7 +63,7 @@ def pod_status(
     ephemerals = tuple(_container_status(pod, item, observed, now_seconds) for item in pod.spec.ephemeral_containers)
     phase = terminal_phase(pod, observed) or _phase(pod, observed, mains)
     own = node_ips if pod.spec.host_network else observed.ips
-    ips = own if observed.attached_pid or before.pod_ip else ()
+    ips = own if observed.attached_netns or before.pod_ip else ()
     problem, ending = observed.pod_problem, observed.ending
     message = before.message if before.reason else None  # a message without a reason described a past problem
     if problem is not None and phase == "Pending":
@@ -144,7 +144,7 @@ def is_ready(state: base.RuntimeContainer, observed: ObservedPod) -> bool:
 
 def _phase(pod: Pod, observed: ObservedPod, mains: Sequence[ContainerStatus]) -> str:
     """Return the phase of a non-terminal pod, which is Pending until every container has started once."""
-    if not is_initialized(pod, observed) or (not observed.attached_pid and not any(observed.containers.values())):
+    if not is_initialized(pod, observed) or (not observed.attached_netns and not any(observed.containers.values())):
         return "Pending"
     never_started = any(
         status.state is not None
@@ -175,8 +175,8 @@ def _conditions(
         init_message = f"containers with incomplete status: [{' '.join(uninitialized)}]"
     sandbox = observed.sandbox
     # A restarted agent has not checked the network yet, but its previous status is still valid.
-    networked = observed.attached_pid > 0 or (observed.ip != "" and pod.status.pod_ip == observed.ip)
-    sandboxed = sandbox is not None and sandbox.network_pid > 0 and networked
+    networked = observed.attached_netns != "" or (observed.ip != "" and pod.status.pod_ip == observed.ip)
+    sandboxed = sandbox is not None and sandbox.netns != "" and networked
     gates = [gate.condition_type for gate in pod.spec.readiness_gates]
     closed = [gate for gate in gates if gate not in before or before[gate].status != "True"]
     pod_ready, pod_reason, pod_message = ready and not closed, reason, message

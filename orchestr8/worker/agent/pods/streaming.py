@@ -121,10 +121,10 @@ class _PodStreams:
         """Forward one connection as raw byte messages. The stream finishes when the pod closes its side."""
         task = self._tasks.get(request.uid)
         sandbox = task.observed.sandbox if task is not None else None
-        if sandbox is None or not sandbox.network_pid:
+        if sandbox is None or not sandbox.netns:
             raise NotFound(f"no running pod with uid {request.uid} on this node")
         try:
-            connection = await self._network.dial(sandbox.network_pid, request.port, request.address or "")
+            connection = await self._network.dial(sandbox.netns, request.port, request.address or "")
         except (PodPortRefused, NetworkFailed) as error:
             raise Unavailable(error.message) from error
         async with connection, trio.open_nursery() as nursery:

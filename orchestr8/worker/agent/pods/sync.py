@@ -92,15 +92,15 @@ def _pod_steps(pod: Pod, observed: ObservedPod, now: float) -> Iterator[PodStep]
         yield PrepareFiles()
     if observed.sandbox is None:
         yield PrepareSandbox()
-    elif observed.sandbox.network_pid == 0:
+    elif not observed.sandbox.netns:
         if observed.running():  # stop them first: a restarted sandbox has new namespaces
             yield from (
                 StopContainer(container=state.name, container_id=state.id, deadline=now) for state in observed.running()
             )
         else:
             yield PrepareSandbox(sandbox_id=observed.sandbox.id)
-    elif observed.attached_pid != observed.sandbox.network_pid:
-        yield AttachNetwork(network_pid=observed.sandbox.network_pid)
+    elif observed.attached_netns != observed.sandbox.netns:
+        yield AttachNetwork(netns=observed.sandbox.netns)
 
 
 def _container_steps(pod: Pod, observed: ObservedPod, now: float) -> Iterator[PodStep]:
@@ -137,7 +137,7 @@ def _container_step(pod: Pod, container: Container, observed: ObservedPod, now: 
     # If the files cannot be refreshed, for example because their source was deleted, the previous ones are still
     # usable.
     has_files = observed.files_ready or (observed.paths and observed.pod_problem is not None)
-    if observed.sandbox is None or not observed.sandbox.network_pid or not has_files:
+    if observed.sandbox is None or not observed.sandbox.netns or not has_files:
         return None
     return CreateContainer(container=container.name, attempt=state.attempt + 1 if state is not None else 0)
 
@@ -205,7 +205,7 @@ def _exited_container_steps(observed: ObservedPod) -> Iterator[PodStep]:
 
 def _has_network(observed: ObservedPod) -> bool:
     sandbox = observed.sandbox
-    return sandbox is not None and sandbox.network_pid > 0 and observed.attached_pid == sandbox.network_pid
+    return sandbox is not None and sandbox.netns != "" and observed.attached_netns == sandbox.netns
 
 
 def _liveness_grace(pod: Pod, container: Container) -> float:

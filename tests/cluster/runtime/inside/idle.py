@@ -34,7 +34,7 @@ def short_service_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
 async def opened() -> AsyncIterator[tuple[PodmanRuntime, Sandbox]]:
     async with open_podman(SOCKET, idle_seconds=1) as runtime:
         await runtime.images.directory()
-        spec = SandboxSpec(pod_uid="uid-1", namespace="default", name="web", hostname="web")
+        spec = SandboxSpec(pod_uid="uid-1", namespace="default", name="web", hostname="web", may_pin=True)
         sandbox = await runtime.create_sandbox(spec)
         try:
             yield runtime, sandbox

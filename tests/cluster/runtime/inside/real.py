@@ -176,7 +176,7 @@ async def test_sandbox_is_removed_when_every_monitor_is_dead() -> None:
         kill_all(conmons())
         await runtime.remove_sandbox(sandbox.id)
         assert await runtime.list_sandboxes() == []
-        await wait_until(lambda: not Path(f"/proc/{sandbox.network_pid}").exists())  # init has to reap the orphan
+        await wait_until(lambda: not Path(sandbox.netns).exists())  # init has to reap the orphan
 
 
 async def test_killed_podman_service_restarts_without_losing_exit_codes() -> None:

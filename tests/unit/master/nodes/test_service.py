@@ -52,6 +52,7 @@ async def test_registration_creates_the_node(autojump_clock: trio.abc.Clock) -> 
             "pod_cidr": "",
             "service_cidr": "10.96.0.0/16",
             "heartbeat_seconds": 1.0,
+            "may_pin_sandboxes": True,
             "masters": ["m1:7443"],
         }
         node = get(made, Node, "w1", "")

@@ -36,7 +36,9 @@ def shell(script: str, *, name: str = "main", attempt: int = 0, env: dict[str, s
 
 
 async def sandbox(runtime: Runtime, uid: str = "uid-1") -> Sandbox:
-    spec = SandboxSpec(pod_uid=uid, namespace="default", name="web", hostname="web", labels={LABEL_POD_IP: "10.0.0.7"})
+    spec = SandboxSpec(
+        pod_uid=uid, namespace="default", name="web", hostname="web", labels={LABEL_POD_IP: "10.0.0.7"}, may_pin=True
+    )
     return await runtime.create_sandbox(spec)
 
 
@@ -84,9 +86,9 @@ async def test_sandbox_runs_and_is_listed_with_its_labels(
 ) -> None:
     async with open_runtime() as runtime:
         made = await sandbox(runtime)
-        assert made.network_pid > 0 and made.pod_uid == "uid-1"
+        assert made.netns != "" and made.pod_uid == "uid-1"
         (listed,) = await runtime.list_sandboxes()
-        assert (listed.id, listed.network_pid, listed.containers) == (made.id, made.network_pid, ())
+        assert (listed.id, listed.netns, listed.containers) == (made.id, made.netns, ())
         assert listed.labels[LABEL_POD_IP] == "10.0.0.7" and listed.labels[LABEL_POD_NAME] == "web"
 
 

@@ -32,7 +32,7 @@ async def test_loaded_image_cannot_be_removed_while_in_use(
         await runtime.images.load(pieces(archive(LOADED)))
         assert await runtime.images.find(LOADED) is not None
         assert digest(layer()) in await runtime.images.layer_digests()
-        spec = SandboxSpec(pod_uid="uid-1", namespace="default", name="web", hostname="web")
+        spec = SandboxSpec(pod_uid="uid-1", namespace="default", name="web", hostname="web", may_pin=True)
         sandbox = await runtime.create_sandbox(spec)
         await runtime.create_container(sandbox, ContainerSpec(name="c", attempt=0, image=LOADED, command=("/file",)))
         listed = {name: image.used for image in await runtime.images.list() for name in image.names}
@@ -69,7 +69,7 @@ async def test_mounted_image_is_kept_until_its_sandbox_is_removed(
 ) -> None:
     async with open_runtime() as runtime:
         await runtime.images.load(pieces(archive(LOADED)))
-        spec = SandboxSpec(pod_uid="uid-1", namespace="default", name="web", hostname="web")
+        spec = SandboxSpec(pod_uid="uid-1", namespace="default", name="web", hostname="web", may_pin=True)
         sandbox = await runtime.create_sandbox(spec)
         async with trio.open_nursery() as nursery:  # two containers of one pod do this at the same time
             nursery.start_soon(runtime.mount_image, sandbox, "data", LOADED)

@@ -11,7 +11,7 @@ from orchestr8.worker.runtime.log_directories import LogDirectories
 
 def written(logs: LogDirectories, name: str, uid: str, container_id: str, attempt: int = 0) -> Path:
     labels = {LABEL_POD_NAMESPACE: "shop", LABEL_POD_NAME: name}
-    sandbox = Sandbox(id="s", pod_uid=uid, labels=labels, network_pid=1, created_at=dt.datetime.now(dt.UTC))
+    sandbox = Sandbox(id="s", pod_uid=uid, labels=labels, netns="net", created_at=dt.datetime.now(dt.UTC))
     log = logs.prepare(sandbox, ContainerSpec(name="main", attempt=attempt, image="i"))
     logs.link(sandbox, log, container_id)
     log.write_text("line")

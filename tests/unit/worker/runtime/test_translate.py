@@ -6,6 +6,7 @@ import datetime as dt
 import itertools
 from typing import Any
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -118,7 +119,7 @@ def test_go_timestamps_are_parsed(text: str, moment: dt.datetime | None) -> None
 
 
 def test_container_request_includes_its_limits() -> None:
-    sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, network_pid=1, created_at=dt.datetime.now(dt.UTC))
+    sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, netns="net", created_at=dt.datetime.now(dt.UTC))
     spec = ContainerSpec(
         name="main",
         attempt=2,
@@ -152,7 +153,7 @@ def test_container_request_includes_its_limits() -> None:
     ],
 )
 def test_variables_of_podman_are_unset_but_not_those_of_the_image(fields, unset) -> None:
-    sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, network_pid=1, created_at=dt.datetime.now(dt.UTC))
+    sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, netns="net", created_at=dt.datetime.now(dt.UTC))
     spec = ContainerSpec(name="main", attempt=0, image="i", **fields)
     assert translate.container_body(sandbox, spec, FREE)["unsetenv"] == unset
 
@@ -168,17 +169,23 @@ def test_variables_of_podman_are_unset_but_not_those_of_the_image(fields, unset)
 )
 def test_command_and_arguments_override_those_of_the_image(command: tuple[str, ...], args: tuple[str, ...]) -> None:
     """Podman takes unset values from the image, but drops the image's arguments if the command is set."""
-    sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, network_pid=1, created_at=dt.datetime.now(dt.UTC))
+    sandbox = Sandbox(id="s1", pod_uid="u1", labels={}, netns="net", created_at=dt.datetime.now(dt.UTC))
     spec = ContainerSpec(name="main", attempt=0, image="i", command=command, args=args)
     body = translate.container_body(sandbox, spec, FREE)
     assert (body.get("entrypoint", []), body.get("command", [])) == (list(command), list(args))
+
+
+@pytest.mark.parametrize("need", [{"host_network": True}, {"share_processes": True}, {"first_user_id": 1 << 30}])
+def test_some_sandboxes_need_an_infra_container(need: dict[str, object]) -> None:
+    spec = SandboxSpec(pod_uid="u", namespace="n", name="p", hostname="h", may_pin=True)
+    assert translate.can_pin(spec) and not translate.can_pin(msgspec.structs.replace(spec, **need))
 
 
 def test_only_the_infra_process_on_podman_4_runs_without_seccomp() -> None:
     spec = SandboxSpec(pod_uid="u", namespace="n", name="p", hostname="h")
     assert "security_opt" in translate.sandbox_body(spec, "infra", "4.3.1")
     assert "security_opt" not in translate.sandbox_body(spec, "infra", "5.4.2")
-    sandbox = Sandbox(id="s1", pod_uid="u", labels={}, network_pid=1, created_at=dt.datetime.now(dt.UTC))
+    sandbox = Sandbox(id="s1", pod_uid="u", labels={}, netns="net", created_at=dt.datetime.now(dt.UTC))
     assert "security_opt" not in translate.container_body(sandbox, ContainerSpec(name="c", attempt=0, image="i"), FREE)
 
 
@@ -187,7 +194,7 @@ def test_user_namespace_sets_id_mappings_and_idmapped_mounts() -> None:
     ids = [{"container_id": 0, "host_id": 1 << 30, "size": 65_536}]
     body = translate.sandbox_body(spec, "infra", "5.4.2")
     assert body["idmappings"] == {"UIDMap": ids, "GIDMap": ids} and body["userns"] == {"nsmode": "private"}
-    sandbox = Sandbox(id="s1", pod_uid="u", labels={}, network_pid=1, created_at=dt.datetime.now(dt.UTC))
+    sandbox = Sandbox(id="s1", pod_uid="u", labels={}, netns="net", created_at=dt.datetime.now(dt.UTC))
     mounts = (Mount(source="/a", target="/a", idmapped=True), Mount(source="/b", target="/b"))
     made = translate.container_body(sandbox, ContainerSpec(name="c", attempt=0, image="i", mounts=mounts), FREE)
     assert ["idmap" in mount["options"] for mount in made["mounts"]] == [True, False]

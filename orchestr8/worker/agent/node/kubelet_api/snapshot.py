@@ -112,7 +112,7 @@ class SnapshotTaker:
         def read() -> NodeSnapshot:
             pods = []
             for pod, started_at, seen in observed:
-                if seen.sandbox is None or not seen.sandbox.network_pid:
+                if seen.sandbox is None or not seen.sandbox.netns:
                     continue
                 states = [attempts[-1] for attempts in seen.containers.values() if attempts]
                 running = [_container_snapshot(pod, each, stats[each.id], rates) for each in states if each.id in stats]
@@ -123,7 +123,7 @@ class SnapshotTaker:
                         sandbox_id=seen.sandbox.id,
                         containers=tuple(running),
                         phases=tuple(each.phase for each in states),
-                        interfaces=accounting.interfaces(seen.sandbox.network_pid),
+                        interfaces=next(filter(None, (accounting.interfaces(each.pid) for each in states)), ()),
                     )
                 )
             return NodeSnapshot(

@@ -7,6 +7,7 @@ import pytest
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.security_settings import ContainerDefaults, SecuritySettings, container_defaults
+from orchestr8.api.images.builds import PAUSE_IMAGE
 from orchestr8.api.pods.pod import (
     AppArmorProfile,
     Capabilities,
@@ -29,6 +30,7 @@ from orchestr8.worker.agent.pods.sandbox_spec import (
     hostname,
     hosts_file,
     kernel_parameters,
+    needs_infra_container,
     resolv_conf,
 )
 from orchestr8.worker.runtime.isolation import ContainerSecurity
@@ -69,6 +71,18 @@ def test_subdomain_gives_an_fqdn_that_can_be_the_hostname() -> None:
     assert hostname(pod(set_hostname_as_fqdn=True), "node") == "web"
     with pytest.raises(ConfigMissing, match="64"):
         hostname(pod(subdomain="d" * 60, set_hostname_as_fqdn=True), "node")
+
+
+def test_sysctls_sys_admin_and_the_pause_image_need_an_infra_container() -> None:
+    def adding(name: str) -> Container:
+        return container(security_context=SecurityContext(capabilities=Capabilities(add=(name,))))
+
+    sysctls = PodSecurityContext(sysctls=(Sysctl(name="kernel.shm_rmid_forced", value="1"),))
+    assert needs_infra_container(pod(security_context=sysctls))
+    assert needs_infra_container(pod(init_containers=(container(security_context=SecurityContext(privileged=True)),)))
+    assert needs_infra_container(pod(containers=(adding("SYS_ADMIN"),)))
+    assert needs_infra_container(pod(containers=(Container(name="main", image=PAUSE_IMAGE),)))
+    assert not needs_infra_container(pod(containers=(adding("NET_ADMIN"),), security_context=PodSecurityContext()))
 
 
 def test_hostname_override_and_host_network_hostname() -> None:

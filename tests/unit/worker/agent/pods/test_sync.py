@@ -42,9 +42,9 @@ def test_a_new_pod_prepares_files_sandbox_and_images_at_once() -> None:
 
 def test_containers_are_created_at_once_but_start_after_the_network() -> None:
     fresh: list[type[PodStep]] = [AttachNetwork, CreateContainer, CreateContainer]
-    assert kinds(TWO, observed(attached=0)) == fresh
+    assert kinds(TWO, observed(attached="")) == fresh
     created = (state("a", phase="created"), state("b", phase="created"))
-    assert steps(TWO, observed(*created, attached=0)) == [AttachNetwork(network_pid=7)]
+    assert steps(TWO, observed(*created, attached="")) == [AttachNetwork(netns="net")]
     assert kinds(TWO, observed(*created)) == [StartContainer, StartContainer]
 
 
@@ -60,12 +60,12 @@ def test_running_pod_needs_no_steps() -> None:
 
 def test_sandbox_restarts_before_containers_after_a_reboot() -> None:
     ended = state(phase="exited", code=-1)
-    assert steps(pod(), observed(ended, pid=0, attached=0)) == [PrepareSandbox(sandbox_id="s")]
+    assert steps(pod(), observed(ended, netns="", attached="")) == [PrepareSandbox(sandbox_id="s")]
     assert steps(pod(), observed(ended)) == [CreateContainer(container="main", attempt=1)]
 
 
 def test_containers_of_a_dead_sandbox_are_stopped_before_it_starts_again() -> None:
-    assert kinds(pod(), observed(state(), pid=0)) == [StopContainer]
+    assert kinds(pod(), observed(state(), netns="")) == [StopContainer]
 
 
 @pytest.mark.parametrize(
@@ -185,20 +185,27 @@ STATES = st.builds(
 )
 
 
+def test_a_new_namespace_at_the_same_path_is_attached_again() -> None:
+    before, lost = observed(), observed(netns="").sandbox
+    assert lost is not None and AttachNetwork not in kinds(pod(), before)
+    restarted = msgspec.structs.replace(before.with_sandbox(lost, 100.0), sandbox=before.sandbox)
+    assert AttachNetwork(netns="net") in steps(pod(), restarted)
+
+
 @given(
     st.lists(STATES, max_size=6, unique_by=lambda known: known.id),
     st.sampled_from(["Always", "OnFailure", "Never"]),
     st.booleans(),
-    st.integers(0, 7),
-    st.integers(0, 7),
+    st.sampled_from(["", "net", "other"]),
+    st.sampled_from(["", "net", "other"]),
 )
 def test_steps_in_progress_are_not_repeated_and_wake_ups_are_in_the_future(
-    states: list[RuntimeContainer], policy: str, stopping: bool, pid: int, attached: int
+    states: list[RuntimeContainer], policy: str, stopping: bool, netns: str, attached: str
 ) -> None:
     wanted = pod(
         containers=(container("a"), container("b")), init_containers=(container("init"),), restart_policy=policy
     )
-    seen = observed(*states, pid=pid, attached=attached)
+    seen = observed(*states, netns=netns, attached=attached)
     desired = DesiredPod(pod=wanted, stop_deadline=130.0 if stopping else None)
     first = decide(desired, seen, {}, 100.0)
     keys = [step.key for step in first.steps]
