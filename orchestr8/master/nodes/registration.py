@@ -88,11 +88,14 @@ class _LastUpgrade(msgspec.Struct, frozen=True, rename="camel"):
     old_can_pin: bool = False
 
 
-def may_pin_sandboxes(view: View) -> bool:
-    """Return whether pods without an infra container would survive a rollback of the last upgrade, if there is one."""
+def may_pin_sandboxes(view: View, sent: Node) -> bool:
+    """Return whether pods without an infra container would survive a rollback. ``view`` predates the registration."""
     record = view.get(ConfigMap, UPGRADE_KEY.namespace, UPGRADE_KEY.name)
+    if record is None:  # an upgrade over SSH leaves no record, and rolls back a new version that is not healthy
+        known = view.get(Node, "", sent.metadata.name) or sent
+        return len({each.status.node_info.kubelet_version for each in (known, sent) if each.status.node_info}) <= 1
     try:
-        return record is None or msgspec.json.decode(record.data.get(UPGRADE_FIELD, ""), type=_LastUpgrade).old_can_pin
+        return msgspec.json.decode(record.data.get(UPGRADE_FIELD, ""), type=_LastUpgrade).old_can_pin
     except msgspec.MsgspecError:
         return False
 

@@ -142,13 +142,13 @@ class NodeService:
             # Otherwise the worker would wait here for a leader until its lease expired, although another master could
             # serve it.
             raise Unavailable(_NO_MAJORITY)
+        may_pin = registration.may_pin_sandboxes(self._store.view(), sent)
         await self._write(step, creator=peer.name)
         self.workers.use_registered(name, peer)
         self.heartbeats.record_heartbeat(name, trio.current_time())
         node = self._store.view().get(Node, "", name)
         pod_cidr = (node.spec.pod_cidr or "") if node is not None else ""
         masters = list(self._members.values())
-        may_pin = registration.may_pin_sandboxes(self._store.view())
         return node_rpc.NodeRegistration(pod_cidr, self._service_cidr, limits.HEARTBEAT_SECONDS, masters, may_pin)
 
     async def _leave(self, peer: RpcPeer, params: node_rpc.LeaveParams) -> None:

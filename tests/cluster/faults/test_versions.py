@@ -164,6 +164,16 @@ def test_upgrade_from_the_latest_release_keeps_pods_and_volumes(
         here.delete("Pod", "limited")
         until("the old control group is removed", lambda: groups(group), holds=lambda found: not found)
 
+        # A manual downgrade replaces the containers of a pod without an infra container, and never runs them twice.
+        _restart(cluster, *steps[0])
+        here.create(pod("pinned", nodeName="w1"))
+        pinned = here.pod_when("pinned", "runs", is_live)
+        w1.run([*containers.enter_network(pinned["metadata"]["uid"]), "true"])
+        running = containers.running(w1, pinned)
+        _restart(cluster, "w1", "worker", old)
+        now = until("it runs again", lambda: containers.running(w1, pinned), holds=lambda now: bool(now - running))
+        assert len(now) == 1
+
 
 def _wait_served(lab: Lab, host: str) -> None:
     """Wait for the 503 of an Ingress without a Service. Without the Ingress, the status would be 404."""
