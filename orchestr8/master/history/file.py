@@ -143,12 +143,12 @@ def _blocks(offset: int, batches: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def _joined(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Join small chunks into a few large ones, because each append waits for the disk."""
-    joined = bytearray()
+    """Join small chunks up to a batch, because each append waits for the disk. Larger appends need more memory."""
+    joined = b""
     for chunk in chunks:
         joined += chunk
-        if len(joined) >= _READ_BYTES:
-            yield bytes(joined)
-            joined.clear()
+        if len(joined) >= _BATCH_BYTES:
+            yield joined
+            joined = b""
     if joined:
-        yield bytes(joined)
+        yield joined
