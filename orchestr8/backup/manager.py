@@ -26,8 +26,9 @@ from orchestr8.backup.archive import Verified
 from orchestr8.backup.copies import keep_copies
 from orchestr8.backup.create import create_backup
 from orchestr8.backup.directory import BackupDirectory, BackupEntry, LastVerified
+from orchestr8.backup.key_sync import RecoveryKeySync
 from orchestr8.backup.protocols import BackupLocation, BackupStore, CopyStatus
-from orchestr8.backup.recovery_keys import RecoveryKey, RecoveryKeySync
+from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.schedule import OLD_AFTER
 from orchestr8.errors import BadRequest, CorruptState, Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger

@@ -13,7 +13,7 @@ import msgspec
 import trio
 
 from orchestr8 import __version__
-from orchestr8.backup import recovery_keys
+from orchestr8.backup import key_sync
 from orchestr8.backup.directory import BackupEntry
 from orchestr8.backup.manager import BackupManager
 from orchestr8.errors import Conflict, DeadlineExceeded, Orchestr8Error, OutcomeUnknown, Unavailable
@@ -57,7 +57,7 @@ class BackupPeers:
         responses = await self._call_all(FEATURES)
         answered = {name: _features(response) for name, response in responses.items()}
         view = self._manager.store.view()
-        recorded = {name: recovery_keys.master_features(view, name) for name in responses}
+        recorded = {name: key_sync.master_features(view, name) for name in responses}
         problems = restore_obstacles(answered, recorded)
         if problems:
             raise Conflict("; ".join(problems))
@@ -92,7 +92,7 @@ class BackupPeers:
         return responses
 
     async def _serve_features(self, peer: RpcPeer, params: None) -> MasterFeatures:
-        return MasterFeatures(__version__, frozenset(recovery_keys.FEATURES))
+        return MasterFeatures(__version__, frozenset(key_sync.FEATURES))
 
     async def _serve_list(self, peer: RpcPeer, params: None) -> MasterBackups:
         return MasterBackups(master=self._manager.me, entries=tuple(await self._manager.entries()))
@@ -108,13 +108,13 @@ def restore_obstacles(
     problems = []
     for name, features in sorted(answered.items()):
         if isinstance(features, MasterFeatures):
-            if recovery_keys.RESTORE not in features.features:
+            if key_sync.RESTORE not in features.features:
                 problems.append(
                     f"master {name} runs version {features.version}, which cannot restore: upgrade it first"
                 )
         elif features is False:
             problems.append(f"master {name} runs an older version, which cannot restore: upgrade it first")
-        elif recovery_keys.RESTORE not in recorded.get(name, frozenset()):
+        elif key_sync.RESTORE not in recorded.get(name, frozenset()):
             problems.append(
                 f"master {name} is unreachable, and it is not known whether its version can restore: start it, or "
                 "remove it from the cluster"

@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 import click
 
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import CHECK_FAILED, DENIED, Failure, failure, file_failure
+from orchestr8.cli.failures import CHECK_FAILED, DENIED, Failure, reporting_errors
 from orchestr8.cli.options import CLUSTER_OPTIONS, option_value, with_cluster_options
 from orchestr8.cli.transport.http import ApiClient, StaleAnswer
 from orchestr8.client import access, resources
@@ -342,25 +342,6 @@ def with_stale_option(command: F) -> F:
 def stale_heading(response: StaleAnswer) -> str:
     age = "age unknown" if response.age_seconds is None else f"{response.age_seconds:.0f} s old"
     return f"(stale: {age}, answered by {response.answered_by})"
-
-
-class reporting_errors:
-    """A context manager that converts orchestr8 and file errors to a Failure, which click prints.
-
-    See ``failure`` for ``api_hints``.
-    """
-
-    def __init__(self, *, api_hints: bool = True) -> None:
-        self._of_api = api_hints
-
-    def __enter__(self) -> None:
-        return None
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: Any) -> None:
-        if isinstance(error, Orchestr8Error):
-            raise failure(error, api_hints=self._of_api) from error
-        if isinstance(error, OSError) and error.filename is not None:
-            raise file_failure(error) from error
 
 
 def duration_seconds(text: str) -> float:

@@ -158,3 +158,22 @@ def require_writable(*directories: Path) -> None:
         existing = next(path for path in (directory, *directory.parents) if path.exists())
         if not os.access(existing, os.W_OK | os.X_OK, effective_ids=True):
             raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), str(directory))
+
+
+class reporting_errors:
+    """A context manager that converts orchestr8 and file errors to a Failure, which click prints.
+
+    See ``failure`` for ``api_hints``.
+    """
+
+    def __init__(self, *, api_hints: bool = True) -> None:
+        self._of_api = api_hints
+
+    def __enter__(self) -> None:
+        return None
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: Any) -> None:
+        if isinstance(error, Orchestr8Error):
+            raise failure(error, api_hints=self._of_api) from error
+        if isinstance(error, OSError) and error.filename is not None:
+            raise file_failure(error) from error

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.master.audit.log import AuditLog
-from orchestr8.master.ingress.acme.client import WebClient
+from orchestr8.master.ingress.acme import client as acme
 from orchestr8.master.nodes.host_probes import Ping
-from orchestr8.master.notifications.delivery import Deliver
-from orchestr8.master.sources.git import ReadCommit
+from orchestr8.master.notifications import delivery
+from orchestr8.master.sources import git
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.status.cluster_status import PortProbe
 from orchestr8.master.status.reboot_check import RebootReason
@@ -39,7 +39,7 @@ class MasterContext:
     rng: random.Random
     backups: BackupLocation | None = None  # None: backups are disabled
     written_at: dt.datetime | None = None
-    web: WebClient | None = None  # None: no ACME certificates are requested
+    web: acme.WebClient | None = None  # None: no ACME certificates are requested
     audit: AuditLog | None = None  # None: audit logging is disabled
     encryption: StateEncryption | None = None  # None: ``disk`` is unencrypted
     ping: Ping | None = None  # None: the hosts of unresponsive nodes are not pinged
@@ -47,7 +47,7 @@ class MasterContext:
     instruments: Instruments | None = None  # None: no host checks for `orchestr8 doctor`
     trust_storage: TrustStorage | None = None  # None: new CAs and revocations are kept only in memory
     inbox: UpgradeHost | None = None  # None: this master does not take part in `orchestr8 upgrade`
-    read_commit: ReadCommit | None = None  # None: git sources are not synced
-    deliver: Deliver | None = None  # None: no notifications are sent
+    read_commit: git.ReadCommit | None = None  # None: git sources are not synced
+    deliver: delivery.Deliver | None = None  # None: no notifications are sent
     history: EncryptedDisk | None = None  # None: history only goes back as far as the watch window
     reboot_reason: RebootReason | None = None  # None: the host's updates are not checked

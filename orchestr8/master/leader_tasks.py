@@ -16,35 +16,30 @@ from orchestr8.master.apiserver.aggregation.client import ExtensionClient
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.queues import PriorityLevel, RequestFlow
 from orchestr8.master.apiserver.versions.storage_migration import run_migrations
-from orchestr8.master.app_releases.release import RELEASE_OPERATIONS
 from orchestr8.master.autoscaler.loop import run_autoscaler
 from orchestr8.master.clones.jobs import CLONE_JOBS
-from orchestr8.master.clones.operation import CLONE_OPERATIONS
 from orchestr8.master.cluster_backups.images import IMAGE_JOBS
 from orchestr8.master.context import MasterContext
 from orchestr8.master.controller_registry import ControllerSettings, run_controllers
 from orchestr8.master.controllers.network.kubernetes_service import maintain_kubernetes_service
 from orchestr8.master.controllers.node.failure_detector import NO_HOST_EVIDENCE, HostEvidenceSource
-from orchestr8.master.databases.upgrade import DATABASE_OPERATIONS
 from orchestr8.master.drain.maintenance import MAINTENANCE_JOBS
-from orchestr8.master.drain.operation import DRAIN_OPERATIONS
 from orchestr8.master.ingress.acme.issuer import run_issuer
 from orchestr8.master.nodes.heartbeats import StallAwareHeartbeats
 from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.master.nodes.service import NodeService
+from orchestr8.master.operation_types import OPERATION_TYPES
 from orchestr8.master.operations.requested import requested_operations
 from orchestr8.master.operations.runner import run_operations
 from orchestr8.master.sources.leader import run_sources
-from orchestr8.master.storage.jobs import STORAGE_JOBS, STORAGE_OPERATIONS
+from orchestr8.master.storage.jobs import STORAGE_JOBS
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.leader import run_rotations
 from orchestr8.raft.leadership import Leadership
 from orchestr8.raft.store import ReplicatedStore
 
 JOB_SOURCES = (
-    requested_operations(
-        STORAGE_OPERATIONS | RELEASE_OPERATIONS | DRAIN_OPERATIONS | DATABASE_OPERATIONS | CLONE_OPERATIONS
-    ),
+    requested_operations(OPERATION_TYPES),
     *STORAGE_JOBS,
     *CLONE_JOBS,
     IMAGE_JOBS,

@@ -25,9 +25,9 @@ from orchestr8.master.logs.route import LogsRoute
 from orchestr8.master.operations import route as operations
 from orchestr8.master.sources import route as sources
 from orchestr8.master.status import masters_route, problems_route
+from orchestr8.master.storage import route as volumes
 from orchestr8.master.storage.rollback import points_route
 from orchestr8.master.storage.rollback import route as rollback
-from orchestr8.master.storage.route import VolumeHandler
 from orchestr8.master.storage.trash import earlier_data
 from orchestr8.master.storage.trash import route as trash
 from orchestr8.master.storage.trash.survey import survey_trash
@@ -40,7 +40,7 @@ ROUTES: Mapping[str, OwnRoute] = {
     "nodes": AdminRoute(control.control),
     "status": AdminRoute(problems_route.answer_status),
     "trash": AdminRoute(trash.answer),
-    "volumes": lambda deps, call: VolumeHandler(deps).answer(call),
+    "volumes": volumes.answer,
     "operations": operations.answer,
     "drains": drains.answer,
     "usage": usage_history.answer,

@@ -42,7 +42,7 @@ from orchestr8.pki import ca, certificates, join_tokens
 from orchestr8.pki.join import NODE_JOIN, PKI_CA, PKI_RENEW, CaResponse, JoinRequest, JoinResponse, RenewRequest
 from orchestr8.pki.join_tokens import BootstrapTokens
 from orchestr8.pki.trust import Trust
-from orchestr8.rpc.methods.nodes import SignedCertificate
+from orchestr8.rpc.methods.certificates import SignedCertificate
 from orchestr8.rpc.service import NODES, RpcPeer, RpcService
 from orchestr8.store.command import ABSENT, Compare, Delete, Key, Put, Result, Txn
 from orchestr8.store.view import View

@@ -36,7 +36,7 @@ from orchestr8.pki.files import TlsIdentity, load_identity, save_identity
 from orchestr8.pki.join_tokens import JoinToken
 from orchestr8.rpc.connection import RpcConnection, connect
 from orchestr8.rpc.methods import Params, Response, RpcCall
-from orchestr8.rpc.methods.nodes import SignedCertificate
+from orchestr8.rpc.methods.certificates import SignedCertificate
 from orchestr8.rpc.network import TlsNetwork
 from orchestr8.rpc.service import PUBLIC
 from orchestr8.util.clock import Clock

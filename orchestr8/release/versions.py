@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from orchestr8.errors import Conflict, NotFound, StorageFull
+from orchestr8.release import file as release_file
 from orchestr8.release import tree
-from orchestr8.release.file import Release
 from orchestr8.release.manifest import VERSION_PATTERN, check_architecture, own_architecture, version_order
 from orchestr8.util.atomic_files import replace_symlink, sync_directory, sync_file_system
 from orchestr8.util.trees import remove_tree
@@ -63,7 +63,7 @@ class Versions:
             raise NotFound(f"version {version!r} is not in {self.directory}: install its file first")
         return self.directory / version / tree.FILE
 
-    def place(self, release: Release, unpacked: Path | None = None) -> Path:
+    def place(self, release: release_file.Release, unpacked: Path | None = None) -> Path:
         """Unpack the release unless it is already installed, and return its tree. This does not switch versions.
 
         For ``unpacked``, see ``Release.unpack``. Raises BadRelease or StorageFull, or Conflict if a different build of
@@ -128,7 +128,7 @@ class Versions:
         link = self.directory / name
         return link.readlink().name if link.is_symlink() and link.is_dir() else None
 
-    def _unpack(self, release: Release, new: Path, unpacked: Path | None) -> None:
+    def _unpack(self, release: release_file.Release, new: Path, unpacked: Path | None) -> None:
         needed_bytes = release.manifest.tree_bytes + len(release.content)
         full = StorageFull(
             f"{release.manifest.version} needs {needed_bytes // _MB + 1} MB in {self.directory}, but that disk has "

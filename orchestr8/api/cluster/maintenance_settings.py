@@ -9,7 +9,7 @@ from typing import Annotated, NamedTuple
 
 from orchestr8.api.fields import ApiStruct, about
 from orchestr8.api.validation.field_errors import FieldErrors
-from orchestr8.api.workloads.schedule import zone
+from orchestr8.api.workloads import schedule as schedules
 
 _DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _DAY_GROUPS = {"daily": "mon-sun", "day": "mon-sun", "weekday": "mon-fri", "weekend": "sat-sun"}
@@ -109,7 +109,7 @@ def window_zone(name: str) -> dt.tzinfo:
     """Return the named time zone, or UTC for "". Raises ValueError."""
     if name == "localtime":
         raise ValueError("the masters' local time zones may differ: use a name such as Europe/Berlin")
-    return zone(name or None)
+    return schedules.zone(name or None)
 
 
 def next_opening(settings: MaintenanceSettings, now: dt.datetime) -> WindowOpening | None:

@@ -6,10 +6,9 @@ import contextlib
 from collections.abc import Iterator
 
 from orchestr8.api.machinery.conditions import document_has_finished
-from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import confirm, echo
-from orchestr8.cli.failures import NOT_FOUND, Failure, require_root
+from orchestr8.cli.failures import NOT_FOUND, Failure, reporting_errors, require_root
 from orchestr8.cli.from_docker import claims, entrances, recovery
 from orchestr8.cli.from_docker.engine import EngineClient, local_socket
 from orchestr8.cli.from_docker.guard import start_guard

@@ -14,8 +14,8 @@ import time
 from pathlib import Path
 from subprocess import DEVNULL
 
-from orchestr8.cli.cluster import Cluster, reporting_errors
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.failures import Failure, reporting_errors
 from orchestr8.cli.from_docker.journal import project_lock, read_journal
 from orchestr8.cli.from_docker.recovery import settle
 from orchestr8.cli.host import units

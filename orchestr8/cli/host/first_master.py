@@ -14,7 +14,7 @@ from orchestr8 import config
 from orchestr8.cli.failures import Failure
 from orchestr8.cli.host import adoption, setup_marker
 from orchestr8.pki import files
-from orchestr8.raft.membership.founding import IDENTITY
+from orchestr8.raft.files.disk import IDENTITY
 from orchestr8.util.names import host_name
 from orchestr8.worker.network import host_address
 

@@ -7,9 +7,8 @@ import sys
 from collections.abc import Collection
 from pathlib import Path
 
-from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import Failure, require_root
+from orchestr8.cli.failures import Failure, reporting_errors, require_root
 from orchestr8.cli.host import packages, preflight, units
 from orchestr8.cli.shell import installed_files
 from orchestr8.distributions.host import own_system

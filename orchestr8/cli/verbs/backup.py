@@ -101,7 +101,7 @@ def verify(open_cluster: Any, what: str, key_text: str | None) -> None:
 
     A FILE is verified locally, without contacting the cluster, using --recovery-key-file or this master's key.
     """
-    from orchestr8.cli.cluster import reporting_errors
+    from orchestr8.cli.failures import reporting_errors
 
     with reporting_errors():
         file = _local_file(what)

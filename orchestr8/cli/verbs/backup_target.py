@@ -13,10 +13,10 @@ from typing import Any
 import click
 
 from orchestr8.cli.backup_operations import run_operation
-from orchestr8.cli.cluster import Cluster, reporting_errors, with_cluster, with_cluster_opener
+from orchestr8.cli.cluster import Cluster, with_cluster, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import NOT_FOUND, Failure
+from orchestr8.cli.failures import NOT_FOUND, Failure, reporting_errors
 from orchestr8.cli.objects.files import read_text
 from orchestr8.cli.options import option_value
 from orchestr8.cli.verbs.completion import complete_names

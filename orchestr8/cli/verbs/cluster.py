@@ -12,12 +12,11 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
-from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import suggested_commands
 from orchestr8.cli.display.problem_list import print_reported_problems
 from orchestr8.cli.display.recovery_key import print_recovery_key
 from orchestr8.cli.display.wrapping import confirm, echo
-from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.failures import TIMED_OUT, Failure, reporting_errors
 from orchestr8.cli.host.local_master import kubeconfig_hints, kubeconfig_option, kubeconfig_path
 from orchestr8.cli.remote import cluster_file, plan, ssh
 from orchestr8.cli.remote.cluster_file import ClusterFile, WantedHost

@@ -11,8 +11,9 @@ import click
 
 from orchestr8.cli.builds.compose import build_project, keep_built_images, use_last_builds
 from orchestr8.cli.builds.request import BuiltImage
-from orchestr8.cli.cluster import Cluster, F, duration_seconds, reporting_errors, with_cluster
+from orchestr8.cli.cluster import Cluster, F, duration_seconds, with_cluster
 from orchestr8.cli.display import output
+from orchestr8.cli.failures import reporting_errors
 from orchestr8.cli.objects.compose_images import ProjectImages
 from orchestr8.cli.objects.compose_imported import ImportedImages
 from orchestr8.cli.objects.compose_project import CLAIM, KINDS, WORKLOADS, ProjectObjects

@@ -20,10 +20,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from orchestr8.cli.cluster import Cluster, reporting_errors
 from orchestr8.cli.display import suggested_commands
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import TIMED_OUT, Failure, require_root
+from orchestr8.cli.failures import TIMED_OUT, Failure, reporting_errors, require_root
 from orchestr8.cli.host.local_master import (
     kubeconfig_document,
     kubeconfig_hints,
@@ -32,8 +31,8 @@ from orchestr8.cli.host.local_master import (
     local_authorities,
 )
 from orchestr8.cli.renamed import keep_former_name
-from orchestr8.client.access import default_kubeconfig
 from orchestr8.errors import ConfigError, Orchestr8Error
+from orchestr8.util.code_metadata import discard_code_metadata
 from orchestr8.util.deferred_imports import deferred_imports
 from orchestr8.util.names import host_name
 
@@ -139,6 +138,7 @@ def _on_ready(added: MergedKubeconfig, notes: list[str]) -> None:
         return
 
     def print_with_link() -> None:
+        from orchestr8.cli.cluster import Cluster
         from orchestr8.cli.verbs.dashboard import link_line
 
         with closing(Cluster([added.path], added.context, None)) as cluster:
@@ -149,6 +149,8 @@ def _on_ready(added: MergedKubeconfig, notes: list[str]) -> None:
 
 
 def _print_first_steps(added: MergedKubeconfig, dashboard_line: str, notes: list[str]) -> None:
+    from orchestr8.client.access import default_kubeconfig
+
     lines = [
         "",
         *kubeconfig_hints(added, default_kubeconfig()),
@@ -214,7 +216,7 @@ def master(ctx: click.Context, /, **options: Any) -> None:
             config.load_master, options["config"], flags=_flags("master", options, name=options["name"])
         )
         settings = load()
-        with _loading_role():  # load the settings first, so that an invalid setting is reported immediately
+        with _loading_master():  # load the settings first, so that an invalid setting is reported immediately
             from orchestr8.master.main import run_master
 
         async def role(lifetime: Lifetime) -> None:
@@ -274,10 +276,22 @@ def _loading_role() -> Iterator[None]:
             from orchestr8 import config, supervise
 
             with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
+                discard_code_metadata()  # twice, so that the role's code reuses the memory of the libraries' text
+                gc.freeze()
                 yield
+        discard_code_metadata()
     finally:
         gc.freeze()
         gc.enable()
+
+
+@contextmanager
+def _loading_master() -> Iterator[None]:
+    with _loading_role():
+        from orchestr8.master.first_use import deferred_modules
+
+        with deferred_imports(deferred_modules()):
+            yield
 
 
 def _run_daemon(

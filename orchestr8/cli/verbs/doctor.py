@@ -10,12 +10,12 @@ from collections.abc import Callable, Mapping, Sequence
 import click
 import msgspec
 
-from orchestr8.cli.cluster import Cluster, print_page_address, reporting_errors, with_cluster_opener
+from orchestr8.cli.cluster import Cluster, print_page_address, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_count
 from orchestr8.cli.display.problem_list import print_problems
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import CHECK_FAILED, FAILED
+from orchestr8.cli.failures import CHECK_FAILED, FAILED, reporting_errors
 from orchestr8.cli.host.diagnosis import examine_this_host, roles_here
 from orchestr8.doctor.model import CheckResult
 from orchestr8.doctor.pairs import listed

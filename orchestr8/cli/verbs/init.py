@@ -8,8 +8,7 @@ from pathlib import Path
 import click
 
 from orchestr8.backup.restic.address import is_address
-from orchestr8.cli.cluster import reporting_errors
-from orchestr8.cli.failures import require_root, require_writable
+from orchestr8.cli.failures import reporting_errors, require_root, require_writable
 from orchestr8.cli.host.local_master import kubeconfig_option, kubeconfig_path
 from orchestr8.cli.host.public_address import public_address_option
 from orchestr8.cli.objects.files import read_text

@@ -15,10 +15,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import output, suggested_commands
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import UNREACHABLE, Failure, require_root, require_writable
+from orchestr8.cli.failures import UNREACHABLE, Failure, reporting_errors, require_root, require_writable
 from orchestr8.cli.host.local_master import kubeconfig_document, kubeconfig_hints, local_authorities
 from orchestr8.cli.host.public_address import check_master_is_reachable, public_address_option, reachable_masters
 from orchestr8.cli.objects.files import read_text

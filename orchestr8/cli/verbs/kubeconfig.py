@@ -8,9 +8,8 @@ from pathlib import Path
 
 import click
 
-from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.failures import Failure, reporting_errors
 from orchestr8.cli.host.local_master import (
     kubeconfig_document,
     kubeconfig_hints,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
-from orchestr8.cli.cluster import duration_seconds, reporting_errors
+from orchestr8.cli.cluster import duration_seconds
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import require_root
+from orchestr8.cli.failures import reporting_errors, require_root
 
 
 @click.command(

@@ -12,9 +12,9 @@ from urllib.parse import urlsplit
 
 import click
 
-from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.failures import Failure, reporting_errors
 from orchestr8.cli.login.token_cache import CREDENTIAL_OPTION, TokenCache
 from orchestr8.cli.options import option_value
 from orchestr8.client.access import kubeconfig_paths

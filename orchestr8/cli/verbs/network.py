@@ -8,10 +8,10 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import CHECK_FAILED, Failure, require_root
+from orchestr8.cli.failures import CHECK_FAILED, Failure, reporting_errors, require_root
 from orchestr8.cli.objects.pods import find_pod
 from orchestr8.cli.transport.http import MERGE
 from orchestr8.cli.verbs.completion import complete_names

@@ -17,10 +17,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import Failure
+from orchestr8.cli.failures import Failure, reporting_errors
 from orchestr8.cli.host.local_master import local_master_settings
 from orchestr8.errors import ConfigError
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import datetime as dt
+import json
 import random
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,10 +18,11 @@ from urllib.parse import urlsplit
 import click
 
 from orchestr8.api.well_known import BOOTSTRAP_TOKEN_SECRET
-from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster
+from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster
 from orchestr8.cli.display import output
 from orchestr8.cli.display.output import format_duration
 from orchestr8.cli.display.wrapping import echo
+from orchestr8.cli.failures import reporting_errors
 from orchestr8.cli.host.local_master import local_master_settings
 from orchestr8.errors import BadRequest, ConfigError, NotFound
 
@@ -73,7 +75,7 @@ def create_token(
     cluster: Cluster, role: str, *, uses: int, ttl: str | None, name: str = ""
 ) -> tuple[join_tokens.JoinToken, dt.timedelta]:
     """Create a token and return it with its lifetime. If ``name`` is given, only that host may use it."""
-    from orchestr8.api.encoding import codec
+    from orchestr8.api.encoding import canonical  # unlike the codec, it does not import every kind
     from orchestr8.pki import ca, join_tokens
 
     if cluster.access.ca_pem is None:
@@ -85,7 +87,7 @@ def create_token(
     join_token = join_tokens.new(random.SystemRandom(), ca.spki_sha256(_servers_ca(cluster, cluster.access.ca_pem)))
     secret = join_tokens.stored(join_token, role=role, uses=uses, expires=dt.datetime.now(dt.UTC) + lifetime, name=name)
     path = cluster.find("secrets").path(join_tokens.NAMESPACE)
-    cluster.api.request("POST", path, codec.to_builtins(secret))
+    cluster.api.request("POST", path, json.loads(canonical.encode(secret)))
     return join_token, lifetime
 
 

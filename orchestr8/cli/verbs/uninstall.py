@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from orchestr8.cli.cluster import reporting_errors
 from orchestr8.cli.display.output import format_count
 from orchestr8.cli.display.wrapping import confirm, echo
-from orchestr8.cli.failures import Failure, failure, require_root
+from orchestr8.cli.failures import Failure, failure, reporting_errors, require_root
 from orchestr8.cli.host import units
 from orchestr8.errors import Orchestr8Error
 from orchestr8.release import tree, versions

@@ -14,10 +14,10 @@ from urllib.parse import quote
 
 import click
 
-from orchestr8.cli.cluster import Cluster, duration_seconds, reporting_errors, with_cluster_opener
+from orchestr8.cli.cluster import Cluster, duration_seconds, with_cluster_opener
 from orchestr8.cli.display import output
 from orchestr8.cli.display.wrapping import echo
-from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure, require_root
+from orchestr8.cli.failures import CHECK_FAILED, UNREACHABLE, Failure, reporting_errors, require_root
 from orchestr8.errors import DeadlineExceeded, NotFound, Orchestr8Error, OutcomeUnknown, TooManyRequests, Unavailable
 
 PATH = "/orchestr8/v1/upgrade"

@@ -24,7 +24,7 @@ from orchestr8.api.operation import (
     OperationRequester,
     describe_release_conflict,
 )
-from orchestr8.backup.recovery_keys import shared_key
+from orchestr8.backup.key_sync import shared_key
 from orchestr8.errors import Conflict, TooManyRequests
 from orchestr8.master.access.identity import Identity
 from orchestr8.store.view import View

@@ -21,6 +21,7 @@ from orchestr8.master.nodes.sessions import node_name
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.pki import certificates
 from orchestr8.rpc.methods import nodes as node_rpc
+from orchestr8.rpc.methods.certificates import SignedCertificate
 from orchestr8.rpc.service import RpcPeer, RpcService
 
 # For each path, the Node subresources that grant access (any one is enough). Other paths require nodes/proxy.
@@ -36,7 +37,7 @@ _SUBRESOURCES = {
 def kubelet_access_service(deps: ApiDeps) -> RpcService:
     """Return the RPC service. A node can only make requests about itself."""
 
-    async def certificate(peer: RpcPeer, params: node_rpc.KubeletCertificateParams) -> node_rpc.SignedCertificate:
+    async def certificate(peer: RpcPeer, params: node_rpc.KubeletCertificateParams) -> SignedCertificate:
         node = deps.store.view().get(Node, "", node_name(peer))
         if node is None:
             raise NotFound(f"node {node_name(peer)} is not registered: register first")
@@ -46,7 +47,7 @@ def kubelet_access_service(deps: ApiDeps) -> RpcService:
         names = server_names(node, peer.address.rpartition(":")[0].strip("[]"), reserved)
         subject = certificates.kubelet_server(node.metadata.name, names)
         signed = certificates.issue(deps.trust.authorities.server, key, subject, deps.clock.now())
-        return node_rpc.SignedCertificate(certificate_pem=signed, ca_pem=deps.trust.authorities.bundle_pem)
+        return SignedCertificate(certificate_pem=signed, ca_pem=deps.trust.authorities.bundle_pem)
 
     async def authorize(peer: RpcPeer, query: node_rpc.KubeletClient) -> None:
         node = node_name(peer)

@@ -21,7 +21,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.discovery import version_info
 from orchestr8.master.apiserver.messages import TEXT, Request, Response
 from orchestr8.master.apiserver.request_metrics import RequestMetrics
-from orchestr8.master.metrics.objects import WRITERS, write_object
+from orchestr8.master.metrics import objects as object_metrics
 from orchestr8.problems import FAILURE, WARNING, Problem, shown
 from orchestr8.util.exposition import Exposition
 
@@ -81,14 +81,14 @@ class MetricsEndpoint:
     async def _object_series(self, identity: Identity) -> list[bytes]:
         """Return the series of the kinds that the caller may list cluster-wide. They reveal as much as a list."""
         parts = []
-        for kind in map(kinds.by_name, WRITERS):
+        for kind in map(kinds.by_name, object_metrics.WRITERS):
             view = self._deps.store.view()
             if not authorization.is_allowed(identity, Attributes("list", kind.group, kind.plural), view):
                 parts.append(f"# No series of {kind.plural}: this account may not list them.\n".encode())
                 continue
             series = Exposition("kube-state-metrics")
             for number, stored in enumerate(view.stored_list(kind.name), 1):
-                write_object(series, stored.obj)
+                object_metrics.write_object(series, stored.obj)
                 if number % _OBJECTS_PER_CHECKPOINT == 0:
                     await trio.lowlevel.checkpoint()
             for family in series.families():

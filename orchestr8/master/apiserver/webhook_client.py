@@ -13,8 +13,8 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.admission.webhooks import WebhookClientConfig
 from orchestr8.errors import Unavailable
+from orchestr8.master.apiserver import remote_servers
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.remote_servers import CALL_ERRORS, RemoteServer, call_server, describe_failure
 from orchestr8.outbound.async_http import HttpClientConnection
 
 _SHOWN_BYTES = 2_048  # how much of an error response's body is shown
@@ -55,21 +55,21 @@ async def post_review(deps: ApiDeps, client: WebhookClientConfig, review: bytes,
     try:
         with trio.fail_after(seconds):
             # Webhooks must tolerate a repeated review, because a conflicting write also causes one.
-            await call_server(deps.real or deps, server, exchange, repeatable=True)
+            await remote_servers.call_server(deps.real or deps, server, exchange, repeatable=True)
     except trio.TooSlowError as error:
         raise WebhookCallFailed(f'Post "{url}": context deadline exceeded') from error
-    except CALL_ERRORS as error:
-        raise WebhookCallFailed(f'Post "{url}": {describe_failure(error, server)}') from error
+    except remote_servers.CALL_ERRORS as error:
+        raise WebhookCallFailed(f'Post "{url}": {remote_servers.describe_failure(error, server)}') from error
     return body
 
 
-def webhook_server(client: WebhookClientConfig) -> RemoteServer:
+def webhook_server(client: WebhookClientConfig) -> remote_servers.RemoteServer:
     """Return the server that a client configuration refers to. Raises ValueError for an invalid URL."""
     if (service := client.service) is None:
         url = urlsplit(client.url or "")
-        return RemoteServer(url.hostname or "", url.port or 443, ca_bundle=client.ca_bundle)
+        return remote_servers.RemoteServer(url.hostname or "", url.port or 443, ca_bundle=client.ca_bundle)
     host = f"{service.name}.{service.namespace}.svc"
-    return RemoteServer(host, service.port or 443, (service.namespace, service.name), client.ca_bundle)
+    return remote_servers.RemoteServer(host, service.port or 443, (service.namespace, service.name), client.ca_bundle)
 
 
 async def _post(http: HttpClientConnection, host: str, target: str, body: bytes) -> bytes:

@@ -14,7 +14,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from orchestr8.api.images.builds import ImageDetails
-from orchestr8.api.operation import BAD_OPTION, NOTE, RELEASE, RESULT, ROLLBACK
+from orchestr8.api.operation import BAD_OPTION, NOTE, RESULT, ROLLBACK
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import AlreadyExists, Conflict, Invalid, NotFound, Orchestr8Error
 from orchestr8.manifests.app_release import (
@@ -41,8 +41,8 @@ from orchestr8.master.app_releases.pods import find_loaded_image, pods_of
 from orchestr8.master.app_releases.session import WRITE_ATTEMPTS, ReleaseSession
 from orchestr8.master.app_releases.site import ReleaseSite
 from orchestr8.master.app_releases.state import ReleaseStage, ReleaseState, load_state, store_state
-from orchestr8.master.app_releases.undo import describe_lost_options, undo_release
-from orchestr8.master.operations.requested import OperationFailed, OperationRun, OperationType, is_transient
+from orchestr8.master.app_releases.undo import describe_lost_options
+from orchestr8.master.operations.requested import OperationFailed, OperationRun, is_transient
 from orchestr8.master.storage.rollback.automatic import take_restore_point
 
 _SERVING_KINDS = ("Deployment", "Service", "Ingress")  # the other objects must exist for the release command
@@ -358,8 +358,5 @@ class _Release:
         await store_state(self._session, self._state)
 
 
-async def _perform(run: OperationRun) -> None:
+async def perform_release(run: OperationRun) -> None:
     await _Release(run).perform()
-
-
-RELEASE_OPERATIONS = {RELEASE: OperationType(_perform, lambda each: each.spec.target, undo_release, queues=True)}

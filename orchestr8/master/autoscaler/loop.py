@@ -15,8 +15,8 @@ import trio
 from orchestr8.error_boundary import ErrorBoundary, raising
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
-from orchestr8.master.autoscaler.decide import ScalingHistory, adapter_queries, decide
+from orchestr8.master.autoscaler import adapters
+from orchestr8.master.autoscaler import decide as decisions
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.state.events import record_events, report_error
@@ -51,19 +51,19 @@ async def run_autoscaler(
     admit: AdmitWrites = admit_all,
 ) -> None:
     """Run for one leadership term, until cancelled. ``usage`` returns the usage of each node."""
-    histories: dict[str, ScalingHistory] = {}  # by the autoscaler's uid
+    histories: dict[str, decisions.ScalingHistory] = {}  # by the autoscaler's uid
     while True:
         await trio.sleep(SYNC_PERIOD_SECONDS)
         if not store.view().stored_list(_KIND):
             continue
-        answers = await _query_adapters(get, adapter_queries(store.view()))
+        answers = await _query_adapters(get, decisions.adapter_queries(store.view()))
         node_usage = await usage()
         previous, histories = histories, {}
         for stored in store.view().stored_list(_KIND):
             uid, now = stored.obj.metadata.uid, Moment(clock.now(), clock.monotonic_seconds())
-            history = previous.get(uid, ScalingHistory())
+            history = previous.get(uid, decisions.ScalingHistory())
             with ErrorBoundary("an autoscaler", key=stored.key) as boundary:
-                plan, histories[uid] = decide(store.view(), stored.key, now, node_usage, history, answers)
+                plan, histories[uid] = decisions.decide(store.view(), stored.key, now, node_usage, history, answers)
                 await _execute(leadership, store, stored.key, plan, now, names, admit)
             if boundary.message:
                 view = store.view()
@@ -71,13 +71,13 @@ async def run_autoscaler(
             await trio.lowlevel.checkpoint()  # an empty plan does not wait for anything
 
 
-async def _query_adapters(get: GetFromAdapter, queries: Iterable[AdapterQuery]) -> AdapterAnswers:
+async def _query_adapters(get: GetFromAdapter, queries: Iterable[adapters.AdapterQuery]) -> adapters.AdapterAnswers:
     """Query the adapters concurrently under one timeout, so that a hung adapter cannot block other workloads."""
-    answers: dict[AdapterQuery, bytes | str] = dict.fromkeys(
+    answers: dict[adapters.AdapterQuery, bytes | str] = dict.fromkeys(
         queries, f"no response within {_QUERY_TIMEOUT_SECONDS:g} s"
     )
 
-    async def fetch(query: AdapterQuery) -> None:
+    async def fetch(query: adapters.AdapterQuery) -> None:
         try:
             with raising(Orchestr8Error, "a metrics query", path=query.path):
                 answers[query] = await get(query.api_service, query.path, _IDENTITY)

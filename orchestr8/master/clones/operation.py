@@ -37,7 +37,7 @@ from orchestr8.master.clones.removal import delete_copy
 from orchestr8.master.clones.request import CLONE, check_may_clone, check_nodes
 from orchestr8.master.clones.session import CloneSession
 from orchestr8.master.clones.volumes import check_volumes, copy_volumes
-from orchestr8.master.operations.requested import OperationFailed, OperationRun, OperationType
+from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.storage.backups.plan import due_first_backups
@@ -59,7 +59,7 @@ def already_exists(name: str) -> AlreadyExists:
     return AlreadyExists(f"namespace {name} already exists, and a clone never overwrites one: choose another name")
 
 
-async def _perform(run: OperationRun) -> None:
+async def perform_clone(run: OperationRun) -> None:
     session = CloneSession(run)
     check_may_clone(session.view, run.requester, session.source, session.copy)
     check_nodes(session.view)
@@ -92,7 +92,7 @@ async def _perform(run: OperationRun) -> None:
     await _finish(session, plan, await _wait_for_pods(session))
 
 
-async def _undo(run: OperationRun) -> str:
+async def undo_clone(run: OperationRun) -> str:
     session = CloneSession(run)
     if (namespace := _own_namespace(session)) is None:
         return ""
@@ -219,6 +219,3 @@ async def _finish(session: CloneSession, plan: clone.ClonePlan, not_ready: list[
     cron_jobs = [each["metadata"]["name"] for each in plan.objects if each["kind"] == "CronJob"]
     result = {"isNew": True, "hosts": plan.hosts, "cronJobs": cron_jobs, "notReady": not_ready, "expiresAt": expires_at}
     await session.run.succeed(result, complete)
-
-
-CLONE_OPERATIONS = {CLONE: OperationType(_perform, lambda operation: operation.spec.target, _undo)}

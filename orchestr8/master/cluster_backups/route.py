@@ -27,10 +27,10 @@ import msgspec
 import trio
 
 from orchestr8.backup import archive, manager, recovery_keys
+from orchestr8.backup import restore as restoring
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.peers import BackupPeers
 from orchestr8.backup.recovery_keys import RecoveryKey
-from orchestr8.backup.restore import ReportStep, RestoreStep, restore
 from orchestr8.errors import BadRequest, Forbidden, NotFound, Orchestr8Error, Unavailable
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
@@ -120,7 +120,7 @@ class BackupHandler:
     def _compare(self, request: Request, path: Path) -> StreamResponse:
         keys = self._keys(request)
 
-        async def compare(_report: ReportStep) -> list[str]:
+        async def compare(_report: restoring.ReportStep) -> list[str]:
             _, state = await trio.to_thread.run_sync(archive.load, path, keys)
             return describe_volume_changes(self.keeper.store.view(), state.view())
 
@@ -142,9 +142,9 @@ class BackupHandler:
     def _restore(self, request: Request, path: Path, upload: str = "") -> StreamResponse:
         keys = self._keys(request)
 
-        async def run_restore(report: ReportStep) -> Any:
+        async def run_restore(report: restoring.ReportStep) -> Any:
             try:
-                return await restore(
+                return await restoring.restore(
                     self.keeper.store,
                     path,
                     keys,
@@ -175,7 +175,7 @@ def _verification(verified: archive.Verified) -> dict[str, Any]:
     return {"header": verified.header, "digest": verified.digest, "objects": verified.objects}
 
 
-def _progress_response(work: Callable[[ReportStep], Awaitable[Any]]) -> StreamResponse:
+def _progress_response(work: Callable[[restoring.ReportStep], Awaitable[Any]]) -> StreamResponse:
     async def run(send: Send) -> None:
         async def line(value: Any) -> None:
             await send(msgspec.json.encode(value) + b"\n")
@@ -185,7 +185,7 @@ def _progress_response(work: Callable[[ReportStep], Awaitable[Any]]) -> StreamRe
                 await trio.sleep(_KEEPALIVE_SECONDS)
                 await line({})
 
-        async def report(step: RestoreStep) -> None:
+        async def report(step: restoring.RestoreStep) -> None:
             await line({"step": step})
 
         async with trio.open_nursery() as nursery:

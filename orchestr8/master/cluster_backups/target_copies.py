@@ -15,12 +15,12 @@ import trio
 from orchestr8.api.storage.backup_status import read_backup_status
 from orchestr8.api.storage.trash_entry import earlier_uids
 from orchestr8.api.storage.volume import PersistentVolume, node_of
-from orchestr8.backup.cluster_repository import open_own_repository, upload_state
+from orchestr8.backup import cluster_repository
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.protocols import CopyStatus
+from orchestr8.backup.restic import output as restic_output
 from orchestr8.backup.restic.address import CLUSTER_REPOSITORY
 from orchestr8.backup.restic.messages import Retention
-from orchestr8.backup.restic.output import RepositoryLocked
 from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.volume_rules.backup_target import TARGET_KEY, read_target, target_repository
@@ -99,10 +99,12 @@ async def _try_copying(keeper: BackupManager, *, is_outdated: bool) -> str:
 
 async def _copy(keeper: BackupManager, *, is_outdated: bool) -> None:
     repository = target_repository(keeper.store.view(), CLUSTER_REPOSITORY)
-    async with open_own_repository(keeper, repository) as (restic, backups):
+    async with cluster_repository.open_own_repository(keeper, repository) as (restic, backups):
         local_at = keeper.status.newest_at
         if is_outdated or not backups or (local_at and backups[-1].at <= local_at):
-            await upload_state(keeper, restic)
+            await cluster_repository.upload_state(keeper, restic)
             if keeper.store.leads and len(backups) >= keeper.keep:
-                with suppress(RepositoryLocked):  # another master is uploading, and the next upload prunes
+                with suppress(
+                    restic_output.RepositoryLocked
+                ):  # another master is uploading, and the next upload prunes
                     await restic.prune(keeper.clusters[0], Retention(last=keeper.keep, daily=keeper.keep))

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import OperationSpec
+from orchestr8.api.operation import DATABASE_UPGRADE, OperationSpec
 from orchestr8.api.validation import syntax
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.errors import AlreadyExists, BadRequest, NotFound
@@ -26,7 +26,7 @@ from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
-from orchestr8.master.databases.upgrade import DATABASE_UPGRADE, UpgradeParameters
+from orchestr8.master.databases.upgrade import UpgradeParameters
 from orchestr8.master.operations.route import operation_spec, start_operation
 from orchestr8.master.volume_rules.backup_target import read_target
 

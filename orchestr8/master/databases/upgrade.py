@@ -18,7 +18,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import NOTE, RESULT, Operation
+from orchestr8.api.operation import NOTE, RESULT
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import backup_policy
@@ -35,10 +35,9 @@ from orchestr8.manifests.databases.engines import POSTGRES
 from orchestr8.manifests.databases.objects import REPLICATED_CLASS, Database, claim_name
 from orchestr8.master.databases.session import UpgradeSession
 from orchestr8.master.ingress.holds import holding_sites
-from orchestr8.master.operations.requested import OperationFailed, OperationRun, OperationType
+from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.storage import listing, scratch
 
-DATABASE_UPGRADE = "DatabaseUpgrade"
 _CREATED_BY = "orchestr8.io/created-by-operation"  # on the new claim
 _STOP_SECONDS, _START_SECONDS = 120.0, 300.0
 
@@ -306,12 +305,9 @@ def _quoting_log() -> Iterator[None]:
         raise OperationFailed(f"{error.message}: {error.log}" if error.log else error.message) from error
 
 
-def _volume_of_claim(operation: Operation) -> str:
-    return f'the volume of "{operation.spec.parameters.get("claim")}"'  # the same words as for a restore or move
+async def perform_upgrade(run: OperationRun) -> None:
+    await _Upgrade(run).perform()
 
 
-DATABASE_OPERATIONS = {
-    DATABASE_UPGRADE: OperationType(
-        lambda run: _Upgrade(run).perform(), _volume_of_claim, lambda run: _Upgrade(run).undo()
-    )
-}
+async def undo_upgrade(run: OperationRun) -> str:
+    return await _Upgrade(run).undo()

@@ -8,10 +8,9 @@ from __future__ import annotations
 from typing import Any
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.cluster.drain import DRAIN
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery.conditions import find_condition
-from orchestr8.api.operation import NOTE, TIMED_OUT, WARNING, Operation, operation_command
+from orchestr8.api.operation import NOTE, TIMED_OUT, WARNING, operation_command
 from orchestr8.api.well_known import BY_USER, CORDONED_BY, REBOOT_REQUIRED, REBOOTS_FROM
 from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.apiserver.object_client import RequestRejected
@@ -20,12 +19,12 @@ from orchestr8.master.drain import hosts, window
 from orchestr8.master.drain.evictions import check_cordoned, remove_pods
 from orchestr8.master.drain.reboot import check_may_reboot, reboot_host, wait_until_safe
 from orchestr8.master.drain.session import DrainSession
-from orchestr8.master.operations.requested import OperationFailed, OperationRun, OperationType, is_transient
+from orchestr8.master.operations.requested import OperationFailed, OperationRun, is_transient
 
 _COPIES_POLL_SECONDS = 0.5
 
 
-async def _perform(run: OperationRun) -> None:
+async def perform_drain(run: OperationRun) -> None:
     session = DrainSession(run)
     if not run.is_committed:
         if session.options.reboot:
@@ -181,7 +180,7 @@ async def _wait_for_copies(session: DrainSession, name: str) -> None:
             check_cordoned(session, name)
 
 
-async def _undo(run: OperationRun) -> str:
+async def undo_drain(run: OperationRun) -> str:
     """Uncordon the node that a failed reboot has cordoned. Other drains leave their nodes cordoned, as in kubectl."""
     session = DrainSession(run)
     remaining = session.options.nodes[session.state.position :]
@@ -213,11 +212,3 @@ async def _release_node(session: DrainSession, node: Node) -> str:
         patch: dict[str, Any] = {"metadata": {"annotations": {CORDONED_BY: None, REBOOTS_FROM: None}}}
         await session.patch_node(name, patch | ({"spec": {"unschedulable": None}} if must_uncordon else {}))
     return f"Node {name} is uncordoned" if must_uncordon else ""
-
-
-def _subject(operation: Operation) -> str:
-    """Only one host of the cluster reboots at a time. Other drains do not exclude each other, as in kubectl."""
-    return "the cluster" if operation.spec.parameters.get("reboot") else operation.name
-
-
-DRAIN_OPERATIONS = {DRAIN: OperationType(_perform, _subject, _undo)}

@@ -26,7 +26,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.apiserver.verbs.streams.logs import write_to_socket
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol
-from orchestr8.master.logs.fan_out import FanOut, StreamShare, selected_pods
+from orchestr8.master.logs import fan_out as merged_logs
 from orchestr8.store.stored import StoredObject
 
 JSON_LINES = "application/jsonl"
@@ -60,15 +60,15 @@ class LogsRoute:
             search = _restrict_to_workload(search, workload)
         if pod and not search.deleted:
             await _find(call, deps, "Pod", namespace, pod)
-        if (count := len(selected_pods(deps.store.view(), search))) > limits.LOG_PODS:
+        if (count := len(merged_logs.selected_pods(deps.store.view(), search))) > limits.LOG_PODS:
             raise LimitExceeded(
                 f"{count} pods match, but at most {limits.LOG_PODS} can be read at once: narrow the selector"
             )
         if search.tail_lines is None and (shared := query.number("tailShared")) is not None:
             search = msgspec.structs.replace(search, tail_lines=_lines_per_pod(shared, count, search))
-        share = StreamShare(call.identity.user, self._worker_streams)
+        share = merged_logs.StreamShare(call.identity.user, self._worker_streams)
         sees_nodes = call.may(Attributes("list", resource="nodes"))
-        fan_out = FanOut(deps, search, workload, share, stays=query.flag("stay"), sees_nodes=sees_nodes)
+        fan_out = merged_logs.FanOut(deps, search, workload, share, stays=query.flag("stay"), sees_nodes=sees_nodes)
         if request.upgrade:
             protocol = choose_subprotocol(request, (_SUBPROTOCOL,), "logs")
             return call.stream(SocketResponse(lambda socket: write_to_socket(socket, fan_out.run), protocol), needed)

@@ -20,11 +20,10 @@ from orchestr8.error_boundary import ErrorBoundary, raising, run_with_restarts
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.notifications import decide, message, record, webhooks
+from orchestr8.master.notifications import decide, delivery, message, record, webhooks
 from orchestr8.master.notifications.channels import Channel, Settings, channels
 from orchestr8.master.notifications.crash_logs import lost_owner_removals, with_crash_logs
 from orchestr8.master.notifications.decide import Notice
-from orchestr8.master.notifications.delivery import Deliver
 from orchestr8.master.notifications.record import ChannelFailure, NotificationRecord
 from orchestr8.master.policy.address_guard import AddressGuard, cluster_guard
 from orchestr8.problems import Problem
@@ -56,7 +55,7 @@ class _ChannelState:
 class Notifier:
     """Sends one master's notifications. ``server`` is its API URL; ``ranges`` are the pod and Service CIDRs."""
 
-    def __init__(self, deps: ApiDeps, deliver: Deliver, me: str, server: str, ranges: Sequence[str]) -> None:
+    def __init__(self, deps: ApiDeps, deliver: delivery.Deliver, me: str, server: str, ranges: Sequence[str]) -> None:
         self.me = me
         self._deps = deps
         self._deliver = deliver

@@ -11,7 +11,7 @@ import msgspec
 import trio
 
 from orchestr8.backup import encryption
-from orchestr8.backup.recovery_keys import shared_key
+from orchestr8.backup.key_sync import shared_key
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.deps import ApiStore
 from orchestr8.store.view import View

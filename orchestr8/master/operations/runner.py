@@ -47,11 +47,19 @@ class LeaderJob(NamedTuple):
 
 
 class JobSource(NamedTuple):
-    """``jobs`` is called periodically, and after a change to one of ``kinds``. ``task`` names the work in the log."""
+    """``jobs`` is called periodically, and after a change to one of ``kinds``. ``task`` names the work in the log.
+
+    A source with ``subjects`` has no jobs while the cluster has no object of those kinds, and its code is not loaded.
+    """
 
     task: str
     jobs: Callable[[ApiDeps], Iterable[LeaderJob]]
     kinds: tuple[str, ...] = ()
+    subjects: tuple[str, ...] = ()
+
+    def list_jobs(self, deps: ApiDeps) -> Iterable[LeaderJob]:
+        is_unused = self.subjects and set(self.subjects).isdisjoint(deps.store.view().kinds())
+        return () if is_unused else self.jobs(deps)
 
 
 class StartedJob:
@@ -95,7 +103,7 @@ class _SourceRunner:
             for kind in self._source.kinds:
                 nursery.start_soon(self._watch, Key(kind, "", ""))
             while True:
-                jobs = {job.key: job for job in self._source.jobs(self._deps)}
+                jobs = {job.key: job for job in self._source.list_jobs(self._deps)}
                 for key, run in self._runs.items():
                     if key not in jobs and not run.must_finish:
                         run.scope.cancel()

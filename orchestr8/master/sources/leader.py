@@ -17,13 +17,11 @@ from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.record_changes import wait_records_changed
 from orchestr8.master.operations.writes import FencedStore
-from orchestr8.master.sources import record
+from orchestr8.master.sources import git, record, sync
 from orchestr8.master.sources.branches import record_branches, record_outcomes, release_if_new
-from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.sources.reader import AccessLost, SourceReader
 from orchestr8.master.sources.record import Source, SourceFailure, SourceStatus
 from orchestr8.master.sources.sealed_errors import with_sealed_error
-from orchestr8.master.sources.sync import Synchronizer
 from orchestr8.master.sources.turns import ShareTurn, SyncTurns
 from orchestr8.master.state.protocols import TransactionProposer
 from orchestr8.master.state.record_keys import SOURCE_PREFIX
@@ -42,7 +40,7 @@ class _Task:
 
 
 async def run_sources(
-    leadership: TransactionProposer, deps: ApiDeps, read_commit: ReadCommit, ranges: Sequence[str]
+    leadership: TransactionProposer, deps: ApiDeps, read_commit: git.ReadCommit, ranges: Sequence[str]
 ) -> None:
     """Run one task per source until cancelled. A task stops immediately if its source is removed or replaced,
     and starts again if the owner's groups change.
@@ -120,7 +118,7 @@ class _Runner:
         self._deps = deps
         self._source = reader.source
         self._reader = reader
-        self._synchronizer = Synchronizer(deps, reader, readers)
+        self._synchronizer = sync.Synchronizer(deps, reader, readers)
 
     async def run_once(self, share_turn: ShareTurn) -> None:
         """Sync the source. Users control repositories, so a bug triggered here must not crash leader after leader."""

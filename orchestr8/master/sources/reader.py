@@ -20,7 +20,7 @@ from orchestr8.master.apiserver.object_client import ObjectClient, RequestReject
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.policy.address_guard import AddressGuard, cluster_guard
-from orchestr8.master.sources.git import Commit, ReadCommit, matching_branches, newest_object_id
+from orchestr8.master.sources import git
 from orchestr8.master.sources.record import ADD_AGAIN, Source, SourceFailure
 from orchestr8.master.sources.render.messages import RenderContext, RenderedObject
 from orchestr8.master.sources.sealed_errors import age_keys
@@ -42,7 +42,7 @@ def guard_for(deps: ApiDeps, user: Identity, ranges: Sequence[str]) -> AddressGu
 class SourceReader:
     """Reads one source. The last commit is cached, and ``client`` acts as the source's owner."""
 
-    def __init__(self, deps: ApiDeps, source: Source, read_commit: ReadCommit, ranges: Sequence[str]) -> None:
+    def __init__(self, deps: ApiDeps, source: Source, read_commit: git.ReadCommit, ranges: Sequence[str]) -> None:
         self.source = source
         self._owner = source.owner.identity
         self.client = ObjectClient.acting_as(deps, self._owner)
@@ -52,9 +52,9 @@ class SourceReader:
         self._catalog = KindCatalog()
         self._is_stopped = source.status.stopped
         self._lock = trio.Lock()
-        self._cached: tuple[RenderContext, Commit] | None = None
+        self._cached: tuple[RenderContext, git.Commit] | None = None
 
-    async def newest_commit(self) -> Commit:
+    async def newest_commit(self) -> git.Commit:
         """Raises SourceFailure. Nothing is fetched or parsed for an owner who could no longer add the source."""
         async with self._lock:
             self._authorize()
@@ -69,12 +69,12 @@ class SourceReader:
         """Return what the branch points to, without fetching it. Raises SourceFailure."""
         self._authorize()
         spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
-        return await newest_object_id(spec, await self._secret(spec.secret), guard)
+        return await git.newest_object_id(spec, await self._secret(spec.secret), guard)
 
     async def matching_branches(self, pattern: str) -> dict[str, str]:
         """Return the commits of the other branches that match. Raises SourceFailure."""
         spec, guard = self.source.spec, guard_for(self._deps, self._owner, self._ranges)
-        return await matching_branches(spec, await self._secret(spec.secret), guard, pattern)
+        return await git.matching_branches(spec, await self._secret(spec.secret), guard, pattern)
 
     async def newest_keys(self) -> set[Key]:
         """Return the objects that the newest commit defines and the owner may apply. Raises SourceFailure."""
@@ -127,7 +127,7 @@ class SourceReader:
     def permissions_remedy(self) -> str:
         return f"orchestr8 auth can-i --list -n {self.source.namespace}  # as {self.source.owner.user}"
 
-    def _reusable_commit(self, context: RenderContext) -> Commit | None:
+    def _reusable_commit(self, context: RenderContext) -> git.Commit | None:
         """Return the cached commit unless it would render differently now. Only charts see the API versions."""
         if self._cached is None:
             return None

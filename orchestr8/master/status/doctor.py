@@ -14,12 +14,11 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node import Node
-from orchestr8.doctor import exchange, ports
+from orchestr8.doctor import exchange, ports, report
 from orchestr8.doctor.api_address import check_api_address
 from orchestr8.doctor.exchange import HOST_CHECK, Instruments
 from orchestr8.doctor.model import Examination, PortOfHost
 from orchestr8.doctor.pairs import ahead_seconds
-from orchestr8.doctor.report import DoctorReport, HostAnswer, doctor_report
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, RemoteProtocolError, TooManyRequests
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
@@ -69,24 +68,24 @@ class ClusterDoctor:
             raise NotFound(NO_SUCH_RESOURCE)
         return json_response(await self.check_all(deps.status_fn))
 
-    async def check_all(self, status: Callable[[], Awaitable[Any]]) -> DoctorReport:
+    async def check_all(self, status: Callable[[], Awaitable[Any]]) -> report.DoctorReport:
         """Return the report, including the problems in ``status``. Raises TooManyRequests if a check is in progress."""
         if self._round.locked():
             raise TooManyRequests("this master is already checking all hosts for another client")
         async with self._round:
             results = await self._check_hosts()
         known = msgspec.convert((await status())["problems"], list[Problem])
-        return doctor_report(results, self._ports(), known, nodes_lacking_drbd(self._store.view()))
+        return report.doctor_report(results, self._ports(), known, nodes_lacking_drbd(self._store.view()))
 
-    async def _check_hosts(self) -> list[HostAnswer]:
-        results: list[HostAnswer] = []
+    async def _check_hosts(self) -> list[report.HostAnswer]:
+        results: list[report.HostAnswer] = []
 
         async def check_host(role: str, name: str) -> None:
             if (role, name) == ("master", self._store.node_id):
                 found = None
                 with trio.move_on_after(_LOCAL_TIMEOUT_SECONDS):
                     found = await self._examine()
-                results.append(HostAnswer(role=role, name=name, found=found, ahead_seconds=0.0))
+                results.append(report.HostAnswer(role=role, name=name, found=found, ahead_seconds=0.0))
                 return
             results.append(await self._ask_host(role, name))
 
@@ -97,7 +96,7 @@ class ClusterDoctor:
                 nursery.start_soon(check_host, "node", node.metadata.name)
         return sorted(results, key=lambda each: (each.role, each.name))
 
-    async def _ask_host(self, role: str, name: str) -> HostAnswer:
+    async def _ask_host(self, role: str, name: str) -> report.HostAnswer:
         """Return the host's findings, or the reason why there are none."""
         open_stream = self._sessions.open_master_stream if role == "master" else self._sessions.open_stream
         sent_at = self._clock.now().timestamp()
@@ -108,10 +107,10 @@ class ClusterDoctor:
                     timeout.relative_deadline = _RESPONSE_SECONDS
                     sent = await stream.receive()
             except (NotFound, Forbidden, RemoteProtocolError, KeyError):
-                return HostAnswer(role=role, name=name, is_older=True)
+                return report.HostAnswer(role=role, name=name, is_older=True)
             found = Examination(checks=sent.get("checks", ()), ports=sent.get("ports", ()), overlay=sent.get("overlay"))
-            return HostAnswer(role=role, name=name, found=found, ahead_seconds=ahead)
-        return HostAnswer(role=role, name=name)
+            return report.HostAnswer(role=role, name=name, found=found, ahead_seconds=ahead)
+        return report.HostAnswer(role=role, name=name)
 
     async def _examine(self) -> Examination:
         others = (each for each in self._ports() if each.host != self._store.node_id)

@@ -18,6 +18,8 @@ from orchestr8.master.storage.transfer.restore import perform_restore
 from orchestr8.master.storage.trash.undelete import undelete_jobs
 
 _VOLUME = "PersistentVolume"
+_VOLUMES_AND_CLAIMS = (_VOLUME, "PersistentVolumeClaim")
+_VOLUMES_AND_SNAPSHOTS = (_VOLUME, CONTENT_KIND, SNAPSHOT_KIND)
 
 
 def _volume_of_claim(operation: Operation) -> str:
@@ -31,10 +33,10 @@ STORAGE_OPERATIONS = {
     ROLLBACK: OperationType(perform_rollback, lambda _: "the namespace's data", undo_rollback, release_all_step),
 }
 STORAGE_JOBS = (
-    JobSource("a volume backup", backup_jobs),
-    JobSource("a volume operation", snapshot_jobs, (_VOLUME, CONTENT_KIND, SNAPSHOT_KIND)),
+    JobSource("a volume backup", backup_jobs, subjects=(_VOLUME,)),
+    JobSource("a volume operation", snapshot_jobs, _VOLUMES_AND_SNAPSHOTS, subjects=_VOLUMES_AND_SNAPSHOTS),
     JobSource("the provisioning of an NFS volume", nfs_jobs, (_VOLUME,)),
-    JobSource("a restore from the trash", undelete_jobs, (_VOLUME, "PersistentVolumeClaim")),
-    JobSource("a pending restore", pending_restore_jobs, (_VOLUME, "Node")),
-    JobSource("an interrupted operation", orphaned_lock_jobs),
+    JobSource("a restore from the trash", undelete_jobs, _VOLUMES_AND_CLAIMS, subjects=_VOLUMES_AND_CLAIMS),
+    JobSource("a pending restore", pending_restore_jobs, (_VOLUME, "Node"), subjects=(_VOLUME,)),
+    JobSource("an interrupted operation", orphaned_lock_jobs, subjects=(_VOLUME,)),
 )

@@ -69,7 +69,11 @@ _OCTETS = "application/octet-stream"
 _DATA, _RESULT, _STATUS, _CLOSE = 0, 1, 3, 255
 
 
-class VolumeHandler:
+async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
+    return await _VolumeHandler(deps).answer(call)
+
+
+class _VolumeHandler:
     def __init__(self, deps: FeatureDeps) -> None:
         self._deps = deps
         self._store = deps.store

@@ -9,7 +9,7 @@ import msgspec
 from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object, ObjectMeta, with_metadata
-from orchestr8.backup.recovery_keys import shared_key
+from orchestr8.backup.key_sync import shared_key
 from orchestr8.backup.restic.address import repository_password
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.errors import BadRequest, Unavailable

@@ -13,7 +13,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.api.storage.trash_messages import UNDELETE_APPROVAL
-from orchestr8.backup.recovery_keys import shared_key
+from orchestr8.backup.key_sync import shared_key
 from orchestr8.store.view import View
 
 

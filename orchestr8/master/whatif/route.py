@@ -25,11 +25,9 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE, ResourceTarget
-from orchestr8.master.whatif import scenarios
-from orchestr8.master.whatif.outcome import TrialFindings, TrialOutcome, describe
+from orchestr8.master.whatif import outcome as outcomes
+from orchestr8.master.whatif import scenarios, simulation
 from orchestr8.master.whatif.replication import add_drain_findings, add_loss_findings
-from orchestr8.master.whatif.scenarios import Add, Apply, Drain, Lose, Question
-from orchestr8.master.whatif.simulation import Trial, TrialLimitExceeded
 from orchestr8.master.whatif.volumes import lost_volume_notes
 
 ApplyScenario = Callable[..., Awaitable[None]]  # (trial, findings=)
@@ -49,7 +47,7 @@ class WhatIf:
         if call.request.method != "POST" or call.rest:
             raise NotFound(NO_SUCH_RESOURCE)
         call.require_any("get")
-        question: Question = call.request.json(Question)  # type: ignore[arg-type]
+        question: scenarios.Question = call.request.json(scenarios.Question)  # type: ignore[arg-type]
         user = call.identity.user
         if self._in_flight[user] >= limits.WHATIF_PER_USER:
             raise TooManyRequests("your earlier what-if requests are still running: try again when they have finished")
@@ -58,7 +56,7 @@ class WhatIf:
             await deps.store.read_barrier()
             apply_scenario = await _prepare_scenario(deps, call, question)
             async with self._user_locks.setdefault(user, trio.Lock()), self._copies:
-                with closing(Trial(deps, self._cluster_cidr, _SecretAudit(deps, call))) as trial:
+                with closing(simulation.Trial(deps, self._cluster_cidr, _SecretAudit(deps, call))) as trial:
                     outcome = await _simulate(trial, deps, call, question, apply_scenario)
         finally:
             self._in_flight -= Counter([user])
@@ -90,44 +88,44 @@ class _SecretAudit:
 
 
 async def _simulate(
-    trial: Trial, deps: ApiDeps, call: Call, question: Question, apply_scenario: ApplyScenario
-) -> TrialOutcome:
-    findings = TrialFindings()
+    trial: simulation.Trial, deps: ApiDeps, call: Call, question: scenarios.Question, apply_scenario: ApplyScenario
+) -> outcomes.TrialOutcome:
+    findings = outcomes.TrialFindings()
     with trio.move_on_after(limits.WHATIF_SECONDS) as scope:
         try:
             await trial.begin()
             await apply_scenario(trial, findings=findings)
-        except TrialLimitExceeded as error:
+        except simulation.TrialLimitExceeded as error:
             findings.limit = str(error)
     if scope.cancelled_caught:
         findings.limit = f"limit of {limits.WHATIF_SECONDS} s"
-    without = question.nodes if isinstance(question, Drain | Lose) else ()
+    without = question.nodes if isinstance(question, scenarios.Drain | scenarios.Lose) else ()
     may_read = partial(_may_read, call)
-    if isinstance(question, Lose):
+    if isinstance(question, scenarios.Lose):
         add_loss_findings(trial.before, trial.view(), without, findings, may_read, deps.clock.now())
         findings.notes += lost_volume_notes(deps.store.view(), without, may_read, deps.clock.now())
-    elif isinstance(question, Drain):
+    elif isinstance(question, scenarios.Drain):
         add_drain_findings(trial.before, trial.view(), without, findings, may_read)
-    return await describe(trial, findings, may_read, without)
+    return await outcomes.describe(trial, findings, may_read, without)
 
 
-async def _prepare_scenario(deps: ApiDeps, call: Call, question: Question) -> ApplyScenario:
+async def _prepare_scenario(deps: ApiDeps, call: Call, question: scenarios.Question) -> ApplyScenario:
     """Authorize and validate the scenario, and return the function that applies it to a copy."""
     match question:
-        case Drain():
+        case scenarios.Drain():
             _check_nodes(deps, call, question.nodes)
             return partial(scenarios.drain, question=question, caller=call.identity)
-        case Lose():
+        case scenarios.Lose():
             for name in question.nodes:
                 call.require(_read_permission("Node", "", name))
             masters = (await deps.masters.describe())["masters"]
             _check_nodes(deps, call, tuple(set(question.nodes) - {each["name"] for each in masters}))
             return partial(scenarios.lose, question=question, masters=masters)
-        case Add():
+        case scenarios.Add():
             return partial(
                 scenarios.add, question=question, target=_workload(deps, call, question), caller=call.identity
             )
-        case Apply():
+        case scenarios.Apply():
             manifests = await scenarios.manifests_of(question)
             return partial(scenarios.apply, manifests=manifests, namespace=question.namespace, caller=call.identity)
 
@@ -139,7 +137,7 @@ def _check_nodes(deps: ApiDeps, call: Call, names: tuple[str, ...]) -> None:
             raise NotFound(f'nodes "{name}" not found')
 
 
-def _workload(deps: ApiDeps, call: Call, question: Add) -> ResourceTarget:
+def _workload(deps: ApiDeps, call: Call, question: scenarios.Add) -> ResourceTarget:
     """Return the named workload. Without a kind, use the first match that the caller can read."""
     candidates = [each for each in scenarios.SCALED_KINDS if question.kind.lower() in ("", each.lower())]
     if not candidates:

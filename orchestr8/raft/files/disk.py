@@ -20,6 +20,8 @@ import trio
 from orchestr8.raft import faultpoints
 from orchestr8.raft.files.worker_thread import WorkerThread
 
+IDENTITY = "node-id"  # the file with the name of the master that a directory belongs to
+
 UNFINISHED = ".new"
 
 

@@ -18,10 +18,10 @@ from orchestr8 import limits
 from orchestr8.errors import ConfigError, CorruptState
 from orchestr8.raft.files import journal as journals
 from orchestr8.raft.files import snapshot
-from orchestr8.raft.files.disk import UNFINISHED, Disk, SyncFailed
+from orchestr8.raft.files.disk import IDENTITY, UNFINISHED, Disk, SyncFailed
 from orchestr8.raft.files.journal import Journal
 from orchestr8.raft.membership import founding as foundings
-from orchestr8.raft.membership.founding import DISTRUSTED, IDENTITY, Founding
+from orchestr8.raft.membership.founding import DISTRUSTED, Founding
 from orchestr8.raft.membership.members import Members
 from orchestr8.store.state import State, StateLoader
 

@@ -21,14 +21,13 @@ from orchestr8.errors import CorruptState
 from orchestr8.raft.core.guard import OVERRULED
 from orchestr8.raft.files import journal as journals
 from orchestr8.raft.files import snapshot
-from orchestr8.raft.files.disk import Disk
+from orchestr8.raft.files.disk import IDENTITY, Disk
 from orchestr8.raft.membership.members import Member, Members
 from orchestr8.raft.membership.replaced import REPLACED
 from orchestr8.store.state import State
 
 _log = structlog.get_logger("orchestr8.raft")
 
-IDENTITY = "node-id"
 FOUNDING = "founding"
 DISTRUSTED = "distrusted"
 _RECORDS = (IDENTITY, FOUNDING, DISTRUSTED, REPLACED)  # moved aside together with the log

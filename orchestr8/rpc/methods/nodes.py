@@ -16,6 +16,7 @@ from orchestr8.api.storage.growth import SpaceReportParams
 from orchestr8.api.storage.replication import CopyReportParams
 from orchestr8.errors import Unavailable
 from orchestr8.rpc.methods import Empty, Params, Response, RpcCall, RpcCaller, RpcStream
+from orchestr8.rpc.methods.certificates import SignedCertificate
 from orchestr8.rpc.service import NODES, PeerCertificate
 
 _EVENTS_PER_CALL = 200
@@ -174,11 +175,6 @@ class AwaitHoldParams(msgspec.Struct, frozen=True):
 
 class KubeletCertificateParams(msgspec.Struct, frozen=True):
     csr_pem: bytes
-
-
-class SignedCertificate(msgspec.Struct, frozen=True):
-    certificate_pem: bytes
-    ca_pem: bytes
 
 
 class KubeletClient(msgspec.Struct, frozen=True):

@@ -16,8 +16,8 @@ from typing import Any
 import trio
 
 from orchestr8.raft.files import snapshot
+from orchestr8.raft.files.disk import IDENTITY
 from orchestr8.raft.files.journal import Journal
-from orchestr8.raft.membership.founding import IDENTITY
 from orchestr8.raft.membership.members import founding_members
 from orchestr8.raft.store import ReplicatedStore
 from orchestr8.store.command import Key, Put, Txn, encode_batch

@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from orchestr8 import limits
-from orchestr8.backup import archive, create, directory, manager, recovery_keys
+from orchestr8.backup import archive, create, directory, key_sync, manager, recovery_keys
 from orchestr8.backup.manager import BackupManager
 from orchestr8.errors import BadRequest, CorruptState, NotFound, Unavailable
 from orchestr8.pki.authorities import Authorities
@@ -29,7 +29,7 @@ GIB = 1 << 30
 def tolerate_a_slow_disk(monkeypatch: pytest.MonkeyPatch) -> None:
     """Extend the timeouts that include saving the recovery key, because fsync can take seconds on a busy machine."""
     for name in ("_WRITE_SECONDS", "_KEY_SECONDS", "_WAIT_FOR_PEERS_SECONDS"):
-        monkeypatch.setattr(recovery_keys, name, 60)
+        monkeypatch.setattr(key_sync, name, 60)
 
 
 @asynccontextmanager
@@ -56,7 +56,7 @@ async def test_first_backup_is_automatic_and_its_key_is_stored_in_the_cluster(tm
     (entry,) = await mine.entries()
     assert entry.header is not None and (entry.header.reason, entry.header.master) == ("first", "m1")
     (own,) = recovery_keys.load(tmp_path / "m1" / "pki")
-    assert recovery_keys.shared_key(store.view()) == own and entry.header.key_id == own.id
+    assert key_sync.shared_key(store.view()) == own and entry.header.key_id == own.id
     verified = archive.verify(mine.directory.find("latest"), [own])
     assert verified.contents.members == {"m1": "m1:7443"}
     assert verified.contents.network["service_cidr"] == "10.96.0.0/16"
@@ -87,29 +87,29 @@ async def test_masters_agree_on_an_existing_recovery_key(tmp_path: Path) -> None
     keepers = [keeper(tmp_path, stores[name], name) for name in ("m2", "m1", "m3")]
     async with running(*keepers):
         await until(lambda: all(each.status.count for each in keepers))
-    agreed = recovery_keys.shared_key(state.view())
+    agreed = key_sync.shared_key(state.view())
     assert agreed in (KEY, OTHER_KEY), "a master generated a key although others had one"
     assert {each.key_sync.keys[0] for each in keepers} == {agreed}
     assert recovery_keys.load(tmp_path / "m2" / "pki") == (agreed,)
     assert set(recovery_keys.load(tmp_path / "m3" / "pki")) >= {OTHER_KEY}, "the key of older backups was thrown away"
-    assert all(recovery_keys.RESTORE in recovery_keys.master_features(state.view(), name) for name in names)
+    assert all(key_sync.RESTORE in key_sync.master_features(state.view(), name) for name in names)
 
 
 async def test_corrupt_key_in_the_store_is_repaired(tmp_path: Path) -> None:
     store = LocalStore()
     recovery_keys.save(tmp_path / "m1" / "pki", [KEY])
-    spoilt = recovery_keys.publish_key(store.view(), KEY, "uid", build.NOW)
+    spoilt = key_sync.publish_key(store.view(), KEY, "uid", build.NOW)
     spoilt_data = spoilt.writes[0].data.replace(b'"key":"', b'"key":"AAAA')  # type: ignore[union-attr]
     run(store.state, txn(type(spoilt.writes[0])(spoilt.writes[0].key, spoilt_data)))  # type: ignore[call-arg]
-    assert recovery_keys.shared_key(store.view()) is None
+    assert key_sync.shared_key(store.view()) is None
     mine = keeper(tmp_path, store)
     async with running(mine):
-        await until(lambda: recovery_keys.shared_key(store.view()) == KEY)
+        await until(lambda: key_sync.shared_key(store.view()) == KEY)
 
 
 async def test_unreadable_key_file_is_set_aside_and_replaced(tmp_path: Path) -> None:
     store = LocalStore(members=("m1", "m2"))
-    run(store.state, recovery_keys.publish_key(store.view(), KEY, "uid", build.NOW))
+    run(store.state, key_sync.publish_key(store.view(), KEY, "uid", build.NOW))
     file = tmp_path / "m1" / "pki" / recovery_keys.FILE
     file.parent.mkdir(parents=True)
     file.write_text("rubbish\n")

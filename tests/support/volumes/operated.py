@@ -26,7 +26,8 @@ from orchestr8.api.storage.backup_policy import ENABLED
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_entry import DELETED, origin_of
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
+from orchestr8.backup.key_sync import KEY_NAME
+from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.apiserver.handler import ApiHandler

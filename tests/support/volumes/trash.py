@@ -12,7 +12,8 @@ from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.layout import TRASH_FEATURE
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
-from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
+from orchestr8.backup.key_sync import KEY_NAME
+from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.worker.agent.storage.trash_keeper import TrashKeeper
 from tests.fakes.trash import FakeTrash
 from tests.support.history.cluster import HistoryApi

@@ -5,13 +5,16 @@ from __future__ import annotations
 import importlib
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import pytest
+import trio
 
-from orchestr8.util.deferred_imports import RARELY_USED, deferred_imports
+from orchestr8.util.deferred_imports import ONLY_EXPORTED, RARELY_USED, deferred_imports
 
 LOAD_ROLE = """
 import sys, orchestr8.__main__
@@ -19,7 +22,7 @@ from orchestr8.cli.verbs import daemons
 with daemons._loading_role():
     import orchestr8.{role}.main
 """
-NEVER_AT_STARTUP = {*RARELY_USED, "anyio", "h2", "re2", "orchestr8.cli.verbs.masters"}
+NEVER_AT_STARTUP = {*RARELY_USED, *ONLY_EXPORTED, "anyio", "h2", "re2", "orchestr8.cli.verbs.masters"}
 USE_LIBRARIES = """
 from orchestr8.api.patch.json_patch import json_patch
 from orchestr8.manifests import yaml_values
@@ -41,7 +44,8 @@ def modules_after(script: str) -> set[str]:
     ("role", "unneeded"), [("master", {"dns", "pyrage", "requests"}), ("worker", {"jwt", "pysyncobj"})]
 )
 def test_daemon_starts_without_rarely_used_libraries(role: str, unneeded: set[str]) -> None:
-    assert modules_after(LOAD_ROLE.format(role=role)) & (NEVER_AT_STARTUP | unneeded) == set()
+    needed = {"email.utils"} if role == "worker" else set()  # by Podman's client library
+    assert modules_after(LOAD_ROLE.format(role=role)) & (NEVER_AT_STARTUP | unneeded) <= needed
 
 
 @pytest.mark.slow
@@ -81,3 +85,65 @@ def test_threads_share_one_copy(library: Path) -> None:
         module = importlib.import_module("rare_library")
     with ThreadPoolExecutor(8) as pool:
         assert set(pool.map(lambda _: module.INSTANCE, range(8))) == {sys.modules["rare_library"].INSTANCE}
+
+
+@pytest.mark.slow
+def test_worker_can_still_guess_the_encoding_of_a_response() -> None:
+    script = "import requests\nassert requests.compat.chardet.detect(b'plain text')['encoding'] == 'ascii'\n"
+    assert "charset_normalizer.api" in modules_after(LOAD_ROLE.format(role="worker") + script)
+
+
+FEATURE = """
+import functools, threading
+
+THREAD = threading.current_thread()
+
+
+class Model: ...
+
+
+def add(a, b):
+    return a + b
+
+
+async def answer(text):
+    return text, THREAD
+
+
+async def stream():
+    yield 1
+
+
+@functools.cache
+def cached(): ...
+"""
+
+
+@pytest.fixture
+def feature(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+    """The placeholder of the module product.feature."""
+    (tmp_path / "product").mkdir()
+    (tmp_path / "product/__init__.py").write_text("from product import feature\nfrom product.feature import add\n")
+    (tmp_path / "product/feature.py").write_text(FEATURE)
+    monkeypatch.syspath_prepend(tmp_path)
+    with deferred_imports(["product.feature"]):
+        product = importlib.import_module("product")
+    yield product.feature
+    del sys.modules["product"], sys.modules["product.feature"]
+
+
+def test_imported_function_loads_its_module_when_called(feature: Any) -> None:
+    assert "product.feature" not in sys.modules
+    assert sys.modules["product"].add(1, b=2) == 3
+
+
+async def test_async_function_loads_its_module_in_a_thread_even_if_cancelled(feature: Any) -> None:
+    with trio.CancelScope() as scope:
+        scope.cancel()
+        text, thread = await feature.answer("a")
+    assert text == "a" and thread is not threading.current_thread()
+
+
+@pytest.mark.parametrize("name", ["THREAD", "Model", "stream", "cached"])
+def test_only_plain_functions_get_a_stub(feature: Any, name: str) -> None:
+    assert getattr(feature, name) is getattr(sys.modules["product.feature"], name)

@@ -26,8 +26,8 @@ from orchestr8.api.cluster.settings import NAME
 from orchestr8.api.core.configuration import Secret
 from orchestr8.errors import NotFound, Unauthenticated, Unavailable
 from orchestr8.logs import get_logger
+from orchestr8.master.access.oidc import login_client as provider_login
 from orchestr8.master.access.oidc.claims import CLOCK_SKEW_SECONDS, OidcUser, check_lifetime, map_user
-from orchestr8.master.access.oidc.login_client import LoginClient
 from orchestr8.master.access.oidc.newest_logins import NewestLogins
 from orchestr8.master.access.oidc.provider import KeySource, KeysPending, OidcProvider, RequestProvider
 from orchestr8.master.access.oidc.vendors import find_vendor
@@ -158,7 +158,7 @@ class OidcAuthenticator:
             raise Unauthenticated("the single sign-on settings have changed: log in again")
         self._check_not_revoked(issuer, user, issued_at)
 
-    async def login_client(self) -> LoginClient:
+    async def login_client(self) -> provider_login.LoginClient:
         """Return the client for logins. Raises NotFound if single sign-on is off, or Unavailable."""
         settings = self.load_settings()
         if (issuer := settings.login_issuer()) is None:
@@ -169,7 +169,9 @@ class OidcAuthenticator:
         if provider.documents is None:
             raise Unavailable(f"the provider {issuer.url} is unavailable: {provider.error or 'it is not responding'}")
         secret = self.read_client_secret(settings)
-        return LoginClient(self._find_issuer(issuer.url), settings.login, secret, provider.documents.discovery)
+        return provider_login.LoginClient(
+            self._find_issuer(issuer.url), settings.login, secret, provider.documents.discovery
+        )
 
     def read_client_secret(self, settings: AuthenticationSettings) -> str:
         """Return the client secret, or "" for a public client. Raises Unavailable if its Secret is missing."""

@@ -16,12 +16,12 @@ from orchestr8.api.cluster.api_services import APIService
 from orchestr8.api.meta import Status
 from orchestr8.errors import BadRequest, TooManyRequests
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver import remote_servers
 from orchestr8.master.apiserver.aggregation.requests import identity_headers
 from orchestr8.master.apiserver.connection_pool import MAX_IDLE_CONNECTIONS
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.executor import run_fairly
 from orchestr8.master.apiserver.messages import Headers, HttpError, Relay, Request
-from orchestr8.master.apiserver.remote_servers import CALL_ERRORS, RemoteServer, call_server, describe_failure
 from orchestr8.master.apiserver.verbs.proxy.exchange import exchange
 from orchestr8.master.apiserver.verbs.proxy.headers import pod_request_headers, quote_path
 from orchestr8.master.apiserver.verbs.proxy.targets import unavailable
@@ -91,7 +91,7 @@ class ExtensionClient:
         limiter = self._limiters.setdefault((name, watch), trio.CapacityLimiter(limit))
         if watch and not limiter.available_tokens:
             raise TooManyRequests(f"this master forwards at most {limit} watches and WebSockets to {name}: close some")
-        server = RemoteServer(
+        server = remote_servers.RemoteServer(
             _host(api_service),
             service.port or 0,
             (service.namespace or "", service.name or ""),
@@ -109,11 +109,13 @@ class ExtensionClient:
         try:
             with trio.fail_after(limits.PROXY_CONNECT_SECONDS) as scope:
                 async with limiter:
-                    await call_server(self._deps, server, send, repeatable=repeatable)
+                    await remote_servers.call_server(self._deps, server, send, repeatable=repeatable)
         except trio.TooSlowError as error:
             raise unavailable("error trying to reach service: context deadline exceeded") from error
-        except CALL_ERRORS as error:
-            raise unavailable(f"error trying to reach service: {describe_failure(error, server)}") from error
+        except remote_servers.CALL_ERRORS as error:
+            raise unavailable(
+                f"error trying to reach service: {remote_servers.describe_failure(error, server)}"
+            ) from error
 
 
 @lru_cache(1)

@@ -19,7 +19,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.images.names import normalize
 from orchestr8.api.validation import syntax
-from orchestr8.backup.recovery_keys import shared_key
+from orchestr8.backup.key_sync import shared_key
 from orchestr8.compose.file_versions import REVISION_KINDS
 from orchestr8.compose.objects import API_VERSIONS, PROJECT_LABEL, label_value
 from orchestr8.errors import AlreadyExists, BadRequest, Cause, Invalid, NotFound

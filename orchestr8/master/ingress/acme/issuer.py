@@ -38,12 +38,11 @@ from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress import classic as names
 from orchestr8.master.ingress.acme import backoff, certificate_orders, cluster_ca
-from orchestr8.master.ingress.acme.client import AcmeClient, AcmeError, DnsValidation, ExternalAccount, WebClient
+from orchestr8.master.ingress.acme import client as acme
 from orchestr8.master.ingress.acme.dns01.publisher import RecordPublisher
 from orchestr8.master.ingress.classic import summaries
 from orchestr8.master.ingress.gateway import objects
-from orchestr8.master.ingress.proxy import pods
-from orchestr8.master.ingress.proxy.frontends import CHALLENGE_PATH
+from orchestr8.master.ingress.proxy import frontends, pods
 from orchestr8.master.policy.host_names import records
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.events import record_events
@@ -83,7 +82,7 @@ async def run_issuer(
     store: StateReader,
     clock: Clock,
     names_: NameGenerator,
-    web: WebClient,
+    web: acme.WebClient,
     resolve: Resolve = resolve_host,
 ) -> None:
     """Run for one leadership term, until cancelled."""
@@ -108,7 +107,7 @@ class _Issuer:
         store: StateReader,
         clock: Clock,
         names_: NameGenerator,
-        web: WebClient,
+        web: acme.WebClient,
         resolve: Resolve,
     ) -> None:
         self._leadership = leadership
@@ -223,7 +222,7 @@ class _Issuer:
                 if changed != secret:
                     await self._write(Update(changed))
             except Orchestr8Error as error:
-                seconds = error.retry_after_seconds if isinstance(error, AcmeError) else seconds
+                seconds = error.retry_after_seconds if isinstance(error, acme.AcmeError) else seconds
                 _log.info("cannot fetch renewal information", secret=secret.metadata.name, why=error.message)
             seconds = min(max(seconds or _RENEWAL_INFO_SECONDS, _CHECK_SECONDS), _RENEWAL_INFO_SECONDS_MAX)
             self._next_renewal_check[identifier] = trio.current_time() + seconds
@@ -238,7 +237,10 @@ class _Issuer:
                 await self._obtain(order, settings)
         except Orchestr8Error as error:
             failures = failures or backoff.Failures(addresses=await self._addresses(order, settings))
-            now, retry_after = trio.current_time(), error.retry_after_seconds if isinstance(error, AcmeError) else 0.0
+            now, retry_after = (
+                trio.current_time(),
+                error.retry_after_seconds if isinstance(error, acme.AcmeError) else 0.0,
+            )
             self._failures[order, settings] = failures = backoff.after_failure(failures, now, retry_after)
             seconds = round(failures.retry_at - now)
             _log.warning("cannot obtain certificate", secret=order.name, why=error.message, again_in_seconds=seconds)
@@ -259,7 +261,7 @@ class _Issuer:
             self._store.view().get(Secret, order.namespace, order.secret), directory
         )
         solvers = order.dns_solvers(settings)
-        dns = DnsValidation(solvers, partial(self._dns.publish, solvers))
+        dns = acme.DnsValidation(solvers, partial(self._dns.publish, solvers))
         try:
             chain = await client.obtain(order.identifiers(), key, partial(self._publish, order), replaces, dns)
         finally:
@@ -276,8 +278,8 @@ class _Issuer:
             self._next_renewal_check[certificate_id(chain)] = trio.current_time() + _RENEWAL_INFO_SECONDS
         _log.info("certificate obtained", secret=order.name, hosts=order.hosts, until=valid_until.isoformat())
 
-    async def _client(self, settings: AcmeSettings) -> AcmeClient:
-        return AcmeClient(
+    async def _client(self, settings: AcmeSettings) -> acme.AcmeClient:
+        return acme.AcmeClient(
             self._web,
             settings.directory or "",
             AccountKey(await self._account()),
@@ -286,7 +288,7 @@ class _Issuer:
             external_account=self._external_account(settings),
         )
 
-    def _external_account(self, settings: AcmeSettings) -> ExternalAccount | None:
+    def _external_account(self, settings: AcmeSettings) -> acme.ExternalAccount | None:
         if (binding := settings.external_account_binding) is None:
             return None
         secret = self._store.view().get(Secret, names.NAMESPACE, binding.secret_name or "")
@@ -299,7 +301,7 @@ class _Issuer:
                 f"secret {name} does not exist or has no key {_MAC_KEY!r}: store the external account's MAC key there"
             )
         try:
-            return ExternalAccount(binding.key_id or "", base64.urlsafe_b64decode(text + b"=" * (-len(text) % 4)))
+            return acme.ExternalAccount(binding.key_id or "", base64.urlsafe_b64decode(text + b"=" * (-len(text) % 4)))
         except ValueError:
             raise CorruptState(
                 f"the key {_MAC_KEY!r} of secret {name} must be base64url, as provided by the CA"
@@ -321,7 +323,7 @@ class _Issuer:
         await self._store_challenges(challenges)
         with trio.move_on_after(_PUBLISHED_SECONDS):
             for token, expected in challenges.items():
-                path = f"{CHALLENGE_PATH}{token}"
+                path = f"{frontends.CHALLENGE_PATH}{token}"
                 while not await self._all_proxies_serve(order, path, expected):  # noqa: ASYNC110 - polls other hosts
                     await trio.sleep(_POLL_SECONDS)
             return

@@ -13,10 +13,9 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.network.ingress import Ingress
-from orchestr8.master.ingress.classic import guests, summaries
+from orchestr8.master.ingress.classic import guests, sites, summaries
 from orchestr8.master.ingress.classic.certificates import certificates
 from orchestr8.master.ingress.classic.recording_view import Reads, RecordingView
-from orchestr8.master.ingress.classic.sites import HostRules, MergedGroup, merge_group, wildcard_of
 from orchestr8.master.ingress.classic.summaries import IngressSummary
 from orchestr8.master.ingress.gateway.hosts import KINDS as HOST_KINDS
 from orchestr8.master.ingress.gateway.hosts import HostAssignment, hosts
@@ -41,10 +40,9 @@ from orchestr8.store.view import View
 # The kinds that the routes depend on.
 KINDS = HOST_KINDS | {"NetworkPolicy"}
 _NOT_FOUND = Rule(backends=(RuleBackend(status=404),))
-_NO_RULES = HostRules()
 _WARM_CERTIFICATES_MAX = 2_000  # more would evict each other from the cache in pki/user_certificates.py
 # The groups of the latest pass, by their Ingresses, what those may do on their hosts, and the HTTPS port.
-_latest: dict[tuple[object, ...], tuple[Reads, MergedGroup]] = {}
+_latest: dict[tuple[object, ...], tuple[Reads, sites.MergedGroup]] = {}
 
 
 class IngressRoutes(msgspec.Struct, frozen=True, kw_only=True):
@@ -118,7 +116,7 @@ def _merge_ingresses(view: View) -> IngressRoutes:
     )
 
 
-def _covering_rules(host: str, by_host: Mapping[str, HostRules], owners: HostAssignment) -> HostRules:
+def _covering_rules(host: str, by_host: Mapping[str, sites.HostRules], owners: HostAssignment) -> sites.HostRules:
     """Return the rules for a host that appears only under spec.tls, without those that its owner does not allow."""
 
     def if_allowed(rule: Rule | None) -> Rule | None:
@@ -126,14 +124,14 @@ def _covering_rules(host: str, by_host: Mapping[str, HostRules], owners: HostAss
             rule if rule is not None and owners.ownership.may_fall_through(host, rule.namespace, WIDER_RULES) else None
         )
 
-    site = by_host.get(wildcard_of(host)) or by_host.get("") or _NO_RULES
+    site = by_host.get(sites.wildcard_of(host)) or by_host.get("") or sites.HostRules()
     rules = tuple(filter(if_allowed, site.rules))
     return replace(site, rules=rules, default=if_allowed(site.default), passthrough=if_allowed(site.passthrough))
 
 
 def _merged_groups(
     view: View, served: Sequence[IngressSummary], owners: HostAssignment, https: int
-) -> list[MergedGroup]:
+) -> list[sites.MergedGroup]:
     current = dict(_cached_group(view, group, owners, https) for group in _groups(served))
     _latest.clear()
     _latest.update(current)
@@ -142,7 +140,7 @@ def _merged_groups(
 
 def _cached_group(
     view: View, group: Sequence[IngressSummary], owners: HostAssignment, https: int
-) -> tuple[tuple[object, ...], tuple[Reads, MergedGroup]]:
+) -> tuple[tuple[object, ...], tuple[Reads, sites.MergedGroup]]:
     """Return a group's key and value for ``_latest``. The group is merged again if its entry is missing or stale."""
     owned, ownership = owners.of_ingresses, owners.ownership
     refused = [guests.refused_paths(each, ownership) for each in group] if ownership.refusals else []
@@ -152,7 +150,7 @@ def _cached_group(
     if known is None or not known[0].are_unchanged_in(view):
         recording = RecordingView(view)
         permitted = [guests.without_refused_paths(each, ownership) for each in group]
-        known = recording.reads, merge_group(recording, permitted, owned, trusted, https)
+        known = recording.reads, sites.merge_group(recording, permitted, owned, trusted, https)
     return key, known
 
 
@@ -179,7 +177,13 @@ def _groups(served: Sequence[IngressSummary]) -> list[list[IngressSummary]]:
 
 @lru_cache(maxsize=CACHED)
 def _listeners(
-    name: str, owner: str, site: HostRules, default: Rule | None, own: tuple[Certificate, ...], http: int, https: int
+    name: str,
+    owner: str,
+    site: sites.HostRules,
+    default: Rule | None,
+    own: tuple[Certificate, ...],
+    http: int,
+    https: int,
 ) -> tuple[Listener, Listener]:
     host, rules = HostPattern(name, one_label=name.startswith("*.")), site.rules
     if site.redirect:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT
 from orchestr8.master.ingress.gateway import CONTROLLER, GROUP, objects, references
+from orchestr8.master.ingress.gateway import rules as gateway_rules
 from orchestr8.master.ingress.gateway.attach import attach
 from orchestr8.master.ingress.gateway.backend_tls import BackendPolicies, CheckedPolicy
 from orchestr8.master.ingress.gateway.budget import MatchBudget
@@ -28,7 +29,6 @@ from orchestr8.master.ingress.gateway.objects import (
     RouteSpec,
     TargetRef,
 )
-from orchestr8.master.ingress.gateway.rules import RouteRules, route_rules
 from orchestr8.master.ingress.routes import model
 from orchestr8.master.state import cluster_settings
 from orchestr8.store.view import View
@@ -53,7 +53,7 @@ class SurveyedRoute(msgspec.Struct, kw_only=True, eq=False):
     """A route that references one of our Gateways. ``parents`` is keyed by the index in its parentRefs."""
 
     resource: Parsed[RouteSpec]
-    rules: RouteRules
+    rules: gateway_rules.RouteRules
     parents: dict[int, RouteAttachment] = {}
 
 
@@ -228,7 +228,7 @@ def _routes(
         }
         if not named:
             continue
-        route = SurveyedRoute(resource=resource, rules=route_rules(view, resource, policies))
+        route = SurveyedRoute(resource=resource, rules=gateway_rules.route_rules(view, resource, policies))
         for index, reference in named.items():
             gateway, listeners = parents[parent_key(resource, reference)]
             outsider = Fault("NoMatchingParent", f"{gateway.resource} does not allow this ListenerSet")

@@ -8,7 +8,7 @@ table by backend and bucket. A busy backend times only a sample of its requests,
 from __future__ import annotations
 
 from collections.abc import Iterator
-from importlib import resources
+from pathlib import Path
 
 from orchestr8.api.network.site_traffic import ANY_HOST, BOUNDS_SECONDS, COLUMNS, PROXY_FILE, CountedSite, parse_site
 from orchestr8.master.ingress.proxy.files import Files, section_text
@@ -19,7 +19,7 @@ TIMED_PER_SECOND = 50  # of each backend
 SAMPLE_WEIGHT = 32  # beyond that, one of this many requests is timed
 _TABLE = "latency"
 _RESPONSE = "http-response"
-_SCRIPT = resources.files(__package__).joinpath("counting.lua").read_text()
+_SCRIPT = Path(__file__).with_name("counting.lua").read_text()
 TABLE = section_text(f"backend {_TABLE}", ["stick-table type string len 64 size 200k store http_req_cnt"])
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable
 from functools import cache
-from importlib import resources
+from pathlib import Path
 
 from orchestr8.master.ingress.proxy.quoting import InvalidProxyValue
 from orchestr8.master.ingress.routes.model import Certificate
@@ -22,7 +22,7 @@ def section_text(head: str, lines: Iterable[str]) -> str:
 
 @cache
 def script_text(name: str) -> str:
-    return resources.files(__package__).joinpath(name).read_text()
+    return Path(__file__).with_name(name).read_text()
 
 
 class Files:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
-from importlib import resources
+from pathlib import Path
 
 import msgspec
 
@@ -48,7 +48,7 @@ from orchestr8.store.plan import Create, Remove, Write
 from orchestr8.store.view import View
 
 SUPERVISOR_KEY = "supervisor.sh"
-SUPERVISOR = resources.files(__package__).joinpath(SUPERVISOR_KEY).read_bytes()
+SUPERVISOR = Path(__file__).with_name(SUPERVISOR_KEY).read_bytes()
 _CONTAINER = "haproxy"
 _CRITICAL = "system-node-critical"
 _STOP_SECONDS = 15

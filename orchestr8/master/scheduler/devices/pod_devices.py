@@ -17,7 +17,7 @@ from orchestr8.api.devices.claims import ResourceClaim
 from orchestr8.api.devices.node_devices import DRIVER, attribute_text
 from orchestr8.api.pods.matching import term_matches
 from orchestr8.api.pods.pod import Pod
-from orchestr8.master.scheduler.devices.allocator import Allocator, Pick
+from orchestr8.master.scheduler.devices import allocator as allocation
 from orchestr8.master.scheduler.devices.index import DeviceIndex, PublishedDevice
 from orchestr8.master.scheduler.devices.results import allocated
 from orchestr8.master.scheduler.devices.selectors import AllocationFailed, attribute
@@ -32,7 +32,7 @@ class PodDevices:
     def __init__(self, index: DeviceIndex, pod: Pod) -> None:
         self._index = index
         self._pod = pod
-        self._results: dict[str, tuple[NodeInfo, frozenset[str], tuple[Pick, ...] | DeviceRefusal]] = {}
+        self._results: dict[str, tuple[NodeInfo, frozenset[str], tuple[allocation.Pick, ...] | DeviceRefusal]] = {}
 
     def refusal(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> DeviceRefusal | None:
         result = self._allocate(family, node, usage)
@@ -68,10 +68,12 @@ class PodDevices:
         return list(claims.values())
 
     @cached_property
-    def _allocator(self) -> Allocator:
-        return Allocator(self._index, [each for each in self._claims if each.status.allocation is None])
+    def _allocator(self) -> allocation.Allocator:
+        return allocation.Allocator(self._index, [each for each in self._claims if each.status.allocation is None])
 
-    def _allocate(self, family: PodFamily, node: NodeInfo, usage: NodeAllocation) -> tuple[Pick, ...] | DeviceRefusal:
+    def _allocate(
+        self, family: PodFamily, node: NodeInfo, usage: NodeAllocation
+    ) -> tuple[allocation.Pick, ...] | DeviceRefusal:
         in_use = (*usage.extended.items(), *family.requests.extended)
         resources = frozenset(attribute_text(resource) for resource, amount in in_use if amount)
         known = self._results.get(node.name)
@@ -84,7 +86,7 @@ class PodDevices:
         self._results[node.name] = (node, resources, result)
         return result
 
-    def _search(self, node: NodeInfo, resources_in_use: frozenset[str]) -> tuple[Pick, ...] | DeviceRefusal:
+    def _search(self, node: NodeInfo, resources_in_use: frozenset[str]) -> tuple[allocation.Pick, ...] | DeviceRefusal:
         for claim in self._claims:
             selector = claim.status.allocation.node_selector if claim.status.allocation is not None else None
             if selector is not None and not any(term_matches(term, node) for term in selector.node_selector_terms):

@@ -10,8 +10,8 @@ from orchestr8.api.storage import growth
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.master.storage.health.backups import ClaimedVolume, claimed_volumes
+from orchestr8.master.storage.provisioning import volume_growth
 from orchestr8.master.storage.provisioning.volume_expansion import resizing_since
-from orchestr8.master.storage.provisioning.volume_growth import GrowthObstacle, limits_in_place
 from orchestr8.master.volume_rules import matching as rules
 from orchestr8.problems import Problem
 from orchestr8.store.view import View
@@ -33,10 +33,12 @@ def growth_problem(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Prob
         return None
     obstacle = None
     if (since := resizing_since(claim)) is None:
-        obstacle = limits_in_place(view, claim, volume, view.list(PersistentVolume)).obstacle_to_growth(size_bytes)
+        obstacle = volume_growth.limits_in_place(view, claim, volume, view.list(PersistentVolume)).obstacle_to_growth(
+            size_bytes
+        )
     elif now - since > _RESIZE_OVERDUE_AFTER:
         remedy = f"orchestr8 describe pvc/{claimed.arguments}  # the event VolumeResizeFailed says what to fix"
-        obstacle = GrowthObstacle("its resize has not finished", remedy)
+        obstacle = volume_growth.GrowthObstacle("its resize has not finished", remedy)
     if obstacle is None:
         return None
     cause = f"its volume is nearly full and cannot grow beyond {quantity.format_bytes(size_bytes)}: {obstacle.cause}"

@@ -29,7 +29,6 @@ from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.storage.provisioning.new_volumes import placed_on
 from orchestr8.master.storage.replication import arbiter, state
-from orchestr8.master.storage.replication.arbiter import Situation
 from orchestr8.master.storage.replication.candidates import SecondaryChoice, choose_secondary
 from orchestr8.master.storage.snapshots.sources import is_settled
 from orchestr8.master.volume_rules import matching as rules
@@ -167,7 +166,7 @@ def _reconcile(view: View, volume: PersistentVolume, record: Replication, now: d
     before = replication.read_status(volume) or ReplicationStatus(state="Creating")
     ready = frozenset(node.metadata.name for node in view.list(Node) if node.is_ready)
     awaited_until = _awaited_until(view, record, pods, now)
-    situation = Situation(
+    situation = arbiter.Situation(
         revision=view.revision,
         ready=ready,
         in_use_on=nodes_in_use(view, pods, ready),
@@ -217,7 +216,7 @@ def _latest_comparison(before: ReplicationStatus, reports: arbiter.Reports) -> r
     return max(filter(None, known), key=lambda each: each.finished_at, default=None)
 
 
-def _lacks_secondary(record: Replication, reports: arbiter.Reports, situation: Situation) -> bool:
+def _lacks_secondary(record: Replication, reports: arbiter.Reports, situation: arbiter.Situation) -> bool:
     """Return whether a working primary has no second copy that is current or is becoming so."""
     primary, secondary = reports.get(record.primary), reports.get(record.secondary)
     if primary is None or record.primary not in situation.ready or record.verification or situation.is_locked:

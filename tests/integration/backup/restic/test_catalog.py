@@ -14,7 +14,8 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.fields import change
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.layout import RESTIC_FEATURE
-from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
+from orchestr8.backup.key_sync import KEY_NAME
+from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.runner import open_restic
 from orchestr8.master.apiserver.handler import ApiHandler

@@ -14,7 +14,8 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.loaded_image import BACKUP_FEATURE
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage.layout import RESTIC_FEATURE
-from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
+from orchestr8.backup.key_sync import KEY_NAME
+from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.errors import NotFound
 from orchestr8.master.cluster_backups.images import IMAGE_JOBS
 from orchestr8.master.cluster_backups.target_copies import recovery_digest

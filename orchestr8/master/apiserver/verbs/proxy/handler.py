@@ -29,17 +29,10 @@ from orchestr8.master.apiserver.pod_connections import PodStream, start_tls
 from orchestr8.master.apiserver.routes import ResourceTarget, split_proxy_path
 from orchestr8.master.apiserver.verbs import writes
 from orchestr8.master.apiserver.verbs.proxy import headers as proxy_headers
+from orchestr8.master.apiserver.verbs.proxy import targets
 from orchestr8.master.apiserver.verbs.proxy.exchange import exchange
 from orchestr8.master.apiserver.verbs.proxy.headers import AddressRewriter
 from orchestr8.master.apiserver.verbs.proxy.nodes import node_response
-from orchestr8.master.apiserver.verbs.proxy.targets import (
-    PodPort,
-    ProxyTarget,
-    parse_proxy_target,
-    pod_port,
-    service_pod_ports,
-    unavailable,
-)
 from orchestr8.outbound.async_http import HttpClientConnection, unverified_tls
 from orchestr8.rpc.methods.workers import POD_PORT_FORWARD, ForwardParams
 
@@ -56,7 +49,7 @@ class ProxyHandler:
 
         Raises NotFound (no such pod or Service), BadRequest (invalid name) or HttpError 503 (no backend is available).
         """
-        proxied_name = parse_proxy_target(target.name)
+        proxied_name = targets.parse_proxy_target(target.name)
         obj = (await writes.find_stored(self._deps, msgspec.structs.replace(target, name=proxied_name.name))).obj
         if isinstance(obj, Node):
             return node_response(self._deps.sessions, obj, proxied_name.port, request, self._limiter(obj.metadata.name))
@@ -89,25 +82,25 @@ class ProxyHandler:
                         await run_fairly(exchange(http, stream, head, request.body, relay, addresses))
             except (Orchestr8Error, trio.BrokenResourceError, h11.RemoteProtocolError) as error:
                 reason = error.message if isinstance(error, Orchestr8Error) else str(error.__cause__ or error)
-                raise unavailable(f"{backend} is not responding: {reason or type(error).__name__}") from error
+                raise targets.unavailable(f"{backend} is not responding: {reason or type(error).__name__}") from error
             if scope.cancelled_caught:
-                raise unavailable(f"{backend} could not be reached within {limits.PROXY_CONNECT_SECONDS} s")
+                raise targets.unavailable(f"{backend} could not be reached within {limits.PROXY_CONNECT_SECONDS} s")
 
         return RelayedResponse(run)
 
-    def _backend(self, obj: Object, proxied_name: ProxyTarget) -> PodPort:
+    def _backend(self, obj: Object, proxied_name: targets.ProxyTarget) -> targets.PodPort:
         """Return the port to connect to. For a Service, pick a random ready pod."""
         if isinstance(obj, Pod):
-            return pod_port(obj, proxied_name)
+            return targets.pod_port(obj, proxied_name)
         assert isinstance(obj, Service)
-        backends = service_pod_ports(self._deps.store.view(), obj, proxied_name)
+        backends = targets.service_pod_ports(self._deps.store.view(), obj, proxied_name)
         return random.Random(self._deps.names.uid()).choice(backends)  # all randomness comes from ``names``
 
     def _limiter(self, node: str) -> trio.CapacityLimiter:
         return self._limiters.setdefault(node, trio.CapacityLimiter(limits.PROXY_REQUESTS_PER_NODE))
 
     @asynccontextmanager
-    async def _connect(self, backend: PodPort, *, tls: bool) -> AsyncIterator[trio.abc.Stream]:
+    async def _connect(self, backend: targets.PodPort, *, tls: bool) -> AsyncIterator[trio.abc.Stream]:
         """Connect to the pod. Wait if its node has too many open requests, to leave streams for logs and exec."""
         node = backend.pod.spec.node_name or ""
         params = ForwardParams(backend.pod.metadata.uid, backend.port, backend.address)

@@ -28,7 +28,8 @@ from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.api.storage.nas import NFS_FEATURE, NFS_PROVISIONER, NfsExport
 from orchestr8.api.storage.trash_entry import origin_of
 from orchestr8.api.storage.volume import PersistentVolume
-from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
+from orchestr8.backup.key_sync import KEY_NAME
+from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.apiserver.handler import ApiHandler

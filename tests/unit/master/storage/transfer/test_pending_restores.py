@@ -13,7 +13,8 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.well_known import OUT_OF_SERVICE_TAINT
-from orchestr8.backup.recovery_keys import KEY_NAME, RecoveryKey
+from orchestr8.backup.key_sync import KEY_NAME
+from orchestr8.backup.recovery_keys import RecoveryKey
 from orchestr8.master.leader_tasks import JOB_SOURCES
 from orchestr8.master.storage.transfer import pending_restores
 from orchestr8.master.storage.transfer.pending_restores import OWN_NODE_SECONDS
