@@ -22,7 +22,7 @@ from orchestr8.pki import authorities
 from orchestr8.pki.authorities import Authorities
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.state import State
-from orchestr8.util.trees import list_tree
+from orchestr8.util.confinement import ConfinedDirectory
 
 _SECOND = dt.timedelta(seconds=1)
 
@@ -116,6 +116,8 @@ def program_build() -> str:
     """Return an id that changes whenever any module changes. The first call blocks for tens of milliseconds."""
     package = Path(orchestr8.__file__).parent
     digest = hashlib.blake2b(digest_size=8)
-    for file in sorted(each for each in list_tree(package) if each.suffix == ".py"):
-        digest.update(b"%s\0%s\0" % (str(file.relative_to(package)).encode(), file.read_bytes()))
+    with ConfinedDirectory(package) as tree:  # a Path for every file would take over a megabyte of the heap
+        sources = sorted(each.relative_path for each in tree.walk(one_file_system=False) if each.name.endswith(".py"))
+    for name in sources:
+        digest.update(b"%s\0%s\0" % (name.encode(), (package / name).read_bytes()))
     return digest.hexdigest()

@@ -20,6 +20,7 @@ def discard_code_metadata() -> None:
         elif type(each) is ModuleType and not _is_standard(each.__name__):
             each.__doc__ = ""
     sys.path_importer_cache.clear()
+    gc.collect()  # a decorator that adds slots leaves the original class behind
 
 
 def _is_standard(module: str) -> bool:

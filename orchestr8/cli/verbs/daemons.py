@@ -276,10 +276,9 @@ def _loading_role() -> Iterator[None]:
             from orchestr8 import config, supervise
 
             with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
-                discard_code_metadata()  # twice, so that the role's code reuses the memory of the libraries' text
+                discard_code_metadata()  # now, so that the role's code reuses the memory
                 gc.freeze()
                 yield
-        discard_code_metadata()
     finally:
         gc.freeze()
         gc.enable()
@@ -292,6 +291,7 @@ def _loading_master() -> Iterator[None]:
 
         with deferred_imports(deferred_modules()):
             yield
+        discard_code_metadata()
 
 
 def _run_daemon(
