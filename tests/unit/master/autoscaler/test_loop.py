@@ -10,7 +10,7 @@ from orchestr8.api.core.events import Event
 from orchestr8.api.workloads.autoscaling import HorizontalPodAutoscaler
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.autoscaler import loop
+from orchestr8.master.autoscaler import decide
 from orchestr8.master.autoscaler.loop import SYNC_PERIOD_SECONDS, run_autoscaler
 from orchestr8.master.state.protocols import WritesDenied
 from orchestr8.rpc.methods.nodes import NodeUsage
@@ -69,7 +69,7 @@ async def test_adapters_get_the_autoscaler_identity_and_cannot_block_the_loop(au
 
 
 async def test_exception_is_reported_on_the_autoscaler_and_retried(autojump_clock, monkeypatch, unexpected_errors):
-    cluster, bug = Cluster(1.0, 1.0), Bug(monkeypatch, loop, "decide")
+    cluster, bug = Cluster(1.0, 1.0), Bug(monkeypatch, decide, "decide")
     store = LocalStore(cluster.state)
 
     async def usage() -> Mapping[str, NodeUsage]:

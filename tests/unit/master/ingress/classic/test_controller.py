@@ -155,7 +155,7 @@ def test_warm_up_handles_one_host_in_each_step_and_leaves_no_work_for_the_reconc
         original = getattr(module, name)
         monkeypatch.setattr(module, name, lambda *args: calls.append(name) or original(*args))
 
-    counted = {"_summarize": summaries, "merge_group": routing, "http_lines": backends, "packed": secret}
+    counted = {"_summarize": summaries, "merge_group": routing.sites, "http_lines": backends, "packed": secret}
     for name, module in counted.items():
         count(module, name)
     view = view_of(settings(), A, *NODES, *sites("steps.test"))

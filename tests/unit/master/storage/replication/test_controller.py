@@ -24,6 +24,7 @@ from orchestr8.master.scheduler.explain import explain
 from orchestr8.master.state.batches import transaction
 from orchestr8.master.storage.replication import controller
 from orchestr8.rpc.methods.nodes import VolumeDirectoryReport
+from orchestr8.store.changes import ChangeHistory
 from tests.support.controllers.cluster import key
 from tests.support.volumes import objects
 from tests.support.volumes.binding import bind
@@ -375,6 +376,7 @@ def test_ordinary_writes_are_never_taken_for_a_restore():
     world = protected()
     for _ in range(4):
         world.state.revision += limits.RESTORE_REVISIONS // 3
+        world.state._history = ChangeHistory(world.state.revision)  # a history has no gaps
         world.converge()
     assert world.status().state == "Protected"
 
