@@ -90,13 +90,27 @@ def will_restart(pod: Pod, container: Container, state: RuntimeContainer, observ
         return True
     if isinstance(container, EphemeralContainer):
         return False
-    policy = container_options(pod.metadata, container.name).restart_policy or pod.spec.restart_policy or "Always"
+    policy = _restart_policy(pod, container)
     is_init = any(container.name == init.name for init in pod.spec.init_containers)
     if is_init and container.is_sidecar:
         return True
     if state.exit_code == 0:
         return policy == "Always" and not is_init
     return policy != "Never"
+
+
+def _restart_policy(pod: Pod, container: Container) -> str:
+    return container_options(pod.metadata, container.name).restart_policy or pod.spec.restart_policy or "Always"
+
+
+def find_lost_container(pod: Pod, before: ObservedPod, after: ObservedPod) -> str:
+    """Return the name of a started container that must not run again, and that the runtime no longer has, or ""."""
+    for container in pod.spec.containers if pod.spec.restart_policy == "Never" else ():
+        state = before.latest(container.name)
+        has_started = state is not None and state.phase is not ContainerPhase.CREATED
+        if has_started and after.latest(container.name) is None and _restart_policy(pod, container) == "Never":
+            return container.name
+    return ""
 
 
 def outcome(pod: Pod, observed: ObservedPod) -> str | None:

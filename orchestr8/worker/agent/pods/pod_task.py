@@ -19,7 +19,7 @@ from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.base import ProbeFailed
 from orchestr8.worker.agent.outbox import PodName
-from orchestr8.worker.agent.pods import allocation, decision, sync, termination
+from orchestr8.worker.agent.pods import allocation, container_order, decision, sync, termination
 from orchestr8.worker.agent.pods.addresses import from_label
 from orchestr8.worker.agent.pods.executor import StepExecutor
 from orchestr8.worker.agent.pods.node_resources import NodeResources
@@ -229,10 +229,10 @@ class PodTask:
         if sandbox is None:
             if self._observed.sandbox is None:
                 return
-            self._observed = msgspec.structs.replace(self._observed, sandbox=None, attached_netns="", containers={})
+            self._observe(msgspec.structs.replace(self._observed, sandbox=None, attached_netns="", containers={}))
         else:
             changed = self._observed.with_sandbox(sandbox, now)
-            self._observed = msgspec.structs.replace(changed, ips=self._observed.ips or self._sandbox_ips(sandbox))
+            self._observe(msgspec.structs.replace(changed, ips=self._observed.ips or self._sandbox_ips(sandbox)))
         self._woken.set()
 
     # -- main loop -----------------------------------------------------------------------------------------
@@ -341,9 +341,16 @@ class PodTask:
 
     def _apply(self, change: ObservedChange | None) -> None:
         if change is not None:
-            self._observed = change(self._observed)
+            self._observe(change(self._observed))
         self._changed_at = self._context.clock.monotonic_seconds()
         self._woken.set()
+
+    def _observe(self, observed: ObservedPod) -> None:
+        """Adopt what the runtime reports. A removed container would otherwise look as if it had never run."""
+        before, self._observed = self._observed, observed
+        if not self.is_terminating and (name := container_order.find_lost_container(self.pod, before, observed)):
+            message = f"Container {name} was removed from Podman, and its restart policy forbids running it again"
+            self.fail("ContainerStatusUnknown", message, sync.spec_grace_seconds(self.pod))
 
     def _stop_within(self, seconds: float) -> None:
         deadline = self._context.clock.monotonic_seconds() + seconds
