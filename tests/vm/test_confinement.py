@@ -60,7 +60,9 @@ def test_shared_memory_stays_writable_and_shared_under_a_read_only_root(cluster:
 
 def test_an_editor_builds_in_a_user_namespace(cluster: Cluster) -> None:
     steps = "RUN --mount=type=cache,target=/cache rm -r /tmp && mkdir /tmp && chown 7:8 /tmp\n"
-    cluster.vm.run("mkdir edited && cat >edited/Dockerfile", input=build_probe.dockerfile(BUSYBOX) + steps)
+    # An earlier test on this cluster has cached the probe's step, which would then print nothing.
+    uncached = build_probe.dockerfile(BUSYBOX).replace("RUN ", "RUN true; ")
+    cluster.vm.run("mkdir edited && cat >edited/Dockerfile", input=uncached + steps)
     cluster.vm.run("orchestr8 kubeconfig --user builder -o builder.yaml")
     cluster.kubectl("create", "rolebinding", "builder", "--clusterrole=edit", "--user=builder")
     result = cluster.vm.attempt("KUBECONFIG=builder.yaml orchestr8 image build edited --name edited 2>&1")
