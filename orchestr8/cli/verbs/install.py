@@ -80,6 +80,15 @@ def _install_haproxy() -> None:
         raise Failure("could not install the package haproxy", f"find out why with: {install_command('haproxy')}")
 
 
+def _is_set_up(role: str) -> bool:
+    """Return whether the role has state, which `uninstall` keeps."""
+    from orchestr8 import config
+    from orchestr8.cli.host import setup_marker
+
+    directory = config.STATE_DIR / role
+    return any((directory / "pki").glob("*")) and not setup_marker.unfinished_command(directory)
+
+
 def _next_steps(roles: Sequence[str]) -> str:
     if active := units.active_roles():
         restart = suggested_commands.as_root(f"systemctl restart {' '.join(map(unit_of, active))}")
@@ -87,5 +96,8 @@ def _next_steps(roles: Sequence[str]) -> str:
     program = suggested_commands.as_root(suggested_commands.program())
     if not units.is_systemd_running():
         return f"systemd is not running on this host. Next:  {program} up"
+    if kept := [role for role in roles if _is_set_up(role)]:
+        enable = suggested_commands.as_root(f"systemctl enable --now {' '.join(map(unit_of, kept))}")
+        return f"This host is already set up. Next:  {enable}"
     worker = " --worker" if "worker" in roles else ""
     return f"Next, unless this host will join an existing cluster:  {program} master init{worker}"
