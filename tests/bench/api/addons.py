@@ -51,7 +51,7 @@ def measure(cluster: Cluster) -> list[Figure]:
     beside = [Series("anonymous", [memory["anonymous"]]), Series("RSS without add-ons", [empty["rss"]])]
     return [
         Figure("a master with ten add-ons: RSS", "MB", [memory["rss"]], target=150.0, beside=beside),
-        Figure("a master with ten add-ons: processor time", "% of a core", [percent], target=2.0),
+        Figure("a master with ten add-ons: CPU time", "% of a core", [percent], target=2.0),
     ]
 
 
