@@ -272,7 +272,7 @@ async def test_watch_from_a_compacted_revision_expires(
         for number in range(5):
             await cluster.propose(leader, put(f"n{number}"))
         history = cluster.stores[leader]._driver.replica.state._history
-        history._changes.popleft()
+        history._evict_oldest()
         with pytest.raises(Expired):
             async with cluster.stores[leader].watch(0) as changes:
                 await anext(changes)
