@@ -105,6 +105,26 @@ def test_exit_during_worker_downtime_is_detected_on_restart(cluster: Cluster, he
     assert containers.only(w1, lives) == before
 
 
+def test_pods_removed_from_podman_follow_their_restart_policy(cluster: Cluster, here: Space) -> None:
+    w1 = cluster.lab["w1"]
+    here.create(pod("once", nodeName="w1", restartPolicy="Never"), pod("always", nodeName="w1"))
+    once, always = (here.pod_when(name, "runs", is_live) for name in ("once", "always"))
+
+    def remove(kind: str, victim: dict[str, Any]) -> None:
+        listing = f"podman {kind} ls -q --filter label=io.orchestr8.pod.uid={victim['metadata']['uid']}"
+        w1.run(["sh", "-c", f"podman {kind} rm -f -t 0 $({listing})"])
+
+    remove("pod", always)
+    here.pod_when("always", "runs again", lambda p: is_live(p) and restarts(p) == [1])
+    cluster.stop("w1", "worker")
+    remove("container", once)
+    cluster.start_worker("w1")
+    failed = here.pod_when("once", "has failed", lambda p: p["status"]["phase"] == "Failed")
+    ended = failed["status"]["containerStatuses"][0]["state"]["terminated"]
+    assert (ended["exitCode"], ended["reason"]) == (137, "ContainerStatusUnknown")
+    assert "Failed" not in here.events("always")
+
+
 def test_containers_survive_a_podman_service_crash(cluster: Cluster, here: Space) -> None:
     w1 = cluster.lab["w1"]
     here.create(pod("before", nodeName="w1"))

@@ -202,6 +202,7 @@ class FakeRuntime:
             image_id=self.images.here[spec.image].id,
             created_at=self._clock.now(),
             labels={**spec.labels, **own},
+            process_namespace=spec.process_namespace,
         )
         self._containers[state.id] = _Container(sandbox.id, spec, state)
         return state.id
@@ -256,6 +257,8 @@ class FakeRuntime:
 
     async def remove_container(self, container_id: str) -> None:
         await self._verb("remove_container")
+        if any(known.spec.process_namespace == container_id for known in self._containers.values()):
+            raise RuntimeFailed(f"container {container_id} has dependent containers")
         if container_id in self._containers:
             self._drop(container_id)
 

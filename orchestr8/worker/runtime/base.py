@@ -183,7 +183,8 @@ class RuntimeContainer(msgspec.Struct, frozen=True, kw_only=True):
     """The runtime's view of one container.
 
     ``exit_code`` is EXIT_CODE_UNKNOWN if the exit was not observed, because the monitor died (``monitor_lost``) or the
-    host went down. ``oom_killed`` means that the main process itself was OOM-killed.
+    host went down. ``oom_killed`` means that the main process itself was OOM-killed. ``process_namespace`` is the ID of
+    the container whose PID namespace it has joined, if any. That container cannot be removed before this one.
     """
 
     id: str
@@ -199,6 +200,7 @@ class RuntimeContainer(msgspec.Struct, frozen=True, kw_only=True):
     oom_killed: bool = False
     monitor_lost: bool = False
     pid: int = 0
+    process_namespace: str = ""
     labels: Mapping[str, str] = {}
 
 

@@ -294,7 +294,8 @@ def container_state(
     started, finished = parse_time(state.get("StartedAt")), parse_time(state.get("FinishedAt"))
     if started and finished:
         finished = max(started, finished)  # Podman records the start late, possibly after a short process has exited
-    limited = bool((inspected.get("HostConfig") or {}).get("Memory"))
+    host_config = inspected.get("HostConfig") or {}
+    limited = bool(host_config.get("Memory"))
     out_of_memory = oom_kills > 0 if oom_kills is not None else limited and not killed
     phase, exit_code = _phase(state["Status"], started, alive), None
     if phase is ContainerPhase.EXITED:
@@ -313,6 +314,7 @@ def container_state(
         oom_killed=exit_code == _EXIT_CODE_SIGKILL and (bool(state.get("OOMKilled")) or out_of_memory),
         monitor_lost=not monitor_alive and started is not None and (alive or exit_code == EXIT_CODE_UNKNOWN),
         pid=int(state.get("Pid") or 0) if phase is ContainerPhase.RUNNING else 0,
+        process_namespace=(host_config.get("PidMode") or "").partition("container:")[2],
         labels=labels,
     )
 

@@ -103,16 +103,6 @@ def _restart_policy(pod: Pod, container: Container) -> str:
     return container_options(pod.metadata, container.name).restart_policy or pod.spec.restart_policy or "Always"
 
 
-def find_lost_container(pod: Pod, before: ObservedPod, after: ObservedPod) -> str:
-    """Return the name of a started container that must not run again, and that the runtime no longer has, or ""."""
-    for container in pod.spec.containers if pod.spec.restart_policy == "Never" else ():
-        state = before.latest(container.name)
-        has_started = state is not None and state.phase is not ContainerPhase.CREATED
-        if has_started and after.latest(container.name) is None and _restart_policy(pod, container) == "Never":
-            return container.name
-    return ""
-
-
 def outcome(pod: Pod, observed: ObservedPod) -> str | None:
     """Return ``Succeeded`` or ``Failed`` once the pod's outcome is certain. Sidecars may still be running."""
     if pod.has_finished:

@@ -42,6 +42,7 @@ from orchestr8.worker.runtime.base import (
     Mount,
     RuntimeContainer,
     RuntimeFailed,
+    RuntimeUnavailable,
     Sandbox,
 )
 from orchestr8.worker.runtime.image_store import Image, ImagePullFailed, ImageStore, PullProgress
@@ -68,7 +69,7 @@ class CreateStep:
             await self._node.volumes.fill_from_image(pod, container, sandbox, paths)
             pod, container = await self._resolve_names(pod, container, sandbox)
         except RuntimeFailed as error:
-            return self._create_failed(pod, container, error)
+            return await self._create_failed(pod, container, sandbox, error)
         except (ConfigMissing, VolumeFailed) as error:
             return self._record_problem(pod, container.name, "CreateContainerConfigError", error.message)
         try:
@@ -118,7 +119,7 @@ class CreateStep:
         try:
             container_id = await self._context.runtime.create_container(sandbox, spec)
         except RuntimeFailed as error:
-            return self._create_failed(pod, container, error)
+            return await self._create_failed(pod, container, sandbox, error)
         self._record_event(pod, "Normal", "Created", f"Created container: {container.name}", container.name)
         before = observed.latest(container.name)
         state = RuntimeContainer(
@@ -128,6 +129,7 @@ class CreateStep:
             phase=ContainerPhase.CREATED,
             image=spec.image,
             labels=spec.labels,
+            process_namespace=spec.process_namespace,
             created_at=self._context.clock.now(),
         )
 
@@ -153,12 +155,17 @@ class CreateStep:
         group = await self._node.volumes.read_image_file(container, sandbox, docker_compatibility.GROUP)
         return docker_compatibility.with_numeric_ids(pod, container, options, passwd, group)
 
-    def _create_failed(self, pod: Pod, container: Container, error: RuntimeFailed) -> ObservedChange:
-        """Record a create error and check the images again, because one may have been removed."""
+    async def _create_failed(
+        self, pod: Pod, container: Container, sandbox: Sandbox, error: RuntimeFailed
+    ) -> ObservedChange:
+        """Record a create error and check the images and the sandbox, because they may have been removed."""
         for image in (container.image, *(source.reference for source in image_volumes(pod, container).values())):
             self._node.images.forget(image or "")
+        with contextlib.suppress(RuntimeFailed, RuntimeUnavailable):  # the create error is the one to report
+            if all(each.id != sandbox.id for each in await self._context.runtime.list_sandboxes()):
+                return lambda now: now.without_sandbox(sandbox.id).without_image(container.name)
         problem = self._record_problem(pod, container.name, "CreateContainerError", error.message)
-        return lambda now: problem(msgspec.structs.replace(now, images=now.images - {container.name}))
+        return lambda now: problem(now.without_image(container.name))
 
     def _record_problem(self, pod: Pod, name: str, reason: str, message: str) -> ObservedChange:
         self._record_event(pod, "Warning", "Failed", f"Error: {message}", name)

@@ -46,7 +46,6 @@ from orchestr8.worker.network.base import NetworkFailed
 from orchestr8.worker.runtime.base import (
     LABEL_POD_IP,
     ContainerNotFound,
-    ContainerPhase,
     RuntimeFailed,
     RuntimeUnavailable,
     Sandbox,
@@ -79,6 +78,8 @@ class StepExecutor:
         except (RuntimeUnavailable, RuntimeFailed, NetworkFailed, ContainerNotFound, VolumeFailed) as error:
             get_logger().warning("pod step failed", pod=pod.metadata.name, step=type(step).__name__, why=error.message)
             await trio.sleep(RETRY_SECONDS)
+            if isinstance(error, ContainerNotFound) and (container_id := getattr(step, "container_id", "")):
+                return await self.inspect(pod, container_id)  # listings skip a pod that is busy retrying
             return lambda now: now
 
     async def inspect(self, pod: Pod, container_id: str) -> ObservedChange:
@@ -181,13 +182,19 @@ class PodSteps:
             created = await self._context.runtime.create_sandbox(spec)
         except ConfigMissing as error:
             return self.problem(pod, "FailedCreatePodSandBox", error.message)
-        except RuntimeFailed as error:
+        except (RuntimeFailed, ContainerNotFound) as error:
+            listed = [each for each in await self._context.runtime.list_sandboxes() if each.pod_uid == self._uid]
+            if sandbox_id and not listed:
+                return lambda now: now.without_sandbox(sandbox_id)
             # An earlier attempt may have succeeded after all, in which case our own sandbox has the name.
-            for existing in await self._context.runtime.list_sandboxes():
-                if existing.pod_uid == self._uid and existing.id != sandbox_id:
+            for existing in listed:
+                if existing.id != sandbox_id:
                     return self._adopt_sandbox(pod, existing)
+            if isinstance(error, ContainerNotFound):
+                raise
             return self.problem(pod, "FailedCreatePodSandBox", error.message)
-        return lambda now: msgspec.structs.replace(now, sandbox=created, ips=ips)
+        since = self._context.clock.monotonic_seconds()
+        return lambda now: msgspec.structs.replace(now, sandbox=created, ips=ips, sandbox_since=since)
 
     def _check_runtime(self, pod: Pod) -> None:
         """Raise ConfigMissing unless the pod may run on the host's default runtime.
@@ -203,7 +210,7 @@ class PodSteps:
     def _adopt_sandbox(self, pod: Pod, sandbox: Sandbox) -> ObservedChange:
         seconds = self._context.clock.monotonic_seconds()
         ips = self._addresses(pod) if pod.spec.host_network else from_label(sandbox.labels.get(LABEL_POD_IP, ""))
-        return lambda now: msgspec.structs.replace(now.with_sandbox(sandbox, seconds), ips=ips)
+        return lambda now: msgspec.structs.replace(now.with_sandbox(sandbox, seconds), ips=ips, sandbox_since=seconds)
 
     async def attach(self, pod: Pod, netns: str) -> ObservedChange:
         ips = self._addresses(pod)
@@ -237,10 +244,7 @@ class PodSteps:
     async def keep_logs(self, pod: Pod, observed: ObservedPod, only: str = "") -> None:
         """Save the logs of all the pod's containers, latest runs first, or ``only`` of the one with that ID."""
         self._remember_namespace_uid()
-        started = (
-            [state for state in states if state.phase is not ContainerPhase.CREATED]
-            for states in observed.containers.values()
-        )
+        started = map(observed.logged_attempts, observed.containers)
         runs = [(state, state is not states[-1]) for states in started for state in states]
         runs = sorted((run for run in runs if only in ("", run[0].id)), key=lambda run: run[1])
         with ErrorBoundary("saving a deleted pod's log", uid=self._uid):  # the pod must be removed regardless

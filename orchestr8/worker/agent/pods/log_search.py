@@ -32,7 +32,7 @@ from orchestr8.rpc.service import RpcService
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.deleted_logs import DeletedLogs, KeptPart
 from orchestr8.worker.agent.pods.pod_task import PodTask
-from orchestr8.worker.runtime.base import ContainerNotFound, ContainerPhase, LogOptions
+from orchestr8.worker.runtime.base import ContainerNotFound, LogOptions
 
 _POLL_SECONDS = 0.25  # for new containers and lines in follow mode, which may cover a hundred logs
 _MICROSECOND = 1e-6
@@ -245,5 +245,4 @@ class _Search:
 
 def _started_attempts(task: PodTask, container: str) -> list[str]:
     """Return the IDs of a container's started attempts, oldest first."""
-    attempts = task.observed.containers.get(container, ())
-    return [state.id for state in attempts if state.phase is not ContainerPhase.CREATED]
+    return [state.id for state in task.observed.logged_attempts(container)]

@@ -72,6 +72,8 @@ class PodManager:
         self._leaving: set[str] = set()
         self._waiting: dict[str, float] = {}  # new pod uid -> when it started waiting for old pods
         self._sandboxes_at_start: dict[str, Sandbox] = {}  # found in the runtime at startup
+        # Pods whose files an earlier agent left. It has not removed them, so they continue instead of starting afresh.
+        self._resumable: set[str] = set()
         self.adopted = trio.Event()  # set once those are known; no pod starts or stops earlier
         self._confirmed = False
         self._shutting_down = False
@@ -84,6 +86,8 @@ class PodManager:
         ``listed`` receives the error of each failed attempt, and None after the successful one.
         """
         why = ""
+        with ErrorBoundary("the search for pod files"):
+            self._resumable = set(await self._context.host.pods_with_files())
         while not self.adopted.is_set():
             try:
                 self._adopt(await self._context.runtime.list_sandboxes())
@@ -131,6 +135,7 @@ class PodManager:
                 if task.name.namespace in changed:
                     task.configuration_changed()
         if self._confirmed:
+            self._resumable &= assigned.keys()
             for uid in self._sandboxes_at_start.keys() - assigned.keys() - self.tasks.keys():
                 self._remove_orphan(self._sandboxes_at_start[uid])
             if not self._swept:
@@ -179,8 +184,11 @@ class PodManager:
 
     def _start_task(self, pod: Pod, sandbox: Sandbox | None) -> None:
         task = self._new_task(pod, sandbox)
+        if task.name.uid in self._resumable:
+            task.recover_lost_containers()
         if sandbox is None:
             self._reject_if_unfit(task)
+        self._resumable.discard(task.name.uid)
         del self._waiting[task.name.uid]
         self._sandboxes_at_start.pop(task.name.uid, None)
         self.tasks[task.name.uid] = task

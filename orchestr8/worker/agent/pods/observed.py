@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from orchestr8.api.pods.pod import Container, Pod, ResourceRequirements
+from orchestr8.api.pods.pod import Container, ContainerStateTerminated, Pod, ResourceRequirements
 from orchestr8.util.workqueue import Generation
 from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, Sandbox
 
@@ -68,7 +68,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
     - ``attached_netns``: the path of the network namespace that has the pod's address.
     - ``resize_pending``: the reason and message if the desired resources are not allocated.
     - ``halting``: the time of SIGKILL, set when the host shuts down.
-    - ``sandbox_since``: when the sandbox was restarted.
+    - ``sandbox_since``: when the sandbox was created or restarted.
 
     By container name:
 
@@ -83,6 +83,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
     - ``start_errors``: why the start failed.
     - ``exits``: when the exit was observed.
     - ``messages``: the termination message, which may be empty.
+    - ``lost``: the final state of an attempt that is gone from the runtime (lost_containers.py).
     - ``applied``, ``applied_to_pod``: the container-level and pod-level resources last applied to it.
     - ``pre_stop_begun``: the containers whose preStop hook has started.
     - ``stopped_to_start``: the containers that were stopped in order to be restarted.
@@ -106,6 +107,7 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
     exits: Mapping[str, float] = {}
     backoff_seconds: Mapping[str, float] = {}
     messages: Mapping[str, str] = {}
+    lost: Mapping[str, ContainerStateTerminated] = {}
     applied: Mapping[str, ResourceRequirements] = {}
     applied_to_pod: Mapping[str, ResourceRequirements] = {}
     resize_problems: Mapping[str, PodProblem] = {}
@@ -152,6 +154,11 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
             if state.phase is ContainerPhase.RUNNING
         ]
 
+    def logged_attempts(self, name: str) -> list[RuntimeContainer]:
+        """Return the container's attempts that have started and that the runtime still has."""
+        attempts = self.containers.get(name, ())
+        return [state for state in attempts if state.phase is not ContainerPhase.CREATED and state.id not in self.lost]
+
     def with_state(self, state: RuntimeContainer) -> ObservedPod:
         """Add or replace an attempt. An observation from an earlier lifecycle phase never replaces a later one."""
         earlier = next((earlier for earlier in self.containers.get(state.name, ()) if earlier.id == state.id), state)
@@ -181,9 +188,13 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
             exits=exits,
             start_errors=errors,
             messages=messages,
+            lost={key: value for key, value in self.lost.items() if key != container_id},
             applied=applied,
             applied_to_pod=bounds,
         )
+
+    def without_image(self, name: str) -> ObservedPod:
+        return msgspec.structs.replace(self, images=self.images - {name})
 
     def with_resources(self, container_id: str, container: Container, pod: Pod) -> ObservedPod:
         """Record that the desired container-level and pod-level resources have been applied to a container."""
@@ -217,10 +228,16 @@ class ObservedPod(msgspec.Struct, frozen=True, kw_only=True):
             problems[name] = problem
         return msgspec.structs.replace(self, problems=problems)
 
+    def without_sandbox(self, sandbox_id: str) -> ObservedPod:
+        """Drop a sandbox that is gone from the runtime, unless it has already been replaced."""
+        if self.sandbox is None or self.sandbox.id != sandbox_id:
+            return self
+        return msgspec.structs.replace(self, sandbox=None, attached_netns="", containers={}, lost={})
+
     def with_sandbox(self, sandbox: Sandbox, now: float) -> ObservedPod:
         """Apply a runtime listing of the sandbox. Attempts that it does not include are dropped."""
         attached = self.attached_netns if sandbox.netns else ""  # the next namespace may get the same path
-        changed = msgspec.structs.replace(self, sandbox=sandbox, attached_netns=attached, containers={})
+        changed = msgspec.structs.replace(self, sandbox=sandbox, attached_netns=attached, containers={}, lost={})
         for state in sandbox.containers:
             changed = changed.with_state(state)
         exits = {

@@ -19,7 +19,7 @@ from orchestr8.util.wakeup import Wakeup
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.base import ProbeFailed
 from orchestr8.worker.agent.outbox import PodName
-from orchestr8.worker.agent.pods import allocation, container_order, decision, sync, termination
+from orchestr8.worker.agent.pods import allocation, decision, lost_containers, sync, termination
 from orchestr8.worker.agent.pods.addresses import from_label
 from orchestr8.worker.agent.pods.executor import StepExecutor
 from orchestr8.worker.agent.pods.node_resources import NodeResources
@@ -29,7 +29,7 @@ from orchestr8.worker.agent.pods.status import new_backoffs, pod_status, with_fo
 from orchestr8.worker.agent.pods.stop_delay import StopDelay
 from orchestr8.worker.agent.volumes.content import follows_pod_fields
 from orchestr8.worker.agent.volumes.plan import follows_configuration
-from orchestr8.worker.runtime.base import LABEL_POD_IP, ContainerPhase, Sandbox
+from orchestr8.worker.runtime.base import LABEL_POD_IP, Sandbox
 
 ORPHAN_GRACE_SECONDS = 5.0  # short grace period for an unassigned pod, because new pods may be waiting
 
@@ -134,6 +134,11 @@ class PodTask:
             self._context.outbox.resend(self.name)
         self._woken.set()
 
+    def recover_lost_containers(self) -> None:
+        """Account for containers that were removed while the agent was stopped. Call this before ``run``."""
+        clock = self._context.clock
+        self._observed = lost_containers.recover(self._observed, self._status, clock.now(), clock.monotonic_seconds())
+
     def _accept_final_phase(self, pod: Pod) -> None:
         """Stop a pod that another writer has marked as finished. Its controller and the scheduler count it as gone."""
         if self._observed.ending is None:
@@ -151,8 +156,7 @@ class PodTask:
             if images.get(name, container.image) != container.image:
                 if (pull := self._scopes.get(f"image:{name}")) is not None:
                     pull.cancel()
-                images_here = self._observed.images - {name}
-                self._observed = msgspec.structs.replace(self._observed.with_problem(name, None), images=images_here)
+                self._observed = self._observed.with_problem(name, None).without_image(name)
 
     def request_resize(self, others: Iterable[allocation.ResourceAmounts], allocatable: Mapping[str, str]) -> None:
         """Allocate the pod's desired resources if they fit alongside ``others``."""
@@ -229,7 +233,7 @@ class PodTask:
         if sandbox is None:
             if self._observed.sandbox is None:
                 return
-            self._observe(msgspec.structs.replace(self._observed, sandbox=None, attached_netns="", containers={}))
+            self._observe(self._observed.without_sandbox(self._observed.sandbox.id))
         else:
             changed = self._observed.with_sandbox(sandbox, now)
             self._observe(msgspec.structs.replace(changed, ips=self._observed.ips or self._sandbox_ips(sandbox)))
@@ -276,7 +280,7 @@ class PodTask:
             nursery.start_soon(self._run_step, step)
         while self._containers_to_inspect:
             nursery.start_soon(self._inspect_container, self._containers_to_inspect.pop())
-        self._sync_probes(nursery)
+        self.probes.follow(sync.containers_to_probe(self.pod, self._observed, self._busy), self._status, nursery)
         self._publish(now)
         will_not_run = self._status.has_finished or self._observed.halting is not None
         if will_not_run and not self._busy and not self._observed.running():
@@ -346,11 +350,8 @@ class PodTask:
         self._woken.set()
 
     def _observe(self, observed: ObservedPod) -> None:
-        """Adopt what the runtime reports. A removed container would otherwise look as if it had never run."""
-        before, self._observed = self._observed, observed
-        if not self.is_terminating and (name := container_order.find_lost_container(self.pod, before, observed)):
-            message = f"Container {name} was removed from Podman, and its restart policy forbids running it again"
-            self.fail("ContainerStatusUnknown", message, sync.spec_grace_seconds(self.pod))
+        clock = self._context.clock
+        self._observed = lost_containers.carry_over(self._observed, observed, clock.now(), clock.monotonic_seconds())
 
     def _stop_within(self, seconds: float) -> None:
         deadline = self._context.clock.monotonic_seconds() + seconds
@@ -395,17 +396,6 @@ class PodTask:
         self._context.outbox.pod_status(self.name, codec.encode(status), deleted=deleted, urgent=urgent)
 
     # -- probes and pull progress -----------------------------------------------------------------------------
-
-    def _sync_probes(self, nursery: trio.Nursery) -> None:
-        """Probe every running container whose postStart hook has finished."""
-        running = {
-            state.id: container
-            for container in self.pod.spec.lasting_containers
-            if (state := self._observed.latest(container.name)) is not None
-            and state.phase is ContainerPhase.RUNNING
-            and not isinstance(self._busy.get(f"container:{container.name}"), decision.StartContainer)
-        }
-        self.probes.follow(running, self._status, nursery)
 
     async def _run_probe(self, probe: Probe, container: Container, container_id: str) -> None:
         ip, host, runtime = self._observed.ip, self._context.host, self._context.runtime

@@ -264,7 +264,7 @@ def _container_status(pod: Pod, container: Container, observed: ObservedPod, now
         allocated_resources=_allocated_requests(container.resources),
         resources=_applied_resources(observed, latest, container),
         stop_signal=container.lifecycle.stop_signal if container.lifecycle is not None else None,
-        last_state=ContainerState(terminated=_terminated(last, observed) if last is not None else None),
+        last_state=ContainerState(terminated=terminated_state(last, observed) if last is not None else None),
     )
 
 
@@ -288,7 +288,7 @@ def _container_state(
             delay = f"{minutes}m{seconds}s" if minutes else f"{seconds}s"
             name = f"{container.name} pod={_full_name(pod)}"
             return _waiting(_CRASH_LOOP, f"back-off {delay} restarting failed container={name}")
-        return ContainerState(terminated=_terminated(latest, observed))
+        return ContainerState(terminated=terminated_state(latest, observed))
     reason = "PodInitializing" if pod.spec.init_containers else "ContainerCreating"
     return _waiting(reason, observed.pulls.get(container.name, ""))
 
@@ -330,7 +330,10 @@ def _waiting(reason: str, message: str) -> ContainerState:
     return ContainerState(waiting=ContainerStateWaiting(reason=reason, message=message or None))
 
 
-def _terminated(state: base.RuntimeContainer, observed: ObservedPod) -> ContainerStateTerminated:
+def terminated_state(state: base.RuntimeContainer, observed: ObservedPod) -> ContainerStateTerminated:
+    """Return how an exited attempt has ended."""
+    if state.id in observed.lost:
+        return observed.lost[state.id]
     reason, message, exit_code = "Error", observed.messages.get(state.id) or None, state.exit_code or 0
     if state.id in observed.start_errors:
         reason, message, exit_code = "StartError", observed.start_errors[state.id], EXIT_CODE_START_ERROR

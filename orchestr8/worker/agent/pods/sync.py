@@ -77,6 +77,17 @@ def is_queued_start(pod: Pod, step: PodStep) -> bool:
     return isinstance(step, PrepareSandbox)
 
 
+def containers_to_probe(pod: Pod, observed: ObservedPod, busy: Mapping[str, PodStep]) -> dict[str, Container]:
+    """Return the running containers whose postStart hook has finished, by ID."""
+    return {
+        state.id: container
+        for container in pod.spec.lasting_containers
+        if (state := observed.latest(container.name)) is not None
+        and state.phase is ContainerPhase.RUNNING
+        and not isinstance(busy.get(f"container:{container.name}"), StartContainer)
+    }
+
+
 def grace_seconds(pod: Pod) -> float:
     requested = pod.metadata.deletion_grace_period_seconds
     return spec_grace_seconds(pod) if requested is None else float(requested)
@@ -182,11 +193,12 @@ def _should_recreate(
 
 
 def _image_step(pod: Pod, container: Container, observed: ObservedPod, now: float) -> Iterator[PodStep]:
-    """Yield the step that pulls a container's images. Image volumes are resolved only for the first attempt."""
+    """Yield the step that pulls a container's images. Image volumes are resolved only if no attempt exists."""
     if container.name not in observed.images and not _is_backing_off(observed.problems.get(container.name), now):
         image = container.image or ""
         policy = container.image_pull_policy or "IfNotPresent"
-        volumes = image_volumes(pod, container) if observed.latest(container.name) is None else {}
+        latest = observed.latest(container.name)
+        volumes = image_volumes(pod, container) if latest is None or latest.id in observed.lost else {}
         volume_images = tuple(
             (source.reference or "", source.pull_policy or "IfNotPresent") for source in volumes.values()
         )
@@ -194,11 +206,16 @@ def _image_step(pod: Pod, container: Container, observed: ObservedPod, now: floa
 
 
 def _exited_container_steps(observed: ObservedPod) -> Iterator[PodStep]:
+    # Podman refuses to remove a debug container's target, and the debug container is kept for its log.
+    targets = {state.process_namespace for attempts in observed.containers.values() for state in attempts}
     for attempts in observed.containers.values():
         for state in attempts[:-ATTEMPTS_KEPT]:
-            yield RemoveContainer(container=state.name, container_id=state.id)
+            if state.id not in targets:
+                yield RemoveContainer(container=state.name, container_id=state.id)
         for state in attempts[-ATTEMPTS_KEPT:]:
-            has_message = state.id in observed.messages or state.id in observed.start_errors
+            has_message = (
+                state.id in observed.messages or state.id in observed.start_errors or state.id in observed.lost
+            )
             if state.phase is ContainerPhase.EXITED and not has_message:
                 yield ReadMessage(container=state.name, container_id=state.id)
 

@@ -81,6 +81,22 @@ async def ended(runtime: Runtime, container_id: str) -> AsyncIterator[None]:
                     return
 
 
+async def test_container_is_kept_while_another_has_joined_its_processes(
+    open_runtime: OpenRuntime, virtual_clock: VirtualClock
+) -> None:
+    async with open_runtime() as runtime:
+        target = await started(runtime, "sleep 600")
+        (made,) = await runtime.list_sandboxes()
+        spec = msgspec.structs.replace(shell("sleep 600", name="debugger"), process_namespace=target)
+        debugger = await runtime.start_container(await runtime.create_container(made, spec))
+        assert (made.containers[0].process_namespace, debugger.process_namespace) == ("", target)
+        await runtime.stop_container(target, 0)
+        with pytest.raises(RuntimeFailed, match="dependent containers"):
+            await runtime.remove_container(target)
+        await runtime.remove_sandbox(made.id)
+        assert await runtime.list_sandboxes() == []
+
+
 async def test_sandbox_runs_and_is_listed_with_its_labels(
     open_runtime: OpenRuntime, virtual_clock: VirtualClock
 ) -> None:
