@@ -9,8 +9,10 @@ from functools import partial
 
 import pytest
 
+from orchestr8.worker.cgroups import is_unified
 from tests.cluster.api import NODES, Refused, until
-from tests.cluster.cluster import Cluster
+from tests.cluster.cluster import ORCHESTR8, Cluster
+from tests.cluster.conftest import MakeLab
 from tests.cluster.firewalls import DOCKER, UFW, rules
 from tests.cluster.lab import Host
 from tests.cluster.manifests import container, deployment, pod, service
@@ -156,3 +158,14 @@ def test_status_reports_a_master_api_blocked_by_a_firewall(cluster: Cluster) -> 
             seconds=120,  # a master caches its probes for 30 s
             step=0.5,
         )
+
+
+def test_second_purge_removes_the_cgroup_that_the_first_kept_for_pods(lab_of: MakeLab) -> None:
+    group = "/sys/fs/cgroup/o8pods" if is_unified() else "/sys/fs/cgroup/memory/o8pods"
+    with lab_of("purged") as lab:
+        host = lab["purged"]
+        for shared in ("/usr/local/share", "/sys/kernel"):  # hide this machine's manual pages and AppArmor profiles
+            host.run(["mount", "-t", "tmpfs", "tmpfs", shared])
+        host.run(["mkdir", group])
+        host.run([ORCHESTR8, "uninstall", "--purge", "--pods", "--yes"])
+        host.run(["test", "!", "-e", group])

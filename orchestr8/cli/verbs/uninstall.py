@@ -120,6 +120,8 @@ def _purge(unit_dir: Path, settings: WorkerSettings, with_pods: bool) -> None:
     if Path(settings.worker.data_dir).exists():
         leaving.remove_worker_from_kernel(settings)
         removal.remove_disks(settings)
+    else:  # an earlier --purge keeps the cgroups for the pods that it leaves running
+        removal.remove_confinement()
     close_ports()
     leaving.remove_admin_context(_DIRECTORIES[0] / "master")
     cache = Path.home() / ".cache" / "orchestr8"
