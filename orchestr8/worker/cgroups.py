@@ -7,6 +7,7 @@ cgroup-v1/memory.rst, cgroup-v1/cpuacct.rst, cgroup-v2.rst.
 
 from __future__ import annotations
 
+import functools
 import os
 from pathlib import Path
 
@@ -45,9 +46,7 @@ class ControlGroup(msgspec.Struct, frozen=True, kw_only=True):
     @classmethod
     def whole_host(cls) -> ControlGroup:
         """Return the root cgroup visible to this host."""
-        if is_unified():
-            return cls.at(ROOT)
-        return cls(memory=ROOT / "memory", cpu=ROOT / "cpuacct", pids=ROOT / "pids")
+        return _root_group(ROOT)
 
     @classmethod
     def at(cls, directory: Path) -> ControlGroup:
@@ -58,8 +57,8 @@ class ControlGroup(msgspec.Struct, frozen=True, kw_only=True):
         used = _read_number(self.memory, "memory.usage_in_bytes") or _read_number(self.memory, "memory.current")
         if used is None:
             return None
-        stat = _read_counters(self.memory, "memory.stat")
-        inactive = stat.get("total_inactive_file", stat.get("inactive_file", 0))
+        stat = _read_text(self.memory, "memory.stat")
+        inactive = find_counter(stat, "total_inactive_file") or find_counter(stat, "inactive_file") or 0
         return max(used - inactive, 0)
 
     def memory_limit(self) -> int | None:
@@ -72,7 +71,7 @@ class ControlGroup(msgspec.Struct, frozen=True, kw_only=True):
         used = _read_number(self.cpu, "cpuacct.usage")
         if used is not None:
             return used
-        microseconds = _read_counters(self.cpu, "cpu.stat").get("usage_usec")
+        microseconds = find_counter(_read_text(self.cpu, "cpu.stat"), "usage_usec")
         return microseconds * 1000 if microseconds is not None else None
 
     def processes(self) -> int | None:
@@ -89,6 +88,19 @@ def is_unified() -> bool:
     return (ROOT / "cgroup.controllers").exists()
 
 
+@functools.lru_cache(maxsize=1)
+def _root_group(root: Path) -> ControlGroup:
+    if is_unified():
+        return ControlGroup.at(root)
+    return ControlGroup(memory=root / "memory", cpu=root / "cpuacct", pids=root / "pids")
+
+
+def find_counter(text: str, key: str) -> int | None:
+    """Return the number on the line that starts with the word ``key``, without parsing the other lines."""
+    words = f"\n{text}".partition(f"\n{key} ")[2].split(maxsplit=1)
+    return int(words[0]) if words and words[0].isdecimal() else None
+
+
 def kernel_text(path: str) -> str:
     """Read a file in /proc or /sys at half the cost of pathlib. An idle worker reads a dozen every two seconds."""
     descriptor = os.open(path, os.O_RDONLY)
@@ -103,17 +115,12 @@ def kernel_text(path: str) -> str:
 
 def _read_number(directory: Path, name: str) -> int | None:
     """Read a number, or return None if the file is missing or contains ``max``."""
-    try:
-        text = kernel_text(f"{directory}/{name}").strip()
-    except OSError:
-        return None
+    text = _read_text(directory, name).strip()
     return int(text) if text.isdecimal() else None
 
 
-def _read_counters(directory: Path, name: str) -> dict[str, int]:
+def _read_text(directory: Path, name: str) -> str:
     try:
-        lines = kernel_text(f"{directory}/{name}").splitlines()
+        return kernel_text(f"{directory}/{name}")
     except OSError:
-        return {}
-    pairs = (line.split() for line in lines)
-    return {pair[0]: int(pair[1]) for pair in pairs if len(pair) == 2 and pair[1].isdecimal()}
+        return ""

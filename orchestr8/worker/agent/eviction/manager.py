@@ -31,6 +31,7 @@ from orchestr8.worker.agent.eviction.thresholds import (
     Pressure,
     Shortage,
     SignalLevel,
+    Threshold,
     advance,
     allocatable_level,
     signal_levels,
@@ -69,6 +70,9 @@ class EvictionManager:
         self._on_change = on_change
         self._evict_trash = evict_trash
         self._pressure: Pressure = NO_PRESSURE
+        self._configured: NodeSettings | None = None  # the settings that the next two values were derived from
+        self._thresholds: tuple[Threshold, ...] = ()
+        self._allocatable_bytes = 0
         self._image_dir = ""
         self._collected_at = -COLLECT_SECONDS
 
@@ -95,6 +99,10 @@ class EvictionManager:
     async def measure(self) -> None:
         """Take one measurement and update the pressure conditions. A failed measurement changes nothing."""
         settings = self._settings()
+        if settings is not self._configured:
+            self._thresholds = thresholds(settings)
+            self._allocatable_bytes = quantity.memory_bytes(self._allocatable()["memory"])
+            self._configured = settings
         try:
             measured = await self._context.host.measure(self._image_dir)
         except OSError as error:
@@ -104,7 +112,7 @@ class EvictionManager:
         before = self.conditions
         self._pressure = advance(
             self._pressure,
-            thresholds(settings),
+            self._thresholds,
             signal_levels(measured) | await self._allocatable_memory_level(measured),
             self._context.clock.monotonic_seconds(),
             transition_seconds=durations.parse_seconds(period) if period is not None else None,
@@ -118,7 +126,7 @@ class EvictionManager:
 
         Pods cannot use more than the whole host does, so they are measured only when host usage exceeds allocatable.
         """
-        allocatable, used = quantity.memory_bytes(self._allocatable()["memory"]), measured.memory_used_bytes
+        allocatable, used = self._allocatable_bytes, measured.memory_used_bytes
         if used > allocatable or MEMORY in self.conditions:
             try:
                 used = sum(each.memory_bytes for each in await self._context.runtime.stats.containers())

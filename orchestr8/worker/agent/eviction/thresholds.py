@@ -13,6 +13,7 @@ freed as well.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 
 import msgspec
 
@@ -84,6 +85,7 @@ class Threshold(msgspec.Struct, frozen=True, kw_only=True):
         return self.wanted(level.total) + more - level.available
 
 
+@lru_cache(maxsize=64)  # every measurement needs the same few amounts, and fractions are slow
 def amount(text: str, total: int) -> int:
     """Parse a quantity such as ``200Mi``, or a percentage of ``total`` such as ``10%``."""
     if text.endswith("%"):

@@ -6,35 +6,38 @@ capacity. Sources: Kubernetes, "Node-pressure Eviction" (signals); proc(5), stat
 
 from __future__ import annotations
 
+import contextlib
 import os
 from pathlib import Path
 
 from orchestr8.worker.agent.host.base import FileSystem, HostMeasurement
-from orchestr8.worker.cgroups import ControlGroup, kernel_text
+from orchestr8.worker.cgroups import ControlGroup, find_counter, kernel_text
 
 _HUGE_PAGES = Path("/sys/kernel/mm/hugepages")
 
 
 def measure(state: Path, image_dir: str) -> HostMeasurement:
     """Measure the host. If the image directory does not exist, the state directory's file system is used."""
-    group, memory = ControlGroup.whole_host(), _meminfo()
-    total, available = memory["MemTotal"], memory["MemAvailable"]
+    group = ControlGroup.whole_host()
+    total, available = _memory_bytes()
     used, limit = group.memory_used(), group.memory_limit()
     if limit is not None and limit < total:
         total = limit
         available = max(min(available, limit - (used or 0)), 0)
     processes, allowed = _processes(), _processes_allowed()
-    inside, bound = group.processes(), group.processes_limit()
-    if bound is not None and inside is not None and bound < allowed:
+    bound = group.processes_limit()
+    if bound is not None and bound < allowed and (inside := group.processes()) is not None:
         processes, allowed = inside, bound
-    images = Path(image_dir) if image_dir else state
+    node = images = file_system(state)
+    with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+        images = file_system(image_dir) if image_dir else node
     cpu = group.cpu_nanoseconds()
     return HostMeasurement(
         memory_bytes=total,
         memory_available_bytes=available,
         memory_used_bytes=used if used is not None else total - available,
-        node=file_system(state),
-        images=file_system(images if images.is_dir() else state),
+        node=node,
+        images=images,
         pids=allowed,
         pids_available=max(allowed - processes, 0),
         cpu_nanoseconds=cpu if cpu is not None else _cpu_nanoseconds(),
@@ -42,7 +45,7 @@ def measure(state: Path, image_dir: str) -> HostMeasurement:
 
 
 def memory_total() -> int:
-    limit, total = ControlGroup.whole_host().memory_limit(), _meminfo()["MemTotal"]
+    limit, total = ControlGroup.whole_host().memory_limit(), _memory_bytes()[0]
     return min(limit, total) if limit is not None else total
 
 
@@ -56,7 +59,7 @@ def huge_pages() -> dict[str, int]:
     return sizes
 
 
-def file_system(directory: Path) -> FileSystem:
+def file_system(directory: Path | str) -> FileSystem:
     stats = os.statvfs(directory)
     return FileSystem(
         total_bytes=stats.f_blocks * stats.f_frsize,
@@ -66,9 +69,13 @@ def file_system(directory: Path) -> FileSystem:
     )
 
 
-def _meminfo() -> dict[str, int]:
-    lines = (line.split() for line in kernel_text("/proc/meminfo").splitlines())
-    return {line[0].rstrip(":"): int(line[1]) * 1024 for line in lines}
+def _memory_bytes() -> tuple[int, int]:
+    """Return the total and the available memory."""
+    text = kernel_text("/proc/meminfo")
+    total, available = find_counter(text, "MemTotal:"), find_counter(text, "MemAvailable:")
+    if total is None or available is None:
+        raise OSError("/proc/meminfo lacks MemTotal or MemAvailable")
+    return total * 1024, available * 1024
 
 
 def _processes() -> int:

@@ -10,7 +10,6 @@ import json
 import re
 import shutil
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -18,6 +17,7 @@ import trio
 
 from orchestr8.api.storage.replication import COPIES_PER_NODE, FIRST_PORT
 from orchestr8.logs import get_logger
+from orchestr8.worker.cgroups import kernel_text
 from orchestr8.worker.network import families, host_address
 from orchestr8.worker.network.base import NodeRoute
 from orchestr8.worker.network.commands import PATH, CommandRunner, parse_ip_json
@@ -41,7 +41,7 @@ _SYSCTL = trio.Path("/proc/sys")
 _FORWARD = "net.ipv4.ip_forward"
 _MINIMUM = {"fs.inotify.max_user_instances": 512, "fs.inotify.max_user_watches": 65_536, "fs.file-max": 100_000}
 _RECOMMENDED = {"fs.inotify.max_user_instances": 1024, "fs.inotify.max_user_watches": 524_288, "fs.file-max": 1_000_000}
-_LEGACY = {4: Path("/proc/net/ip_tables_names"), 6: Path("/proc/net/ip6_tables_names")}
+_LEGACY = {4: "/proc/net/ip_tables_names", 6: "/proc/net/ip6_tables_names"}
 _OWN_TABLES = ("o8", "o8policy", "o8policy_next")
 _EXTERNAL_IP = {4: host_address.TEST_NET_IP, 6: host_address.TEST_NET_IP_V6}
 _POD_LINK = "o8pod"
@@ -239,7 +239,7 @@ def _packets_to_accept(node: NodeAddressing, version: int) -> Iterator[Packet]:
 def _legacy_tables(version: int) -> str:
     """Return the names of the iptables-legacy tables. This reads kernel memory, which is faster than a thread."""
     try:
-        return _LEGACY[version].read_bytes().decode().strip()
+        return kernel_text(_LEGACY[version]).strip()
     except OSError:
         return ""
 

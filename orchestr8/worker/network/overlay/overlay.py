@@ -87,11 +87,12 @@ class Overlay:
         """Return the ports on which tunnel traffic from other nodes arrives."""
         if self._spec is None:
             return ()
-        links = {name for _, name in socket.if_nameindex()}
         required = (
-            [RequiredPort(protocol="udp", port=self._spec.vxlan_port, purpose=_PURPOSE)] if VXLAN_LINK in links else []
+            [RequiredPort(protocol="udp", port=self._spec.vxlan_port, purpose=_PURPOSE)]
+            if _has_link(VXLAN_LINK)
+            else []
         )
-        ports = [key.key.port for key in self._keys.own if key.link in links]
+        ports = [key.key.port for key in self._keys.own if _has_link(key.link)]
         if ports and self._spec.is_public:  # a closed spare port would go unnoticed until a key rotation stalls
             ports = [self._spec.wireguard_port + number for number in range(len(WIREGUARD_LINKS))]
         return (*required, *(RequiredPort(protocol="udp", port=port, purpose=_PURPOSE) for port in ports))
@@ -234,3 +235,11 @@ class Overlay:
 
 def _text(lines: tuple[str, ...]) -> str:
     return "".join(f"{line}\n" for line in lines)
+
+
+def _has_link(name: str) -> bool:
+    """Look up one link, because a list of all links grows with the number of pods."""
+    try:
+        return socket.if_nametoindex(name) > 0
+    except OSError:
+        return False
