@@ -256,7 +256,8 @@ class _Agent:
         core, node, pod_network = self._core, self._node, self._networking.pod_network
         context, tasks = core.context, core.tasks
         host, assignments = context.host, context.assignments
-        service = pod_stream_service(context.runtime, pod_network, TasksByApiUid(tasks, assignments), context.clock)
+        api_tasks, wait_for_adoption = TasksByApiUid(tasks, assignments), self._pods.wait_for_adoption
+        service = pod_stream_service(context.runtime, pod_network, api_tasks, context.clock, wait_for_adoption)
         replacer = VolumeReplacer(host.volumes, assignments, context.settings.node_name)
         service.include(VolumeTransferService(host.volumes, replacer).service)
         service.include(node.snapshots.service)
@@ -264,7 +265,7 @@ class _Agent:
         service.include(node.trash.service)
         service.include(self._networking.holds.service)
         service.include(backup_catalog_service())
-        service.include(log_search_service(context, tasks, node.deleted_logs))
+        service.include(log_search_service(context, tasks, node.deleted_logs, wait_for_adoption))
         service.include(peer_service(host, assignments))
         service.include(blob_service(host.blobs, node.loaded_images.received))
         restic_directory = Path(host.volumes.root, ".restic", "images")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 
@@ -49,8 +49,14 @@ class _Log:
     tail_lines: int | None
 
 
-def log_search_service(context: AgentContext, tasks: Mapping[str, PodTask], deleted: DeletedLogs) -> RpcService:
+def log_search_service(
+    context: AgentContext,
+    tasks: Mapping[str, PodTask],
+    deleted: DeletedLogs,
+    wait_for_adoption: Callable[[], Awaitable[None]],
+) -> RpcService:
     async def serve(params: LogSearch, stream: ReplyStream[LogMessage]) -> None:
+        await wait_for_adoption()
         await _Search(context, tasks, deleted, params, stream).run()
 
     return RpcService(POD_LOG_LINES.streamed_by(serve))

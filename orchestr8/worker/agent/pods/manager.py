@@ -16,6 +16,7 @@ import trio
 
 from orchestr8.api.pods.pod import Pod, PodStatus
 from orchestr8.error_boundary import ErrorBoundary, RetryBackoff, raising, run_with_restarts
+from orchestr8.errors import Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
@@ -41,6 +42,7 @@ _SOURCE_KINDS = (
 )
 ADMIT_SECONDS = 5.0  # retry interval for resizes and waiting pods
 _RETRY_SECONDS = 1.0
+_ADOPTION_SECONDS = 10.0
 
 
 class PodManager:
@@ -102,6 +104,17 @@ class PodManager:
                 await trio.sleep(_RETRY_SECONDS)
         listed(None)
         self.reconcile(before=self._context.assignments(), confirmed=False)
+
+    async def wait_for_adoption(self) -> None:
+        """Wait until ``tasks`` has the running pods, which a restarted worker lists while it connects to a master.
+
+        Raises Unavailable.
+        """
+        if not self.adopted.is_set():
+            with trio.move_on_after(_ADOPTION_SECONDS):
+                await self.adopted.wait()
+        if not self.adopted.is_set():
+            raise Unavailable("the node's worker has restarted, and Podman has not listed its pods yet: try again")
 
     def _adopt(self, sandboxes: list[Sandbox]) -> None:
         for sandbox in sandboxes:

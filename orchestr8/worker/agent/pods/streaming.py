@@ -6,7 +6,7 @@ An error closes the stream with its code. An error meant for the user's terminal
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 import trio
 
@@ -36,9 +36,15 @@ _LAST_OUTPUT_SECONDS = 3.0  # lets a client that piped in a script receive the s
 _CHUNK_BYTES = 32 * 1024
 
 
-def pod_stream_service(runtime: Runtime, network: PodNetwork, tasks: Mapping[str, PodTask], clock: Clock) -> RpcService:
+def pod_stream_service(
+    runtime: Runtime,
+    network: PodNetwork,
+    tasks: Mapping[str, PodTask],
+    clock: Clock,
+    wait_for_adoption: Callable[[], Awaitable[None]],
+) -> RpcService:
     """Return the RPC service for pod streams."""
-    handlers = _PodStreams(runtime, network, tasks, clock)
+    handlers = _PodStreams(runtime, network, tasks, clock, wait_for_adoption)
     return RpcService(
         worker_rpc.POD_LOGS.streamed_by(handlers.logs),
         worker_rpc.POD_EXEC.streamed_by(handlers.exec),
@@ -48,14 +54,22 @@ def pod_stream_service(runtime: Runtime, network: PodNetwork, tasks: Mapping[str
 
 
 class _PodStreams:
-    def __init__(self, runtime: Runtime, network: PodNetwork, tasks: Mapping[str, PodTask], clock: Clock) -> None:
+    def __init__(
+        self,
+        runtime: Runtime,
+        network: PodNetwork,
+        tasks: Mapping[str, PodTask],
+        clock: Clock,
+        wait_for_adoption: Callable[[], Awaitable[None]],
+    ) -> None:
         self._runtime = runtime
         self._network = network
         self._tasks = tasks
         self._clock = clock
+        self._wait_for_adoption = wait_for_adoption
 
     async def logs(self, request: worker_rpc.LogParams, stream: ReplyStream[bytes]) -> None:
-        state = self._find_attempt(
+        state = await self._find_attempt(
             request["uid"], request.get("container", ""), previous=request.get("previous", False)
         )
         options = LogOptions(
@@ -76,7 +90,7 @@ class _PodStreams:
             raise NotFound(f"container {state.name!r} has just been removed") from error
 
     async def exec(self, request: worker_rpc.ExecParams, stream: _ProcessStream) -> None:
-        state = self._find_attempt(request.uid, request.container, previous=False)
+        state = await self._find_attempt(request.uid, request.container, previous=False)
         if state.phase is not ContainerPhase.RUNNING:
             raise BadRequest(f"container {state.name!r} is not running")
         spec = ExecSpec(command=request.command, tty=request.tty, stdin=request.stdin)
@@ -97,7 +111,7 @@ class _PodStreams:
         status. As with containerd, the stream also finishes shortly after the client's input does, unless that closes
         the container's stdin too.
         """
-        state = self._find_attempt(request.uid, request.container, previous=False)
+        state = await self._find_attempt(request.uid, request.container, previous=False)
         container = find_container(self._tasks[request.uid].pod, state.name)
         assert container is not None  # checked by _find_attempt
         if state.phase is not ContainerPhase.RUNNING:
@@ -119,6 +133,7 @@ class _PodStreams:
 
     async def port_forward(self, request: worker_rpc.ForwardParams, stream: TypedStream[bytes, bytes]) -> None:
         """Forward one connection as raw byte messages. The stream finishes when the pod closes its side."""
+        await self._wait_for_adoption()
         task = self._tasks.get(request.uid)
         sandbox = task.observed.sandbox if task is not None else None
         if sandbox is None or not sandbox.netns:
@@ -136,7 +151,8 @@ class _PodStreams:
                 raise Unavailable(f"the pod reset the connection to port {request.port}") from error
             nursery.cancel_scope.cancel()
 
-    def _find_attempt(self, uid: str, container: str, *, previous: bool) -> RuntimeContainer:
+    async def _find_attempt(self, uid: str, container: str, *, previous: bool) -> RuntimeContainer:
+        await self._wait_for_adoption()
         task = self._tasks.get(uid)
         if task is None:
             raise NotFound(f"no pod with uid {uid} on this node")

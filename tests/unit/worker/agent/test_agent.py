@@ -656,6 +656,21 @@ async def test_agent_started_without_runtime_reports_it_and_adopts_pods_later(
         assert w.network.addresses["uid-new"] != w.network.addresses["uid-web"]
 
 
+async def test_streams_wait_until_a_restarted_agent_has_adopted_its_pods(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        w.cluster.put(pod(containers=(container(script="echo hello; serve"),)))
+        await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+        await w.kill_agent()
+        w.runtime.available = False
+        w.cluster.heartbeats.clear()
+        await w.start_agent()
+        await w.cluster.until(lambda: bool(w.cluster.heartbeats))
+        with pytest.raises(Unavailable, match="Podman has not listed its pods yet"):
+            await read_logs(w.connection(), uid="uid-web")
+        w.runtime.available, w.runtime.delay_seconds = True, lambda verb: 3.0 * (verb == "list_sandboxes")
+        assert await read_logs(w.connection(), uid="uid-web") == b"hello\n"
+
+
 async def test_node_is_not_ready_while_listing_sandboxes_fails(autojump_clock: MockClock) -> None:
     async with world(agent=False) as w:
         w.runtime.fail = lambda verb: RuntimeFailed("database is locked") if verb == "list_sandboxes" else None
