@@ -8,6 +8,11 @@ from typing import Any
 from tests.cluster.lab.registry import BUSYBOX, WEB
 
 FOR_EVER = "trap 'exit 0' TERM; while true; do sleep 3600 & wait; done"
+# Keep the pod bound to its node while the node is down.
+STAYS = [
+    {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 600}
+    for taint in ("not-ready", "unreachable")
+]
 _QUICK = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 1}
 # Keep serving in-flight requests while a terminating pod is removed from the Service.
 _LAST_REQUESTS = {"preStop": {"exec": {"command": ["sleep", "1"]}}}

@@ -17,7 +17,7 @@ from tests.cluster.api import NODES, Api, Refused, Unreachable, is_ready, until
 from tests.cluster.cluster import API_PORT, KUBECTL, ORCHESTR8, Cluster
 from tests.cluster.conftest import MakeLab
 from tests.cluster.lab import registry
-from tests.cluster.manifests import config_map, deployment, service
+from tests.cluster.manifests import STAYS, config_map, deployment, service
 from tests.cluster.space import Space
 from tests.cluster.traffic import answering, traffic
 
@@ -107,7 +107,8 @@ class SingleConnection:
 
 def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> None:
     here = Space(own.api, "default")
-    here.create(deployment("web", replicas=2), service("web"))
+    # On a slow machine, w2's worker stays dead for long enough to make its node NotReady.
+    here.create(deployment("web", replicas=2, tolerations=STAYS), service("web"))
     pods = here.live_pods("web", 2)
     address = here.address("web")
     until("the pods answer", lambda: answering(own.lab["w1"], address, 4), holds=lambda names: "" not in names)

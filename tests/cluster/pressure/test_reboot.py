@@ -7,16 +7,11 @@ from functools import partial
 from tests.cluster import containers
 from tests.cluster.api import NODES, is_live, is_ready, until
 from tests.cluster.cluster import ORCHESTR8, Cluster
-from tests.cluster.manifests import container, pod
+from tests.cluster.manifests import STAYS, container, pod
 from tests.cluster.pressure.conftest import SetNodes
 from tests.cluster.space import Object, Space
 from tests.support.cluster.pressure.pod_removal import gone
 
-# Keep the pod bound to its node while the node is down.
-STAYS = [
-    {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 600}
-    for taint in ("not-ready", "unreachable")
-]
 VOLUMES = [{"name": "scratch", "emptyDir": {}}]
 MOUNTS = [{"name": "scratch", "mountPath": "/scratch"}]
 KEEPS = "trap 'exit 0' TERM; echo $(cat /scratch/lives | wc -l) >>/scratch/lives; while true; do sleep 0.1; done"
