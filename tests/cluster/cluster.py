@@ -63,21 +63,30 @@ class Cluster:
 
     def start_masters(self) -> None:
         """Initialise the first master, join and start the others, and wait for a leader and a working API."""
+        for host, line in self.start_first_master().items():
+            self.join(host.name, line)
+            self.start_master(host.name)
+        self.connect()
+        self.wait_masters()
+
+    def start_first_master(self) -> dict[Host, str]:
+        """Initialise and start the first master. Return the join command of each other master."""
         first, *others = self.masters
         members = [f"--member={host.name}={host_port(host.ip, RPC_PORT)}" for host in others]
         init = [*self._program(first.name), "master", "init", f"--name={first.name}", f"--address={first.ip}", *members]
         printed = first.run(init).stdout
         self.start_master(first.name)
         self._wait_listening(first)
-        lines = [line for line in _JOIN_LINE.findall(printed) if "--master" in line]
-        for host, line in zip(others, lines, strict=True):
-            self._join(host, line)
-            self.start_master(host.name)
+        lines = [found[0] for found in _JOIN_LINE.finditer(printed) if "--master" in found[0]]
+        return dict(zip(others, lines, strict=True))
+
+    def connect(self) -> None:
+        """Create the administrator's kubeconfig, and wait for a working API."""
+        first = self.masters[0]
         self.kubeconfig.write_text(first.run([*self._program(first.name), "kubeconfig"]).stdout)
         self.kubeconfig.chmod(0o600)
         self.api = Api(self.inside, self.kubeconfig)
         until("the API answers", lambda: self.api.items(NODES), holds=lambda _: True)
-        self.wait_masters()
 
     def start_workers(self) -> None:
         """Join each worker with its own token, start it, and wait until all nodes are ready."""

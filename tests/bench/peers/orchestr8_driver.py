@@ -29,9 +29,11 @@ class Orchestr8Driver(Driver):
         return f"orchestr8 {ours} with Podman {podman}"
 
     def install(self) -> None:
-        self._cluster.start_masters()
+        lines = self._cluster.start_first_master()
+        run_on_each(list(lines), lambda master: self._join(master, lines[master]))
+        self._cluster.connect()
         self.tls = access.ssl_context(access.load([self._cluster.kubeconfig]))
-        run_on_each(self.workers, self._join_worker)
+        run_on_each(self.workers, lambda worker: self._join(worker, self._create_token()))
 
     def restart(self, host: Host) -> None:
         (self._cluster.start_master if host in self.masters else self._cluster.start_worker)(host.name)
@@ -82,10 +84,12 @@ class Orchestr8Driver(Driver):
 
         return count
 
-    def _join_worker(self, worker: Host) -> None:
-        line = self._cluster.cli("token", "create", f"--address={self.masters[0].ip}:{RPC_PORT}")
-        self._cluster.join(worker.name, line)
-        self._cluster.start_worker(worker.name)
+    def _create_token(self) -> str:
+        return self._cluster.cli("token", "create", f"--address={self.masters[0].ip}:{RPC_PORT}")
+
+    def _join(self, host: Host, line: str) -> None:
+        self._cluster.join(host.name, line)
+        self.restart(host)
 
 
 def _build_deployment(app: str, version: Version, replicas: int) -> dict[str, Any]:
