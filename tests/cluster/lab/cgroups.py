@@ -35,6 +35,7 @@ def create(lab_id: str, host: str) -> list[Path]:
             for name in ("cpuset.cpus", "cpuset.mems"):
                 (lab / name).write_text((hierarchy / name).read_text())
             (lab / "cgroup.clone_children").write_text("1")
+        _inherit_priority(lab / "cpu.shares", default=1024)
         (lab / host).mkdir(exist_ok=True)
         directories.append(lab / host)
     return directories
@@ -125,7 +126,14 @@ def _create_unified(lab_id: str, host: str) -> Path:
     directory.mkdir(parents=True, exist_ok=True)
     for parent in (ROOT, directory.parent):
         _enable_controllers(parent)
+    _inherit_priority(directory.parent / "cpu.weight", default=100)
     return directory
+
+
+def _inherit_priority(weight: Path, default: int) -> None:
+    """Give a lab the raised priority of the test run. Nice values count only within a cgroup: see sched(7)."""
+    if (niceness := os.nice(0)) < 0 and weight.exists():
+        weight.write_text(str(round(default * 1.25**-niceness)))
 
 
 def _enable_controllers(directory: Path) -> None:
