@@ -4,7 +4,7 @@
 #   make check        Run the linters and type checkers
 #   make test-unit    Run the unit tests, except those marked as slow; needs no root
 #   make test         Run all unit tests, then the main job on a real cluster
-#   make test-system  Run all other tests (ONLY=PART,...: see docs/development/testing.md)
+#   make test-system  Run all other tests (QUICK=1, ONLY=PART,...: see docs/development/testing.md)
 #   make test-vm      Run the tests that need their own kernel, in virtual machines (ONLY=PART,...)
 #   make test-podman  Run the runtime's tests with Podman from conda-forge, outside CI (PODMAN='4.8.1 5.8.2')
 #   make simulate     Run the fault simulations with more seeds (SEEDS=N, FROM=N, LEVEL=NAME)
@@ -54,7 +54,7 @@ test: venv packages
 	$(PYTEST) --cpu-report=.tmp/results/demo.cpu.json tests/demo
 
 test-system: venv packages test-packages
-	@.ci/tests $(ONLY)
+	@QUICK=$(QUICK) .ci/tests $(ONLY)
 
 # The part `replicated` runs its masters and a registry on this host.
 test-vm: venv vm-packages $(if $(findstring replicated,$(ONLY)),replicated-packages)

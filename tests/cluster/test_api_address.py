@@ -18,7 +18,7 @@ from tests.cluster.lab import LabFailed
 from tests.cluster.services.conftest import mac
 from tests.support.cluster.api_address import ADDRESS, NAME, SETTINGS, announcer, make_leader, set_address
 
-pytestmark = pytest.mark.three_masters
+pytestmark = [pytest.mark.slow, pytest.mark.three_masters]
 
 HOSTS = ("a", "b", "c")
 SERVER = f"https://{ADDRESS}:{API_PORT}"

@@ -137,6 +137,7 @@ def test_release_command_env_file_followers_commits_and_released_client(shop: Sh
 
 
 @fixes("StoppedByRelease")
+@pytest.mark.slow
 def test_application_with_a_volume_is_snapshotted_first_and_serves_again_after_a_failure(shop: Shop) -> None:
     shop.write("v1")
     migrate = "cat /site/index.html >>/site/data/log"
@@ -168,6 +169,7 @@ def test_application_with_a_volume_is_snapshotted_first_and_serves_again_after_a
 
 
 @pytest.mark.three_masters
+@pytest.mark.slow
 def test_release_survives_its_client_and_its_leader_and_the_next_one_waits(cluster: Cluster, shop: Shop) -> None:
     def kill_leader() -> None:
         cluster.kill(leader := cluster.leader(), "master")

@@ -105,6 +105,7 @@ class SingleConnection:
         self._connection.close()
 
 
+@pytest.mark.slow
 def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> None:
     here = Space(own.api, "default")
     # On a slow machine, w2's worker stays dead for long enough to make its node NotReady.

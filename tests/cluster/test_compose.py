@@ -143,6 +143,7 @@ def test_a_service_that_has_finished_stays_finished(cluster: Cluster, tmp_path: 
         assert compose.pod("store") == store
 
 
+@pytest.mark.slow
 def test_a_newer_image_under_the_same_tag_is_run(cluster: Cluster, tmp_path: Path) -> None:
     with project(cluster, tmp_path, "compose-newer-image") as compose:
 
@@ -212,6 +213,7 @@ services:
         assert len(compose.here.objects("PersistentVolumeClaim")) == 1
 
 
+@pytest.mark.slow
 def test_random_edits_end_as_a_fresh_start_would_with_the_data_kept(
     cluster: Cluster, store: str, tmp_path: Path
 ) -> None:

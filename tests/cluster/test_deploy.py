@@ -115,6 +115,7 @@ def test_updates_and_rollback_lose_no_request_and_a_crash_is_explained(lab: Lab)
     assert ask(shell.host.ip, "second.example.org", trust=shell.trust_as_printed(printed))[0] == 200
 
 
+@pytest.mark.slow
 def test_compose_project_is_served_and_updated_without_a_failed_request(lab: Lab) -> None:
     shell, host = Shell(lab, "wiki"), "wiki.example.org"
     shell.write_application("v1")
@@ -142,6 +143,7 @@ def test_compose_project_is_served_and_updated_without_a_failed_request(lab: Lab
 
 
 @fixes("VolumeCannotGrow")
+@pytest.mark.slow
 def test_deployed_volume_has_snapshots_and_grows_as_it_fills(lab: Lab) -> None:
     shell, deploy = Shell(lab, "notes"), "orchestr8 deploy . --volume /data:100Mi"
 

@@ -164,6 +164,7 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     expect(row(tab, "Images", WEB)).to_contain_text("1 of 1 nodes", timeout=ROLLOUT_MS)
 
 
+@pytest.mark.slow
 def test_compose_file_starts_in_order_and_the_command_line_can_update_it(fresh, tab):
     blog = Space(fresh.api, "blog")
     programs.push(fresh.lab, images.build("stateful", "1", images.busybox_files(), volumes=["/state"]))

@@ -21,7 +21,7 @@ from tests.cluster.lab.segment import PREFIX
 from tests.cluster.manifests import config_map, pod
 from tests.cluster.space import Space
 
-pytestmark = pytest.mark.three_masters
+pytestmark = [pytest.mark.slow, pytest.mark.three_masters]
 
 _HOSTS = ("m1", "m2", "m3", "m4", "m5", "w1")
 _CLI_POLL_SECONDS = 0.3  # each poll starts a process, which competes with the masters for CPU

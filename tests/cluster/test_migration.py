@@ -46,6 +46,7 @@ def wait_for_page(cluster: Cluster, place: str, page: Path) -> None:
     until(f"{place} serves {page.name}", fetch, holds=lambda text: text == page.read_text())
 
 
+@pytest.mark.slow
 def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_path: Path) -> None:
     directory = shutil.copytree(EXAMPLES / "compose", tmp_path / "project")
     compose = partial(cluster.cli, "compose", "-f", str(directory / "compose.yaml"), timeout_seconds=LONG_SECONDS)

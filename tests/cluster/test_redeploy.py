@@ -115,6 +115,7 @@ def host(one_host: Host) -> Iterator[Host]:
     one_host("orchestr8 delete deploy,cronjob --all --wait=false")  # their probes would keep costing time
 
 
+@pytest.mark.slow
 def test_version_that_fails_its_healthcheck_gets_no_request(host: Host) -> None:
     check = f"HEALTHCHECK --interval=2s --retries=2 CMD {CHECK}"
     host.write_application("store", "welcome", check, serve=f"sleep 1; {SERVE}")
@@ -136,6 +137,7 @@ def test_health_path_replaces_the_healthcheck_and_follows_the_host_name(host: Ho
     assert host.page("docs.test") == "ok"
 
 
+@pytest.mark.slow
 def test_changed_secret_and_moved_tag_reach_the_pods_and_their_followers(host: Host) -> None:
     host.write("settings.env", "PASSWORD=one\nTOKEN=kept\n")
     create = "orchestr8 create secret generic api --from-env-file settings.env"
@@ -292,6 +294,7 @@ class RandomApplication:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
 def test_random_releases_serve_what_they_report(host: Host, seed: int) -> None:
     choices = random.Random(seed)
     applications = [

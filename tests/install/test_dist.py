@@ -60,6 +60,7 @@ def test_sha256sum_and_openssl_verify_every_artifact(built):
     assert "Verified Successfully" in output(*line.split(), cwd=built)
 
 
+@pytest.mark.slow
 def test_build_is_reproducible_in_another_directory(built, tmp_path):
     """The second build reuses the packed third-party files, whose compilation and compression take most of the time.
 
@@ -141,6 +142,7 @@ def test_binary_runs_without_python_network_or_host_libraries(system, tmp_path):
     }
 
 
+@pytest.mark.slow
 def test_deb_installs_dependencies_and_purging_it_leaves_the_cluster_running(built):
     (package,) = built.glob("*.deb")
     with machines(debian.root("trixie"), {"h1": "10.9.0.1"}) as booted:

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.lab.inside import entered
 from tests.install.conftest import ADDRESS, FILE
 from tests.install.machine import Machine
 from tests.support.ingress.acme import dns_servers as servers
+
+pytestmark = pytest.mark.slow
 
 
 def test_master_uses_both_providers_in_its_sandbox(machine: Machine, tmp_path: Path) -> None:

@@ -27,6 +27,8 @@ from tests.install.debian import RELEASES
 from tests.support.dockerfiles import BASE, CASES, FILES, ONBUILD_DOCKERFILE, SECRET, write_context
 from tests.support.units.restrictions import call_restricted
 
+pytestmark = pytest.mark.slow
+
 _ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine]
 _TAG = "localhost/built:1"
 _PODMAN = """\

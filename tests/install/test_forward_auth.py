@@ -9,7 +9,11 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from distribution.downloads import own_release
+
+pytestmark = pytest.mark.slow
 
 _INGRESS = Path(__file__).parents[1] / "integration" / "master" / "ingress"
 _TESTS = (

@@ -17,6 +17,8 @@ from tests.install.conftest import FILE
 from tests.install.looks import containers, members, ready_pods, status, wait_for_leader
 from tests.install.machine import Machine, addresses, machines
 
+pytestmark = pytest.mark.slow
+
 Hosts = dict[str, Machine]
 
 MASTERS = ("m1", "m2", "m3")

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.install.conftest import ADDRESS, FILE
 from tests.install.machine import Machine
+
+pytestmark = pytest.mark.slow
 
 POD = """\
 apiVersion: v1

@@ -142,6 +142,7 @@ def test_quick_start_runs_a_container_and_uninstall_cleans_up(hosts: Hosts, bare
     assert traces(host) == bare["w2"]
 
 
+@pytest.mark.slow
 def test_up_cluster_is_adopted_despite_failures_grows_and_survives_a_reboot(
     hosts: Hosts, bare: dict[str, set[str]]
 ) -> None:

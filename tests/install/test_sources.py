@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.lab.inside import Inside
 from tests.install.conftest import ADDRESS, FILE
 from tests.install.git import copy_git
@@ -12,6 +14,8 @@ from tests.install.machine import Machine
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
 from tests.support.sources import chart, encrypted, new_age_key
+
+pytestmark = pytest.mark.slow
 
 DROP_INS = "/etc/systemd/system/orchestr8-master.service.d"
 SECRET = b"{apiVersion: v1, kind: Secret, metadata: {name: keys}, stringData: {password: hunter2}}"

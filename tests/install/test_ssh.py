@@ -13,6 +13,8 @@ from tests.install.looks import members, traces
 from tests.install.machine import Machine, addresses, machines
 from tests.support.cli.screen import screen_rows
 
+pytestmark = pytest.mark.slow
+
 Hosts = dict[str, Machine]
 
 MASTERS, WORKERS = ("m1", "m2", "m3"), ("w1", "w2")

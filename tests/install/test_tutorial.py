@@ -13,6 +13,8 @@ from tests.install.looks import members, status, wait_for_leader
 from tests.install.machine import Machine
 from tests.install.tutorial import Shop, open_shop
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def shop(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:

@@ -21,6 +21,8 @@ from tests.install.looks import wait_for_leader
 from tests.install.machine import Machine, machines
 from tests.install.visited_site import visited_site
 
+pytestmark = pytest.mark.slow
+
 HOSTS = {"m1": "10.9.0.1", "m2": "10.9.0.2", "m3": "10.9.0.3", "w1": "10.9.0.4", "w2": "10.9.0.5"}
 MASTERS = ("m1", "m2", "m3")  # m2 is also a worker; w2 is off until the last test
 _SECONDS = 900

@@ -66,6 +66,7 @@ def test_install_from_the_wheel_finds_its_unit_files(wheel: Path, tmp_path: Path
         assert "Type=notify" in placed
 
 
+@pytest.mark.slow
 def test_example_runs_on_the_newest_libraries_without_installing_units(wheel: Path) -> None:
     """The host does not run systemd, and the virtual environment is in a directory that a master could not read."""
     with Lab(hosts=["h1"]) as lab:

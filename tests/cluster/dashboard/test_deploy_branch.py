@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
@@ -22,6 +23,7 @@ RUN false
 """.encode()
 
 
+@pytest.mark.slow
 def test_branch_is_followed_and_its_releases_have_logs(cluster, visit, tmp_path):
     with (
         space(cluster.api, "branch") as here,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
@@ -22,6 +23,7 @@ def _preview(tab, values):
     return tab.page.get_by_role("region", name="Deployment", exact=True)
 
 
+@pytest.mark.slow
 def test_database_and_its_application_are_deployed_and_changed(cluster, visit):
     with space(cluster.api, "form") as here:
         here.create(MEMBER_BINDING, secret("shared", SHARED="s"))

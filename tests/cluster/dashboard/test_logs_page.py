@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
@@ -25,6 +26,7 @@ CLOSE_AND_RECORD_STATES = """() => {
 }"""
 
 
+@pytest.mark.slow
 def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, visit):
     work = {"volumeMounts": [{"name": "work", "mountPath": "/work"}]}
     shop.create(

@@ -63,6 +63,7 @@ def test_masters_page_for_admin_viewer_and_member(cluster, shop, visit):
     expect(visit("member", "masters").page.locator("main")).to_contain_text("permission to get /orchestr8/v1/status")
 
 
+@pytest.mark.slow
 def test_header_reports_lost_master_and_quorum_and_session_survives(cluster, shop, visit):
     shop.create(manifests.deployment("lasting", replicas=1, containers=[manifests.container()]))
     pod = shop.live_pods("lasting", 1)[0]["metadata"]["name"]

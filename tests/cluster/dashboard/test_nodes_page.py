@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.api import NODES
@@ -25,6 +26,7 @@ def button(tab, name):
     return tab.page.get_by_role("button", name=name, exact=True)
 
 
+@pytest.mark.slow
 def test_nodes_show_usage_and_can_be_cordoned_and_drained(cluster, shop, visit):
     shop.create(deployment("nodes-held", replicas=1, containers=[container()], **ON_W2), pod("nodes-alone", **ON_W2))
     shop.create(BUDGET)

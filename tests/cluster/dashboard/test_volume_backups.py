@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
@@ -52,6 +53,7 @@ def _back_up_and_restore(cluster, here, tab):
     assert _run_in_books(cluster, here, "cat /data/total") == "balanced"
 
 
+@pytest.mark.slow
 def test_volume_is_backed_up_restored_and_recovered_from_the_trash(cluster, visit, garage):
     with space(cluster.api, "ledger") as here:
         here.create(secret("keys", **garage.credentials), claim("books"), claim("drafts"))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
@@ -70,6 +71,7 @@ def _run(tab, line):
     return dialog
 
 
+@pytest.mark.slow
 def test_member_edits_variables_and_the_host_name_and_runs_a_command(shop, visit):
     kept = [{"name": "TEXT", "value": "two\r\nlines"}, secret_variable("KEY", "tuned", "key")]
     main = container(env=[{"name": "MODE", "value": "old"}, {"name": "OBSOLETE", "value": "1"}, *kept])

@@ -38,6 +38,7 @@ def _set_missing_image(people, shop, who):
     people[who].request("PATCH", shop.path("Deployment", "rolling"), change, media_type="application/merge-patch+json")
 
 
+@pytest.mark.slow
 def test_all_users_see_a_rollout_and_writers_restart_scale_and_roll_back(cluster, shop, people, visit):
     shop.create(manifests.deployment("rolling", replicas=1, containers=[manifests.container()]))
     viewer = visit("viewer", PAGE)

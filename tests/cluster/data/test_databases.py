@@ -14,6 +14,8 @@ from tests.cluster.data.databases import Databases
 from tests.cluster.space import Space
 from tests.cluster.volumes.objects import events
 
+pytestmark = pytest.mark.slow
+
 
 class Dialect(NamedTuple):
     """``write`` and ``read`` are arguments of the shell. ``remote`` reads through the Service, given the password."""

@@ -19,6 +19,8 @@ from tests.support.compose.docker import PROGRAM as COMPOSE
 from tests.support.compose.docker_project import MOVE, RESTART_POLICIES, DockerProject, root_archive
 from tests.support.docker_engine import ENVIRONMENT, DockerEngine
 
+pytestmark = pytest.mark.slow
+
 
 class LabDockerHost:
     def __init__(self, cluster: Cluster) -> None:

@@ -18,6 +18,8 @@ from tests.cluster.space import Space
 from tests.cluster.volumes.objects import claim, event_when, inside, node_of, runs, user, volume_of
 from tests.support.backup.servers import RESTIC, Garage
 
+pytestmark = pytest.mark.slow
+
 
 def block_pruning(node: Host, namespace: str) -> None:
     """Reject the node's requests to delete an index, which restic sends halfway through a prune."""

@@ -7,6 +7,8 @@ import json
 import shlex
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.manifests import container, stateful_set
@@ -15,6 +17,8 @@ from tests.cluster.volumes.objects import claim, inside, mount, node_of, of_clai
 from tests.support.backup.databases import create_torn_database
 from tests.support.backup.servers import Sshd
 from tests.support.problems.advice import fixes
+
+pytestmark = pytest.mark.slow
 
 
 @fixes("VolumeNodeDown", "VolumeDataMissing", "VolumeWritesSuperseded")

@@ -7,12 +7,16 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import pytest
+
 from tests.cluster.api import is_ready, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.data import database_images
 from tests.cluster.data.database_images import NEW_POSTGRES, OLD_POSTGRES
 from tests.cluster.data.databases import Databases
 from tests.cluster.space import Object, Space
+
+pytestmark = pytest.mark.slow
 
 OLD_CLAIM, NEW_CLAIM = f"db-postgres{OLD_POSTGRES}", f"db-postgres{NEW_POSTGRES}"
 # psql prints a token once its row is committed. It keeps its connection, which must not delay the server's shutdown.

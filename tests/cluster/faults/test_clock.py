@@ -8,6 +8,8 @@ from tests.cluster.api import until
 from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import FaultyMasters
 
+pytestmark = pytest.mark.slow
+
 _HOUR_SECONDS = 3600
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import time
 
+import pytest
+
 from tests.cluster.api import Api, Refused, until
 from tests.cluster.faults.load import under_load
 from tests.cluster.faults.masters import NAMES, FaultyMasters
@@ -26,6 +28,7 @@ def test_slow_follower_disk_does_not_disrupt_the_cluster(masters: FaultyMasters)
     assert not load.result.changes and load.result.terms == 0
 
 
+@pytest.mark.slow
 def test_slow_leader_disk_causes_no_election(masters: FaultyMasters) -> None:
     with under_load(masters, "7b leader fsync 500 ms") as load:
         load.fault_begins()
@@ -96,6 +99,7 @@ def _refusal(here: Space) -> int:
     return 0
 
 
+@pytest.mark.slow
 def test_follower_resyncs_after_fsync_failure(masters: FaultyMasters) -> None:
     with under_load(masters, "7c follower fsync EIO once") as load:
         load.fault_begins()

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
+import pytest
+
 from orchestr8.raft.membership.replaced import REPLACED
 from tests.cluster.api import Api, Unreachable, until
 from tests.cluster.cluster import ORCHESTR8
@@ -39,6 +41,7 @@ def test_removed_master_is_rejected_and_can_be_added_again(masters: FaultyMaster
 
 
 @fixes("MasterReplaced")
+@pytest.mark.slow
 def test_survivor_recovers_the_cluster_and_the_others_rejoin(
     lab_of: Callable[..., AbstractContextManager[Lab]],
 ) -> None:

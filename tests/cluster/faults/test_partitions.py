@@ -52,6 +52,7 @@ def test_isolated_follower_causes_no_election(masters: FaultyMasters) -> None:
     assert not load.result.changes and load.result.terms == 0
 
 
+@pytest.mark.slow
 def test_asymmetric_partitions_cause_no_election_storm(masters: FaultyMasters) -> None:
     """Apply three partitions in turn.
 

@@ -7,6 +7,8 @@ import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
+import pytest
+
 from tests.cluster.api import Api, until
 from tests.cluster.faults.load import under_load, working
 from tests.cluster.faults.masters import NAMES, FaultyMasters
@@ -38,6 +40,7 @@ def test_a_power_cut_of_all_masters_loses_nothing_acknowledged(masters: FaultyMa
         load.fault_ends("the disks of all three were put back to the moment of the cut")
 
 
+@pytest.mark.slow
 def test_power_cut_loses_writes_when_fsync_is_a_no_op(lab_of: Callable[..., AbstractContextManager[Lab]]) -> None:
     """Show that the previous test can fail: if fsync does nothing, acknowledged writes are on no disk."""
     with lab_of(*NAMES) as lab, FaultyMasters(lab, workers=()) as masters:

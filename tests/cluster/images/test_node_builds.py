@@ -129,6 +129,7 @@ def test_private_base_image_needs_the_namespaces_own_secret(shop: Shop, settings
     assert "exit status 42" in shop.up("--build", code=1)
 
 
+@pytest.mark.slow
 def test_interrupted_builds_leave_nothing_running_and_keep_the_cache(cluster: Cluster, shop: Shop) -> None:
     shop.write(f"FROM {WEB}\nRUN touch /done\nRUN echo started; sleep 987\n")
     for fault in ("client", "deadline", "worker"):
@@ -188,6 +189,7 @@ def test_directory_that_a_base_image_replaced_stays_replaced(shop: Shop) -> None
     assert "\nfiles=new\n" in shop.up("--build", code=1)
 
 
+@pytest.mark.slow
 def test_high_ids_survive_and_a_shared_image_stays_shared(cluster: Cluster, shop: Shop) -> None:
     shop.write(f"FROM {WEB}\nRUN touch /owned && chown 1000680000:70000 /owned\n")
     base = re.findall(r"Built (\S+)", shop.up("--build"))[0]

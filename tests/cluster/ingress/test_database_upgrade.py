@@ -13,6 +13,8 @@ from tests.support.cluster.ingress.ingress import ingress, wait_for_response
 from tests.support.cluster.ingress.long_holds import HOLD_SECONDS, long_holds
 from tests.support.cluster.ingress.visitors import Visitors
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def patient_masters(ingress_on: Cluster):

@@ -77,6 +77,7 @@ def proxy_containers(cluster: Cluster) -> list[Any]:
     return [each["containerID"] for pod in cluster.api.items(PROXIES) for each in pod["status"]["containerStatuses"]]
 
 
+@pytest.mark.slow
 def test_planned_stops_of_the_announcing_node_fail_and_repeat_no_request(
     cluster: Cluster, kubectl: Program, site: RecordingSite
 ) -> None:

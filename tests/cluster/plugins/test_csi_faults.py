@@ -9,6 +9,8 @@ from tests.cluster.manifests import container, pod
 from tests.cluster.plugins.drivers import NAME, restart_worker, wait_for_text
 from tests.cluster.volumes.objects import ended, gone, inside, mount, of_claim, runs, user
 
+pytestmark = pytest.mark.slow
+
 MOUNT_CALLS = ("NodeStageVolume", "NodePublishVolume", "NodeUnpublishVolume", "NodeUnstageVolume")
 
 

@@ -14,6 +14,8 @@ from tests.support.apiserver.object_paths import collection_of
 from tests.support.apiserver.samples import config_map, deployment
 from tests.support.sources import Leader, chart, encrypted, new_age_key
 
+pytestmark = pytest.mark.slow
+
 DIRECTORIES = ("plain", "kustomized", "chart")  # each is a source
 KINDS = ("ConfigMap", "Secret", "Deployment", "Job", "PersistentVolumeClaim")
 COMMITS = 5
