@@ -24,9 +24,8 @@ from orchestr8.store.command import Key
 from orchestr8.store.state import State
 from orchestr8.store.view import Change
 
-# After each burst of wakeups, a watcher without a topic is woken once per interval. The first burst is enough for all
-# the steps from a new Deployment to its running pods. The second ends only under sustained load.
-_WAKE_LIMITS = ((16, 0.01), (100, 0.04))
+_WAKE_BURST = 16  # burst size, enough for all the steps from a new Deployment to its running pods
+_WAKE_SECONDS = 0.01  # after the burst, a watcher without a topic is woken once per interval
 
 
 class Signal:
@@ -147,7 +146,7 @@ class StoreWatch:
         self._advanced = advanced
         self._topics = topics
         self._topic = topic
-        self._next_wakes = [-math.inf] * len(_WAKE_LIMITS)
+        self._next_wake_at = -math.inf
         self._is_behind = False
 
     def __aiter__(self) -> StoreWatch:
@@ -171,13 +170,12 @@ class StoreWatch:
         return batch
 
     async def _wait_for_any(self) -> None:
-        if trio.current_time() < (wake_at := max(self._next_wakes)):
-            await trio.sleep_until(wake_at)
+        if trio.current_time() < self._next_wake_at:
+            await trio.sleep_until(self._next_wake_at)
         if self._state().revision <= self.revision:
             await self._advanced.wait()
-        now = trio.current_time()
-        for index, (burst, seconds) in enumerate(_WAKE_LIMITS):
-            self._next_wakes[index] = max(self._next_wakes[index], now - (burst - 1) * seconds) + seconds
+        earliest = trio.current_time() - (_WAKE_BURST - 1) * _WAKE_SECONDS
+        self._next_wake_at = max(self._next_wake_at, earliest) + _WAKE_SECONDS
 
     async def _wait_for_topic(self, topic: Key) -> None:
         subscription = self._topics.subscribe(topic)

@@ -113,27 +113,6 @@ async def test_unfiltered_watcher_gets_a_burst_immediately_and_a_flood_in_batche
     assert max(delays) <= 0.0101
 
 
-async def test_unfiltered_watcher_slows_down_under_sustained_load_and_recovers(autojump_clock, nursery):
-    held, woken_at = Held(), []
-    held.state = remembering(100)
-
-    async def follow():
-        async for _ in held.watch(0, None):
-            woken_at.append(trio.current_time())
-
-    nursery.start_soon(follow)
-    for _ in range(600):
-        await trio.sleep(0.005)
-        held.write(MINE)
-    assert woken_at[-1] - woken_at[-26] == pytest.approx(1, abs=0.006)
-    await trio.sleep(1)
-    for _ in range(16):
-        held.write(MINE)
-        written_at = trio.current_time()
-        await trio.sleep(0.001)
-        assert woken_at[-1] == written_at
-
-
 async def test_heavy_backlog_arrives_in_batches_with_a_checkpoint_between_them(monkeypatch: pytest.MonkeyPatch) -> None:
     held = Held()
     for _ in range(3):
