@@ -42,14 +42,16 @@ def machine_unchanged() -> Iterator[None]:
     assert not added, f"the test changed the machine's own network: {sorted(added)}"
 
 
+def choose_masters(request: pytest.FixtureRequest) -> tuple[str, ...]:
+    """Every master applies and syncs every write, so use one unless a selected test is marked ``three_masters``."""
+    needs_three = any(item.get_closest_marker("three_masters") for item in request.session.items)
+    return ("m1", "m2", "m3") if needs_three else ("m1",)
+
+
 @pytest.fixture(scope="package")
 def shared_cluster(session_lab_of: MakeLab, request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """Run the masters and two workers, each on its own host, and a registry with the test images.
-
-    Every master applies and syncs every write, so there is only one unless a selected test is marked ``three_masters``.
-    """
-    needs_three = any(item.get_closest_marker("three_masters") for item in request.session.items)
-    masters, workers = ("m1", "m2", "m3") if needs_three else ("m1",), ("w1", "w2")
+    """Run the masters and two workers, each on its own host, and a registry with the test images."""
+    masters, workers = choose_masters(request), ("w1", "w2")
     with session_lab_of(*masters, *workers, registry=True) as lab, Cluster(lab, masters, workers) as cluster:
         registry.start(lab)
         cluster.start_masters()

@@ -20,6 +20,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.pki import ca, certificates, join_tokens
 from tests.cluster.api import CONFIG_MAPS, NODES, Refused, is_ready, until
 from tests.cluster.cluster import API_PORT, ORCHESTR8, RPC_PORT, Cluster
+from tests.cluster.conftest import MakeLab, choose_masters
 from tests.cluster.lab import Host
 from tests.cluster.strangers import WELCOME, Stranger
 
@@ -27,19 +28,18 @@ NOW = dt.datetime.now(dt.UTC)
 
 
 @pytest.fixture(scope="module")
-def idle_cluster(shared_cluster: Cluster) -> None:
-    """Wait until new nodes and the terminating pods of other tests have stopped writing."""
-    until(
-        "the namespaces of other tests are gone",
-        lambda: [each["metadata"] for each in shared_cluster.api.items("/api/v1/namespaces")],
-        holds=lambda namespaces: not any(each.get("deletionTimestamp") for each in namespaces),
-        seconds=120,
-    )
-    settled(shared_cluster, quiet_seconds=5)
+def shared_cluster(session_lab_of: MakeLab, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """Use a new cluster, because the leftovers of other tests can cause writes minutes later."""
+    masters, workers = choose_masters(request), ("w1", "w2")
+    with session_lab_of(*masters, *workers) as lab, Cluster(lab, masters, workers) as cluster:
+        cluster.start_masters()
+        cluster.start_workers()
+        settled(cluster, quiet_seconds=5)
+        yield cluster
 
 
 @pytest.fixture
-def stranger(idle_cluster: None, cluster: Cluster) -> Iterator[Stranger]:
+def stranger(cluster: Cluster) -> Iterator[Stranger]:
     """Yield a raw client, and check afterwards that it did no harm.
 
     The state must be unchanged, every master and worker must still be running, and no internal error may have occurred.
@@ -185,7 +185,7 @@ def join(host: Host, address: str, token: str, name: str, *options: str) -> tupl
 
 
 @pytest.mark.three_masters
-def test_used_token_is_rejected(idle_cluster: None, cluster: Cluster) -> None:
+def test_used_token_is_rejected(cluster: Cluster) -> None:
     address = f"{cluster.masters[0].ip}:{RPC_PORT}"
     token = cluster.cli("token", "create", "--quiet").strip()
     first, second = cluster.workers
@@ -199,7 +199,7 @@ def test_used_token_is_rejected(idle_cluster: None, cluster: Cluster) -> None:
 
 
 @pytest.mark.three_masters
-def test_expired_foreign_or_wrong_role_token_is_rejected(idle_cluster: None, cluster: Cluster) -> None:
+def test_expired_foreign_or_wrong_role_token_is_rejected(cluster: Cluster) -> None:
     host, address = cluster.workers[1], f"{cluster.masters[1].ip}:{RPC_PORT}"
     good = cluster.cli("token", "create", "--quiet").strip()
     old = join_tokens.new(random.SystemRandom(), join_tokens.parse(good).ca_sha256)
