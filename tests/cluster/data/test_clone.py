@@ -15,6 +15,8 @@ from tests.cluster.manifests import container, deployment
 from tests.cluster.space import Space
 from tests.support.git_server import git_server
 
+pytestmark = pytest.mark.slow
+
 _HOST, _BRANCH = "cloned.lab", "feature/<b>$(Größe)"
 _DOCKERFILE = """\
 FROM {image}

@@ -16,6 +16,7 @@ from tests.cluster.lab import Lab
 from tests.support.problems.advice import fixes
 
 
+@pytest.mark.slow
 def test_removed_master_is_rejected_and_can_be_added_again(masters: FaultyMasters) -> None:
     with under_load(masters, "30 removed master comes back") as load:
         load.fault_begins()

@@ -25,6 +25,8 @@ from tests.cluster.manifests import deployment, service, web_container
 from tests.cluster.network.conftest import answering, asking, wait_listening
 from tests.cluster.space import Space
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"
 WORKERS = ("rented", "spare", "a1", "a2", "b1")
 WITH_PODS = ("rented", "a1", "a2", "b1")

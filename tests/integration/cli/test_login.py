@@ -23,6 +23,8 @@ from tests.support.identity_provider.laptop import KUBECTL, Laptop, printed_logi
 from tests.support.identity_provider.provider import ACCOUNTS, client, identity_provider, sign_in
 from tests.support.ports import free_port
 
+pytestmark = pytest.mark.slow
+
 OLD_KUBECTL = str(TMP / "kubernetes-client" / "usr" / "bin" / "kubectl")
 SECRET = "a secret with +, % and :"
 

@@ -23,6 +23,8 @@ from orchestr8.rpc.service import RpcService
 from tests.support.apiserver.local_api import ADMIN
 from tests.support.problems.advice import fixes
 
+pytestmark = pytest.mark.slow
+
 NAMES = ["m1", "m2", "m3"]
 
 

@@ -26,6 +26,8 @@ from tests.support.ingress.acme import dns_servers as servers
 from tests.support.ingress.acme.dns_servers import TOKEN, TSIG_SECRET, tls_ingress, txt_values
 from tests.support.problems.advice import fixes
 
+pytestmark = pytest.mark.slow
+
 SET = "certificate dns set"
 RFC2136 = f"{servers.RFC2136_OPTIONS} --secret-file -"
 CLOUDFLARE = f"{servers.CLOUDFLARE_OPTIONS} --secret-file -"
