@@ -65,16 +65,17 @@ function problemCard(buttonsOf) {
   const disclosure = h("details");
   const logLines = h("div");
   let shown = [];
+  let figure;
   // Each log is read from a node, so it is requested only when its card scrolls into view.
   const visibility = new IntersectionObserver(async (entries) => {
     const [problem] = shown;
     if (!problem.log || !entries.some((each) => each.isIntersecting)) return;
     visibility.disconnect();
-    const content = await import("./crash_log.js").then(
-      ({ readCrashLog }) => readCrashLog(problem.subject.namespace, problem.log),
-      () => null, // the master is unreachable, which the header reports
-    );
-    if (problem === shown[0]) fill(logLines, content);
+    const logs = await import("./crash_log.js").catch(() => null);
+    if (!logs) return; // the master is unreachable, which the header reports
+    const { note, label, text } = await logs.readCrashLog(problem.subject.namespace, problem.log);
+    figure ??= logs.logFigure();
+    if (problem === shown[0]) fill(logLines, note ? h("p", { class: "muted" }, note) : figure.show(label, text));
   });
 
   function show(group) {
@@ -153,9 +154,10 @@ function effectList(cause, effects, buttonsOf) {
   };
   const list = (items) => h("ul", { class: "effects", "aria-label": "Consequences" }, items.map(item));
   const rest = effects.slice(EFFECTS_SHOWN);
+  const summary = h("summary", `${rest.length} more consequences`);
   return [
     list(effects.slice(0, EFFECTS_SHOWN)),
-    rest.length > 0 && h("details", h("summary", `${rest.length} more consequences`), list(rest)),
+    rest.length > 0 && h("details", { "data-key": cause.id }, summary, list(rest)),
   ];
 }
 

@@ -47,10 +47,14 @@ export function byId(id, type) {
   return element;
 }
 
-/** Replaces the children. Unchanged nodes are not touched, and the focus moves to the focused element's replacement. */
+/**
+ * Replaces the children. Unchanged nodes are not touched, and the focus moves to the focused element's replacement.
+ * A `details` element with a `data-key` stays open if the one with the same key was.
+ */
 export function fill(parent, ...children) {
   const focused = document.activeElement;
   const place = focused !== parent && parent.contains(focused) ? focusable(parent).indexOf(focused) : -1;
+  const openKeys = new Set(disclosures(parent).flatMap((each) => (each.open ? each.dataset.key : [])));
   const wanted = nodes(children);
   const kept = new Set(wanted);
   for (const old of [...parent.childNodes]) if (!kept.has(old)) old.remove();
@@ -59,6 +63,7 @@ export function fill(parent, ...children) {
     if (node === next) next = next.nextSibling;
     else parent.insertBefore(node, next);
   }
+  if (openKeys.size) for (const each of disclosures(parent)) each.open ||= openKeys.has(each.dataset.key);
   if (place >= 0 && document.activeElement !== focused) {
     const all = focusable(parent);
     const name = focusName(focused);
@@ -66,6 +71,10 @@ export function fill(parent, ...children) {
     (focused?.isConnected ? focused : (same ?? all[place]))?.focus({ preventScroll: true });
   }
   return parent;
+}
+
+function disclosures(parent) {
+  return [...parent.querySelectorAll("details[data-key]")];
 }
 
 function focusable(parent) {

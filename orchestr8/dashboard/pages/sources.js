@@ -91,8 +91,8 @@ function card(source, refresh) {
       ],
       ["Drift", found.drift.length ? h("ul", found.drift.map(driftItem)) : noDrift],
       ["To be deleted", found.pendingDeletions?.length > 0 && h("ul", found.pendingDeletions.map(pendingItem))],
-      ["Skipped", found.skipped?.length > 0 && skippedList(found.skipped)],
-      ["Objects", found.objects.length > 0 && objectList(found.objects)],
+      ["Skipped", found.skipped?.length > 0 && skippedList(title, found.skipped)],
+      ["Objects", found.objects.length > 0 && objectList(title, found.objects)],
     ]),
     releaseList(source),
     previewList(source),
@@ -119,15 +119,16 @@ function pendingItem(each) {
   return h("li", link(each), `: once ${each.usedBy} no longer uses it`);
 }
 
-function objectList(objects) {
+function objectList(title, objects) {
   const items = objects.slice(0, OBJECTS_SHOWN).map((each) => h("li", link(each)));
   const more = objects.length > OBJECTS_SHOWN && h("li", `and ${objects.length - OBJECTS_SHOWN} more`);
-  return h("details", h("summary", `${objects.length} in total`), h("ul", items, more));
+  const summary = h("summary", `${objects.length} in total`);
+  return h("details", { "data-key": `${title} objects` }, summary, h("ul", items, more));
 }
 
-function skippedList(skipped) {
+function skippedList(title, skipped) {
   const items = skipped.map((each) => h("li", each.reason));
-  return h("details", h("summary", `${skipped.length} skipped`), h("ul", items));
+  return h("details", { "data-key": `${title} skipped` }, h("summary", `${skipped.length} skipped`), h("ul", items));
 }
 
 function link({ kind, namespace, name }) {

@@ -6,7 +6,7 @@ import re
 
 from playwright.sync_api import expect
 
-from orchestr8.problems import FAILURE, Problem, problem_json
+from orchestr8.problems import FAILURE, CrashLog, Problem, problem_json
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN, PHONE
 from tests.cluster.dashboard.workload_pages import button, row
 from tests.cluster.manifests import config_map, container, deployment, pod, service
@@ -43,13 +43,6 @@ def test_cause_of_a_crash_is_shown_on_the_problem_workload_and_pod(cluster, visi
         crash = cards.filter(has_text="mailer")
         expect(crash.locator("summary")).to_contain_text("exit code 3")
         expect(_last_lines(tab)).to_have_text(re.compile(f"^93.*<img src=x.*{CAUSE}$", re.DOTALL))
-        collapsed = _last_lines(tab).bounding_box()["height"]
-        button(crash, "Expand").click()
-        assert collapsed < 100 < _last_lines(tab).bounding_box()["height"]
-        button(crash, "Expand").click()
-        expect(crash.locator("details .stack")).to_be_hidden()
-        crash.get_by_text("Details").click()
-        expect(crash.locator("details .stack")).to_be_visible()
         tab.check_accessibility()
 
         cluster.cli("create", "role", "no-logs", "--verb=get,list,watch", "--resource=pods,deployments", "-n", "post")
@@ -74,6 +67,40 @@ def test_cause_of_a_crash_is_shown_on_the_problem_workload_and_pod(cluster, visi
         cluster.cli("set", "env", "deployment/mailer", "SMTP_HOST=mail", "-n", "post")
         expect(row(tab, "Workloads", "mailer")).to_contain_text("Ready", timeout=90_000)
         expect(names).to_have_text(["archive", "address", "mailer"])
+
+
+def test_expanded_parts_of_a_problem_stay_expanded_after_another_crash(cluster, visit):
+    def after(restarts):
+        problem = Problem(
+            reason="CrashLoopBackOff",
+            cause=f"it keeps crashing ({restarts} restarts)",
+            hurts="deployment post/mailer",
+            remedy="orchestr8 logs mailer-1 -n post",
+            log=CrashLog("mailer-1", "main", previous=False),
+        )
+        effect = Problem(reason="Other", cause="it cannot send mail", hurts="deployment post/web", remedy="wait")
+        effects = [problem_json(f"effect {number}", effect) | {"causedBy": "crash"} for number in range(5)]
+        tab.page.route("**/pods/mailer-1/log?*", lambda route: route.fulfill(body=f"run {restarts}\n" * 10))
+        return [problem_json("crash", problem), *effects]
+
+    tab = visit("admin", "settings")
+    tab.page.evaluate(SHOW_PROBLEMS, after(restarts=2))
+    card = tab.page.locator(".problem")
+    expect(_last_lines(tab)).to_contain_text("run 2")
+    expect(card.locator("details[open]")).to_have_count(0)
+    collapsed = _last_lines(tab).bounding_box()["height"]
+    button(card, "Expand").click()
+    card.get_by_text("Details").click()
+    card.get_by_text("1 more consequences").click()
+
+    tab.page.locator(".problems").evaluate("(list, problems) => list.show(problems)", after(restarts=3))
+    expect(_last_lines(tab)).to_contain_text("run 3")
+    assert collapsed < 100 < _last_lines(tab).bounding_box()["height"]
+    expect(card.locator("details[open]")).to_have_count(2)
+    expect(card.locator("details .stack")).to_be_visible()
+    tab.check_accessibility()
+    button(card, "Expand").click()
+    assert _last_lines(tab).bounding_box()["height"] == collapsed
 
 
 def test_dead_host_is_one_card_with_its_applications_and_the_restore_command(cluster, visit):

@@ -118,6 +118,7 @@ export function previewList({ application }) {
 async function showLog(namespace, release) {
   const body = h("div", { class: "stack" });
   const follow = command(`orchestr8 rollout follow ${quote(release.operation)} -n ${quote(namespace)}`);
+  const figure = logFigure();
   let isOpen = true;
   dialog({ title: `Release of ${release.commit.slice(0, 7)}`, body: [body, follow], wide: true }).then(() => {
     isOpen = false;
@@ -126,7 +127,7 @@ async function showLog(namespace, release) {
   for (; isOpen; await pause()) {
     try {
       const { phase, message, error, output = [] } = (await api.get(address)).status;
-      const log = output.length > 0 && logFigure("Log", output.map(([, , text]) => text).join("\n"));
+      const log = output.length > 0 && figure.show("Log", output.map(([, , text]) => text).join("\n"));
       fill(body, message && notice(TONES[phase] ?? "busy", message), error?.hint && h("p", `Next: ${error.hint}`), log);
       if (phase !== "Running" && phase in TONES) return;
     } catch (error) {

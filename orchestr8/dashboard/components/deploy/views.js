@@ -42,7 +42,7 @@ function stepItem(step) {
 
 /** Returns the log and the suggested command of a failed release. */
 export const failureDetails = ({ log = [], hint = "" }) => [
-  log.length > 0 && logFigure("Last log lines", log.join("\n")),
+  log.length > 0 && logFigure().show("Last log lines", log.join("\n")),
   hint && (hint.startsWith("orchestr8 ") ? command(hint) : h("p", hint)),
 ];
 
