@@ -1,5 +1,7 @@
 // Sends API requests as the user. A session consists of a cookie and a key (see logins.py); this module adds the key.
 
+import { waitForRelease } from "./pointer.js";
+
 export const KEY = "orchestr8.key";
 const AS_TABLE = { accept: "application/json;as=Table;g=meta.k8s.io;v=v1" };
 const PATCHES = {
@@ -63,6 +65,8 @@ async function value(method, path, body, type = "application/json", options = {}
   const headers = text === undefined ? {} : { "content-type": type };
   const response = await request(path, { method, body: text, headers, ...options });
   const answer = await response.text();
+  await waitForRelease(); // the caller usually redraws
+  options.signal?.throwIfAborted();
   return answer && response.headers.get("content-type")?.includes("json") ? JSON.parse(answer) : answer;
 }
 

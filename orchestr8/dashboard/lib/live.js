@@ -2,6 +2,7 @@
 
 import { api } from "./api.js";
 import { interrupted, isPaused, watchConnection } from "./connection.js";
+import { isPressed } from "./pointer.js";
 import { listen, want } from "./stream.js";
 
 const PAINT_MS = 250;
@@ -16,7 +17,6 @@ let paintTimer = null;
 /** @type {number | null} */
 let subscribeTimer = null;
 let paintedAt = 0;
-let isPressed = false;
 
 listen((message) => {
   if (message.leader) sendSubscriptions();
@@ -26,11 +26,6 @@ listen((message) => {
     for (const draw of problemDrawers) draw();
   }
 });
-// A button that is replaced between pointerdown and pointerup would not receive the click.
-addEventListener("pointerdown", () => (isPressed = true), true);
-for (const name of ["pointerup", "pointercancel", "contextmenu", "blur"]) {
-  addEventListener(name, () => (isPressed = false));
-}
 addEventListener("visibilitychange", () => {
   sendSubscriptions();
   paintSoon();
@@ -87,7 +82,7 @@ function paint() {
   paintTimer = null;
   if (isPaused() || document.hidden) return;
   paintedAt = performance.now();
-  if (isPressed) return paintSoon();
+  if (isPressed()) return paintSoon();
   for (const draw of [...unpainted]) {
     unpainted.delete(draw);
     draw();

@@ -27,6 +27,20 @@ SHOW_LONG_TABLE = """async () => {
   fill(document.querySelector("main"), h("h1", "Rows"), list);
   list.show(Array.from({ length: 5000 }, (_, n) => ({ n })));
 }"""
+REDRAW_WHEN_PRESSED = """async () => {
+  const { api, fill, h } = await import("/ui/lib/ui.js");
+  const onpointerdown = async () => {
+    // This response arrives before the button is released, however slow the master is.
+    const { fetch } = window;
+    window.fetch = async () => ({ ok: true, text: async () => "" });
+    const response = api.get("/version");
+    window.fetch = fetch;
+    await response;
+    fill(place, h("button", "Redrawn"));
+  };
+  const place = h("div", h("button", { onpointerdown, onclick: () => place.after("Clicked") }, "Press"));
+  fill(document.querySelector("main"), place);
+}"""
 NEXT_FRAMES = "async () => { for (const _ of [1, 2, 3]) await new Promise(requestAnimationFrame) }"
 PLANT_FAULTS = """async () => {
   const { h } = await import("/ui/lib/ui.js");
@@ -129,6 +143,13 @@ def test_navigation_works_by_keyboard_and_on_a_phone(cluster, visit):
     for nonsense in ("nosuch", "..%2Fmain", "pod/shop/.."):
         tab.go(nonsense)
         expect(page.locator("main .notice")).to_be_visible()
+
+
+def test_response_that_arrives_during_a_click_is_drawn_after_it(cluster, visit):
+    page = visit("viewer").page
+    page.evaluate(REDRAW_WHEN_PRESSED)
+    page.get_by_role("button", name="Press").click()
+    expect(page.locator("main")).to_have_text("RedrawnClicked")
 
 
 def test_long_table_renders_visible_rows_and_searches_all(cluster, visit):
