@@ -9,11 +9,11 @@ import pytest
 from playwright.sync_api import expect
 
 from orchestr8.api.storage.volume import DISK_PROVISIONER, PROVISIONED_BY
-from tests.cluster.api import NODES
+from tests.cluster.api import NODES, until
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
 from tests.cluster.dashboard.workload_pages import button, row, submit
 from tests.cluster.manifests import container, deployment, pod
-from tests.cluster.volumes.objects import mount, of_claim
+from tests.cluster.volumes.objects import gone, mount, of_claim
 from tests.support.volumes import objects
 from tests.support.volumes.replicated_states import frozen_in_state
 
@@ -52,6 +52,13 @@ def api(cluster, shop):
     shop.delete("Deployment", "copies")
     shop.delete("PersistentVolumeClaim", "copies")
     cluster.api.request("DELETE", f"{VOLUMES}/copies")
+    # Finalizers delay both deletions, and the next test uses the same names.
+    gone(shop, "PersistentVolumeClaim", "copies")
+    until(
+        "the volume is gone",
+        lambda: [each["metadata"]["name"] for each in cluster.api.items(VOLUMES)],
+        holds=lambda names: "copies" not in names,
+    )
 
 
 def _answer(tab, verb, plan):
