@@ -6,7 +6,7 @@ needed, because the last known nodes stay in use.
 
 from __future__ import annotations
 
-import socket
+import os
 from pathlib import Path
 
 import trio
@@ -34,7 +34,7 @@ from orchestr8.worker.network.overlay.model import (
 from orchestr8.worker.network.overlay.wireguard import WireGuardKeys, WireGuardSupport, key_changes
 from orchestr8.worker.network.pod_links import GATEWAY
 
-_RP_FILTER = trio.Path("/proc/sys/net/ipv4/conf")
+_LINK_SETTINGS = "/proc/sys/net/ipv4/conf"
 _LOOSE = "2"
 _PURPOSE = "traffic from pods on other nodes"
 
@@ -190,7 +190,7 @@ class Overlay:
         The kernel treats the loose mode as strict on a link without an IPv4 address. An address with the scope
         ``host`` never becomes the source of a packet.
         """
-        file = _RP_FILTER / link / "rp_filter"
+        file = trio.Path(_LINK_SETTINGS, link, "rp_filter")
         if await file.exists():
             await file.write_text(_LOOSE)
             await self._try_run(errors, "ip", "address", "replace", f"{GATEWAY}/32", "scope", "host", "dev", link)
@@ -238,8 +238,8 @@ def _text(lines: tuple[str, ...]) -> str:
 
 
 def _has_link(name: str) -> bool:
-    """Look up one link, because a list of all links grows with the number of pods."""
-    try:
-        return socket.if_nametoindex(name) > 0
-    except OSError:
-        return False
+    """Look up one link, because a list of all links grows with the number of pods.
+
+    ``if_nametoindex`` would make the kernel run modprobe for a link that does not exist, and wait for it.
+    """
+    return os.access(f"{_LINK_SETTINGS}/{name}", os.F_OK)
