@@ -166,6 +166,8 @@ class _PodStreams:
             return attempts[-2]
         if not attempts and task.is_terminating:
             raise NotFound(f"container {name!r} has just been removed")
+        if not attempts and task.status.has_finished:
+            raise BadRequest(f"container {name!r} in pod {task.name.name!r} is not available: the pod has finished")
         if not attempts:
             raise BadRequest(f"container {name!r} in pod {task.name.name!r} is waiting to start")
         return attempts[-1]

@@ -51,6 +51,9 @@ def check_started(pod: Pod, container: str, *, previous: bool = False) -> None:
     status = next((each for each in statuses if each.name == container), None)
     if previous or (status is not None and (status.container_id or status.restart_count)):
         return
+    if pod.has_finished:
+        cause = pod_status.message or pod_status.reason or f"the pod's phase is {pod_status.phase}"
+        raise BadRequest(f'container "{container}" in pod "{pod.metadata.name}" is not available: {cause}')
     waiting = status.state.waiting if status is not None and status.state is not None else None
     reason = waiting.reason if waiting is not None and waiting.reason else "ContainerCreating"
     raise BadRequest(f'container "{container}" in pod "{pod.metadata.name}" is waiting to start: {reason}')

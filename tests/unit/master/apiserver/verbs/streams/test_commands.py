@@ -116,6 +116,7 @@ async def test_since_time_reaches_the_worker() -> None:
         (pod("a"), "sinceSeconds=1&sinceTime=2026-02-02T12:00:00Z", "at most one of sinceTime and sinceSeconds"),
         (pod("a", node=None), "", "does not have a host assigned"),
         (pod("a", statuses=()), "", 'container "a" in pod "p" is waiting to start: ContainerCreating'),
+        (pod("a", statuses=(), phase="Failed"), "", "is not available: the pod's phase is Failed"),
         (
             pod(
                 "a",
