@@ -126,6 +126,7 @@ class NodeNetwork:
             if not self._pod_cidrs or (inputs == applied and not due):
                 await trio.sleep(NETWORK_SECONDS)
                 continue
+            has_changed = inputs != applied or self._addresses_changed
             self._addresses_changed = False
             applied = None
             try:
@@ -140,7 +141,8 @@ class NodeNetwork:
                 await self._report_failure(error.message)
             pending = self._report is not None and self._report.pending
             resync_at = trio.current_time() + PENDING_SECONDS if pending else next_tick(RESYNC_SECONDS)
-            await trio.sleep(NETWORK_SECONDS)
+            if has_changed:  # a pause after a resync would wake an idle worker once more
+                await trio.sleep(NETWORK_SECONDS)
 
     async def probe(self) -> None:
         """Periodically check that packets of the pod MTU reach all other nodes."""

@@ -103,7 +103,8 @@ class NodeNetworkPolicies:
                 self._gate.fail(error.message)
                 applied = None
                 await trio.sleep(_RETRY_SECONDS)
-            await trio.sleep(LOAD_SECONDS)
+            if not timeout.cancelled_caught:  # a pause after a resync would wake an idle worker once more
+                await trio.sleep(LOAD_SECONDS)
 
     def _resolve(self, assignments: Assignments) -> PodPolicies:
         """Resolve the policies of all pods. A pod whose policies cannot be resolved is denied all traffic."""

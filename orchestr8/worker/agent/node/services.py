@@ -116,7 +116,8 @@ class NodeServices:
             if route != applied_route or (route is not None and timeout.cancelled_caught):
                 await self._sync_handover(route)
                 applied_route = route
-            if ports == applied and loaded_addresses == api_addresses and not timeout.cancelled_caught:
+            has_changed = ports != applied or loaded_addresses != api_addresses
+            if not has_changed and not timeout.cancelled_caught:
                 self._on_loaded(assignments)
                 continue
             try:
@@ -131,7 +132,8 @@ class NodeServices:
                 get_logger().error("failed to apply Service rules", why=error.message)
                 applied = None
                 await trio.sleep(_RETRY_SECONDS)
-            await trio.sleep(LOAD_SECONDS)
+            if has_changed:  # a pause after a resync would wake an idle worker once more
+                await trio.sleep(LOAD_SECONDS)
 
     def _is_announcement_stale(self) -> bool:
         """Return whether the floating address has moved while the rules were loading, for example after a restart.

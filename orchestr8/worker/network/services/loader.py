@@ -54,7 +54,8 @@ class ServiceLoader:
         """Apply ``desired``, or the state passed to a later call, before returning."""
         self._desired = desired
         async with self._lock:
-            await trio.sleep_until(max(self._earliest, trio.current_time()))
+            if trio.current_time() < self._earliest:
+                await trio.sleep_until(self._earliest)
             desired = self._desired
             if desired == self._loaded:
                 await self._restore()
