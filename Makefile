@@ -20,6 +20,7 @@ SHELL := /bin/bash
 # Prefer Debian's interpreter: it is built with profile-guided and link-time optimisation, and is a fifth faster.
 PYTHON ?= $(shell for each in /usr/bin/python3 python3; do \
   $$each -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$each && exit; done; echo python3)
+override QUICK := $(filter-out 0,$(QUICK))
 VENV := .venv
 BIN := $(VENV)/bin
 PYTEST := env -u PYTHONDONTWRITEBYTECODE $(BIN)/pytest -q -p no:cacheprovider
