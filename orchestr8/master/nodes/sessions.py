@@ -119,7 +119,8 @@ class WorkerSessions:
         link = self._links.get(master) if master is not None else None
         if link is None:
             raise Unavailable(
-                f"node {node} is not connected to any master: check `orchestr8 get nodes`, then try again"
+                f"node {node} is not connected to any master: its host may be down or overloaded; "
+                "run `systemctl status orchestr8-worker` there, then try again"
             )
         async with MASTER_WORKER_STREAM.open(link.stream, RelayParams(node, method, params)) as relayed:
             yield relayed.raw

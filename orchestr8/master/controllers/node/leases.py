@@ -47,6 +47,12 @@ class LeaseDetector(FailureDetector, frozen=True, kw_only=True):
             and all(pod.has_finished or standby_of(view, pod) is not Standby.LINK_LOST for pod in view.pods_on(name))
         )
 
+    def busy_seconds_left(self, node: str, now: Moment) -> float:
+        """Return what remains of the busy lease, or 0 unless the host is responding to probes."""
+        evidence = self.hosts.evidence(node)
+        responds = self.host_answers(node, now) and now.monotonic_seconds - evidence.answered_at < self.lease
+        return self.busy_lease - self.silent_seconds(node, now) if responds and evidence.worker_was_heard else 0
+
 
 def with_leases(detector: FailureDetector, view: View) -> LeaseDetector:
     """Return a detector that uses the present settings, which can change during a leadership term."""

@@ -269,9 +269,11 @@ def _seconds_left(
             if has_default_tolerations(pod.spec, detector.eviction_seconds):
                 tolerated = max(tolerated, default_delays[UNREACHABLE_TAINT])
             elapsed = detector.silent_seconds(node.metadata.name, now) - detector.lease
+            # The busy lease may have been raised after the node became unready.
+            busy_seconds = 0 if standby is Standby.LINK_LOST else detector.busy_seconds_left(node.metadata.name, now)
+            remaining.append(max(tolerated - elapsed, busy_seconds))
         else:
-            elapsed = (now.wall - (taint.time_added or now.wall)).total_seconds()
-        remaining.append(tolerated - elapsed)
+            remaining.append(tolerated - (now.wall - (taint.time_added or now.wall)).total_seconds())
     return min(remaining, default=None)
 
 

@@ -123,6 +123,22 @@ def test_restarting_worker_gets_a_longer_lease():
     assert cluster.ready("n1") == "Unknown"
 
 
+@pytest.mark.parametrize(("answering", "seconds_left"), [({"n1"}, 300 - BUSY_LEASE), (set(), LEASE)])
+def test_raised_busy_lease_postpones_a_pending_eviction_while_the_host_responds(answering, seconds_left):
+    cluster = Cluster("n1", "n2", "n3")
+    cluster.run_pod("a", "n1")
+    cluster.pass_time(1)
+    cluster.dead = cluster.answering = {"n1"}
+    cluster.pass_time(BUSY_LEASE)
+    assert cluster.ready("n1") == "Unknown"
+    cluster.set_leases(busy_lease_duration="5m")
+    cluster.answering = answering
+    cluster.pass_time(seconds_left - 1)
+    assert cluster.untouched_pods() == {"a"}
+    cluster.pass_time(1)
+    assert cluster.untouched_pods() == set()
+
+
 def test_only_pods_of_the_silent_node_are_evicted_after_the_timeout():
     cluster = Cluster("n1", "n2", "n3")
     cluster.run_pod("a", "n1")
