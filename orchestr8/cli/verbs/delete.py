@@ -9,7 +9,7 @@ import click
 
 from orchestr8.cli.cluster import Cluster, ResourceRef, duration_seconds, with_cluster
 from orchestr8.cli.display import output
-from orchestr8.cli.failures import TIMED_OUT, Failure
+from orchestr8.cli.failures import TIMED_OUT, Failure, failure
 from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.selection import SelectionOptions, with_selection_options
 from orchestr8.cli.verbs.completion import complete_names
@@ -67,14 +67,13 @@ def delete(
     body = _delete_options(**options)
     is_orphaning = options["cascade"] == "orphan"
     announce_deletion(cluster, [each for each in targets if not (is_orphaning and each.resource.kind == "StatefulSet")])
-    deleted = []
+    deleted, missing = [], []
     for item in targets:
         try:
             response = sender.send(cluster, "DELETE", cluster.path(item), body)
-        except NotFound:
-            if ignore_not_found:
-                continue
-            raise
+        except NotFound as error:  # continue, as kubectl does, so that an interrupted deletion can be repeated
+            missing.append(error)
+            continue
         sender.show(item, response, "deleted")
         cluster.applied.append(item)
         deleted.append((item, _uid(response)))
@@ -82,6 +81,10 @@ def delete(
         click.echo("No resources found.", err=True)
     if wait and not sender.is_dry:
         wait_for_deletion(cluster, deleted, deadline)
+    if missing and not ignore_not_found:
+        for each in missing[:-1]:
+            failure(each, api_hints=False).show()
+        raise missing[-1]
 
 
 def _delete_options(cascade: str, grace_period: int | None, now: bool, force: bool) -> dict[str, Any]:

@@ -125,6 +125,8 @@ async def test_scale_rollout_and_delete_have_the_same_effect_as_kubectl(tmp_path
         await leaves("delete pods", fails=True)
         await leaves("delete pod a b", fails=True)
         await leaves("delete pod a b --ignore-not-found=true")
+        await two.put(PODS, pod("e"))
+        await leaves("delete pod a e b", fails=True)
         await leaves("delete pods,deploy --all --cascade=foreground --wait=false")
 
 
