@@ -98,7 +98,7 @@ def cluster(hosts: Hosts, bare: dict[str, set[str]]) -> Hosts:
 
 
 def _add_sudo_user(host: Machine) -> None:
-    host.type(f"useradd -m -s /bin/bash jo && install -o jo {FILE} ~jo/")
+    host.type(f"(id jo || useradd -m -s /bin/bash jo) && install -o jo {FILE} ~jo/")
     host.write("/etc/sudoers.d/jo", "jo ALL=(ALL) NOPASSWD: ALL\n", mode="440")
 
 
@@ -148,6 +148,7 @@ def test_up_cluster_is_adopted_despite_failures_grows_and_survives_a_reboot(
 ) -> None:
     host, other = hosts["w1"], hosts["w2"]
     _add_sudo_user(host)
+    _add_sudo_user(other)
     up = "./orchestr8 up --name=first --set=network.cluster_cidr=10.80.0.0/16 --set=worker.max_pods=7"
     assert _advice_for(host, up) == f"sudo {up}"
     in_pod = "orchestr8 exec keeper -- python3 -c "
