@@ -20,7 +20,7 @@ export function variableList(workload) {
           h("code", `${each.prefix ?? ""}*`),
           reference(namespace, each.secretRef, each.configMapRef),
         ]),
-        ...env.map((each) => [h("code", each.name), variableValue(namespace, name, each)]),
+        ...env.map((each) => [h("code", each.name), variableValue(namespace, each)]),
       ]),
     ]);
   return groups.length ? groups : muted("No variables are set.");
@@ -31,12 +31,11 @@ function reference(namespace, secret, configMap) {
   return muted([`from ${kind} `, objectLink(kind, namespace, name), key ? ` (key ${key})` : " (all keys)"]);
 }
 
-function variableValue(namespace, container, { name, value, valueFrom }) {
+function variableValue(namespace, { name, value, valueFrom }) {
   const { secretKeyRef, configMapKeyRef, fieldRef, resourceFieldRef, fileKeyRef } = valueFrom ?? {};
   if (secretKeyRef || configMapKeyRef) return reference(namespace, secretKeyRef, configMapKeyRef);
   if (valueFrom) return muted(`from ${fieldRef?.fieldPath ?? resourceFieldRef?.resource ?? fileKeyRef?.path}`);
   if (!value) return muted("empty");
   const isSensitive = SENSITIVE_NAME.test(name) || URL_WITH_PASSWORD.test(value);
-  if (!isSensitive) return h("code", value);
-  return h("details", { "data-key": `${container}/${name}` }, h("summary", "Show value"), h("code", value));
+  return isSensitive ? h("details", h("summary", "Show value"), h("code", value)) : h("code", value);
 }
