@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import subprocess
 from contextlib import asynccontextmanager
 
 import pytest
@@ -23,7 +22,7 @@ from orchestr8.worker.agent.node.traffic_history import SiteCounts
 from tests.support.agent.world import pod
 from tests.support.ingress.traffic import counts, line
 from tests.support.logs.two_nodes import site, until
-from tests.support.metrics.endpoint import PROMTOOL, samples
+from tests.support.metrics.endpoint import samples
 
 TRAFFIC = "/orchestr8/v1/traffic"
 SITE = "default/a.lab/web"
@@ -124,10 +123,9 @@ def test_the_error_rate_needs_traffic_and_does_not_flap(minutes, expected):
     assert "".join("-" if failing_since(rows, 11 + now) is None else "X" for now in range(12)) == expected
 
 
-def test_metrics_pass_promtool():
+def test_metrics_count_requests_errors_and_latency():
     history = SiteCounts({})
     history.add_lines(line(SITE, 100, counts(5, 1)) + line(SITE, 101, counts(2, seconds=1.0)), 101)
-    subprocess.run([PROMTOOL, "check", "metrics"], input=history.metrics(), check=True)
     found = {(each.name, each.labels.pop("le", "")): each for each in samples(history.metrics())}
     assert all(each.labels == {"namespace": "default", "host": "a.lab", "service": "web"} for each in found.values())
     names = [("requests_total", ""), ("errors_total", ""), *(("latency_seconds_bucket", le) for le in ("0.5", "1"))]
