@@ -1,21 +1,24 @@
 # Every target does its own setup on a fresh Debian 12 or 13 host that can reach the package registries.
 #
-#   make demo         Run three masters and two workers on this host (KEEP=1 leaves them up until `make demo-down`)
-#   make check        Run the linters and type checkers
-#   make test-unit    Run the unit tests, except those marked as slow; needs no root
-#   make test         Run all unit tests, then the main job on a real cluster
-#   make test-system  Run all other tests (QUICK=1, ONLY=PART,...: see docs/development/testing.md)
-#   make test-vm      Run the tests that need their own kernel, in virtual machines (ONLY=PART,...)
-#   make test-podman  Run the runtime's tests with Podman from conda-forge, outside CI (PODMAN='4.8.1 5.8.2')
-#   make simulate     Run the fault simulations with more seeds (SEEDS=N, FROM=N, LEVEL=NAME)
-#   make fuzz         Fuzz our own parsers, outside CI (ONLY=TARGET,..., CPU_SECONDS=N)
-#   make dist         Build the binary, the .deb and the wheel in dist/ (ARCH=aarch64, SIGNING_KEY=FILE)
+#   make demo          Run three masters and two workers on this host (KEEP=1 leaves them up until `make demo-down`)
+#   make check         Run the linters and type checkers
+#   make test-unit     Run the unit tests, except those marked as slow (SLOW=1 includes them); needs no root
+#   make test          Run all unit tests, then the main job on a real cluster
+#   make test-changed  Run the checks, and the tests of the areas that changed (SINCE=COMMIT, DRY_RUN=1)
+#   make test-all      Run everything with fresh seeds; can be stopped and resumed (ONLY=PART,..., SEED=N, DRY_RUN=1)
+#   make test-system   Run the system tests (QUICK=1, ONLY=PART,...: see docs/development/testing.md)
+#   make test-vm       Run the tests that need their own kernel, in virtual machines (ONLY=PART,...)
+#   make test-podman   Run the runtime's tests with Podman from conda-forge (PODMAN='4.8.1 5.8.2')
+#   make test-debian   Run `make demo` and `make test` on a minimal Debian (RELEASE=bookworm or trixie)
+#   make simulate      Run the fault simulations with more seeds (SEEDS=N, FROM=N, LEVEL=NAME)
+#   make fuzz          Fuzz our own parsers, outside CI (ONLY=TARGET,..., CPU_SECONDS=N)
+#   make dist          Build the binary, the .deb and the wheel in dist/ (ARCH=aarch64, SIGNING_KEY=FILE)
 #
 #   make bench, bench-api, bench-node, bench-peers, bench-store, bench-release, bench-replicated, bench-ui
-#                     Run benchmarks (QUICK=1, ONLY=PART,...: see docs/development/benchmarks.md)
-#   make conformance  Regenerate the conformance pages by running their tests (ONLY=PATH)
-#   make screenshots  Regenerate docs/images/
-#   make lock         Regenerate requirements.lock and constraints.txt (UPGRADE=1)
+#                      Run benchmarks (QUICK=1, ONLY=PART,...: see docs/development/benchmarks.md)
+#   make conformance   Regenerate the conformance pages by running their tests (ONLY=PATH)
+#   make screenshots   Regenerate docs/images/
+#   make lock          Regenerate requirements.lock and constraints.txt (UPGRADE=1)
 SHELL := /bin/bash
 # Prefer Debian's interpreter: it is built with profile-guided and link-time optimisation, and is a fifth faster.
 PYTHON ?= $(shell for each in /usr/bin/python3 python3; do \
@@ -36,7 +39,7 @@ VM_PACKAGES := qemu-system-x86 qemu-system-arm qemu-utils qemu-user-static mmdeb
                openssh-client iproute2 busybox-static curl zstd gcc libc6-dev
 BENCH_PACKAGES := wrk etcd-server
 
-.PHONY: dist demo demo-down test test-unit test-system test-vm test-podman check bench bench-api bench-node bench-peers bench-release bench-replicated bench-store bench-ui screenshots kubernetes-server database-servers simulate fuzz conformance lock packages test-packages vm-packages replicated-packages bench-packages store-bench-packages venv clean
+.PHONY: dist demo demo-down test test-unit test-changed test-all test-system test-vm test-podman test-debian check bench bench-api bench-node bench-peers bench-release bench-replicated bench-store bench-ui screenshots kubernetes-server database-servers simulate fuzz conformance lock packages check-packages test-packages install-packages previous-root newest-libraries podman-packages debian-packages vm-images vm-packages replicated-packages bench-packages store-bench-packages venv clean
 
 demo: venv packages
 	$(BIN)/python -m tests.demo up $(if $(KEEP),--keep)
@@ -48,21 +51,33 @@ demo-down: venv
 UNIT_TESTS := $(PYTEST) --numprocesses=auto --dist=loadfile --cpu-report=.tmp/results/unit.cpu.json tests/unit \
               -o faulthandler_timeout=300 -o faulthandler_exit_on_timeout=true
 test-unit: venv
-	$(UNIT_TESTS) -m 'not slow'
+	$(UNIT_TESTS) $(if $(filter-out 0,$(SLOW)),,-m 'not slow')
 
 test: venv packages
 	$(UNIT_TESTS)
 	$(PYTEST) --cpu-report=.tmp/results/demo.cpu.json tests/demo
 
-test-system: venv packages test-packages
-	@QUICK=$(QUICK) .ci/tests $(ONLY)
+# The runner calls the setup targets of each part that it starts. With `exec`, make passes SIGTERM on to it.
+RUNNER := exec $(BIN)/python -m tests.runner
+override DRY_RUN := $(if $(filter-out 0,$(DRY_RUN)),--dry-run)
+test-changed: venv
+	@$(RUNNER) changed --since='$(SINCE)' $(DRY_RUN)
 
-# The part `replicated` runs its masters and a registry on this host.
-test-vm: venv vm-packages $(if $(findstring replicated,$(ONLY)),replicated-packages)
+test-all: venv
+	@$(RUNNER) all --only='$(ONLY)' $(if $(SEED),--seed='$(SEED)') $(DRY_RUN)
+
+test-system: venv
+	@$(RUNNER) system --only='$(ONLY)' $(if $(QUICK),--quick)
+
+test-debian: debian-packages
+	$(BIN)/python -m tests.install.fresh_clone $(RELEASE)
+
+test-vm: vm-images
 	$(BIN)/python -m tests.vm $(ONLY)
 
 PODMAN ?= 4.8.1 5.8.2
-test-podman: venv packages .tmp/crun/.done $(PODMAN:%=.tmp/podman-%/only)
+podman-packages: venv packages .tmp/crun/.done $(PODMAN:%=.tmp/podman-%/only)
+test-podman: podman-packages
 	@for each in $(PODMAN); do O8_PODMAN=$$each $(PYTEST) tests/cluster/runtime || exit; done
 
 # Debian 12's crun rejects the container configurations of Podman 5. This build cannot be moved once it is installed.
@@ -75,7 +90,8 @@ test-podman: venv packages .tmp/crun/.done $(PODMAN:%=.tmp/podman-%/only)
 	@mkdir -p .tmp && rm -rf $(@D) && $(BIN)/python -m tests.kubernetes.install podman==$* $(@D) --dependencies
 	@mkdir $@ && ln -s ../bin/podman $@
 
-check: venv .tmp/actionlint .tmp/biome .tmp/typescript
+check-packages: venv .tmp/actionlint .tmp/biome .tmp/typescript
+check: check-packages
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	@! grep -rnE --include='*.py' '\.rglob\(|[)a-z_]\.glob\(.*\*\*|Path\(.*\)\.walk\(' orchestr8 \
@@ -95,7 +111,7 @@ BENCH_OPTIONS = $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 bench-api: venv packages bench-packages kubernetes-server
 	$(BIN)/python -m tests.bench.api $(BENCH_OPTIONS)
 
-bench: venv packages bench-packages test-packages
+bench: venv packages bench-packages test-packages install-packages
 	$(BIN)/python -m tests.bench $(BENCH_OPTIONS)
 
 bench-node: venv packages bench-packages
@@ -104,8 +120,7 @@ bench-node: venv packages bench-packages
 bench-peers: venv packages .tmp/docker-engine .tmp/nomad
 	$(BIN)/python -m tests.bench.peers $(BENCH_OPTIONS) $(if $(SYSTEMS),--systems $(SYSTEMS)) $(if $(ROUNDS),--rounds $(ROUNDS))
 
-bench-release: venv packages
-	@.ci/packages zstd
+bench-release: venv packages install-packages .tmp/pinned-libraries
 	$(BIN)/python -m tests.bench.release $(if $(QUICK),--quick)
 
 bench-ui: venv
@@ -116,7 +131,8 @@ screenshots: venv packages .tmp/fonts
 	@.ci/packages chromium fonts-dejavu-core
 	$(BIN)/python -m tests.cluster.dashboard.screenshots
 
-bench-replicated: venv vm-packages replicated-packages
+bench-replicated: override ONLY := replicated
+bench-replicated: vm-images replicated-packages
 	$(BIN)/python -m tests.vm.replicated.bench
 
 bench-store: venv store-bench-packages
@@ -165,8 +181,30 @@ PIN := .tmp/uv/bin/uv pip compile -q --universal --python-version 3.11 --no-head
 packages:
 	@.ci/packages $(PACKAGES)
 
-test-packages: database-servers .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/docker-engine .tmp/rsyslog .tmp/sudo .tmp/restic .tmp/garage .tmp/ntfy .tmp/age .tmp/go-sops .tmp/oauth2-proxy .tmp/sshd .tmp/oidc-provider .tmp/argocd-cli .tmp/opentofu .tmp/terraform-provider-kubernetes
+test-packages: venv database-servers .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/docker-engine .tmp/rsyslog .tmp/sudo .tmp/restic .tmp/garage .tmp/ntfy .tmp/age .tmp/go-sops .tmp/oauth2-proxy .tmp/sshd .tmp/oidc-provider .tmp/argocd-cli .tmp/opentofu .tmp/terraform-provider-kubernetes
 	@.ci/packages $(TEST_PACKAGES)
+	@$(BIN)/python -m tests.downloads programs
+
+# Debian 12 and 13 with systemd, and everything that goes into the binary.
+install-packages: debian-packages
+	@$(BIN)/python -m tests.downloads install
+
+previous-root: install-packages
+	@$(BIN)/python -m tests.downloads previous-root
+
+debian-packages: venv
+	@.ci/packages mmdebstrap debian-archive-keyring zstd
+
+# The libraries that `pip install .` would choose today, and those that it chooses with constraints.txt.
+WHEELS = rm -rf $(1).new $(1) && $(BIN)/pip wheel -q --disable-pip-version-check -w $(1).new $(2) . && mv $(1).new $(1)
+newest-libraries: venv
+	@$(call WHEELS,.tmp/newest-libraries)
+
+.tmp/pinned-libraries: constraints.txt | venv
+	@$(call WHEELS,$@,-c constraints.txt)
+
+.tmp/haproxy-%: | venv
+	@$(BIN)/python -m tests.support.haproxy_releases $* $@
 
 # The tests build their database images from these. PostgreSQL cannot be moved once it is installed.
 database-servers: .tmp/postgresql/.done .tmp/valkey-server/.done .tmp/mariadb
@@ -204,6 +242,10 @@ database-servers: .tmp/postgresql/.done .tmp/valkey-server/.done .tmp/mariadb
 .tmp/axe.min.js: | venv
 	@echo "fetching axe-core from npm"
 	@$(BIN)/python -m tests.cluster.dashboard.browser
+
+# The replicated parts run their masters and a registry on this host.
+vm-images: venv vm-packages $(if $(findstring replicated,$(ONLY)),replicated-packages)
+	@$(BIN)/python -m tests.vm.prepare $(ONLY)
 
 vm-packages:
 	@.ci/packages $(VM_PACKAGES)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import gc
 import os
 import signal
+import sys
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -18,19 +19,22 @@ import trio.testing
 from hypothesis import HealthCheck, settings
 from trio._core import _run as trio_run
 
+from tests import ROOT
 from tests.kubernetes.server import Server
 from tests.support.errors import UnexpectedErrors, recording_errors
 from tests.support.go import QUICK_START
-from tests.support.lab_addresses import guard_connections
+from tests.support.isolation import IsolationError, isolate
+from tests.support.seeds import FIRST_SEED
 
 pytest.register_assert_rewrite("tests.support.volumes.swapping")
-pytest_plugins = ["tests.support.cpu_report"]
+pytest_plugins = ["tests.support.cpu_report", "tests.support.run_summary"]
 collect_ignore = ["vm"]  # these run only when selected explicitly: make test-vm
 
 settings.register_profile(
     "orchestr8",
     deadline=None,
-    derandomize=True,  # the same examples in every run, so results change only when the code does
+    database=None,
+    derandomize=not FIRST_SEED,  # the same examples in every run, so results change only when the code does
     print_blob=True,
     suppress_health_check=[HealthCheck.too_slow],
 )
@@ -39,9 +43,32 @@ settings.load_profile("orchestr8")
 gc.set_threshold(20_000)  # with the default, garbage collection takes 7% of the time of the unit tests
 signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ.update(QUICK_START)
-guard_connections()
 structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.plain_traceback  # rich takes seconds
 os.environ.pop("SUDO_UID", None)  # setup commands would write to the kubeconfig of the user who ran `sudo make test`
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--on-lab-host", action="store_true", help="keep the network, which is that of a lab's host")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config: pytest.Config) -> None:
+    if FIRST_SEED:
+        config.option.hypothesis_seed = FIRST_SEED
+    if not config.getoption("--on-lab-host"):
+        _leave_network(config)
+
+
+def _leave_network(config: pytest.Config) -> None:
+    """Isolate the run or refuse it. Only unit tests may run without a namespace, as they use no lab."""
+    try:
+        isolate()
+    except IsolationError as error:
+        paths = [(config.invocation_params.dir / each.partition("::")[0]).resolve() for each in config.args]
+        if not all(path.is_relative_to(ROOT / "tests/unit") for path in paths):
+            raise pytest.UsageError(str(error)) from error
+        if not hasattr(config, "workerinput"):
+            print("No network namespace is available, so the unit tests use this machine's network.", file=sys.stderr)
 
 
 def pytest_collection_finish() -> None:
@@ -52,12 +79,9 @@ def pytest_collection_finish() -> None:
 
 @pytest.fixture(autouse=True)
 def seeded_task_order(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Seed the order in which trio runs ready tasks, so that a test on a virtual clock always has the same outcome.
-
-    Set O8_TRIO_SEED to try other orders.
-    """
+    """Seed the order in which trio runs ready tasks, so that a test on a virtual clock always has the same outcome."""
     monkeypatch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
-    trio_run._r.seed(int(os.environ.get("O8_TRIO_SEED", "0")))
+    trio_run._r.seed(FIRST_SEED)
 
 
 @pytest.fixture(autouse=True)

@@ -4,23 +4,40 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * 0" # every test, with fresh seeds
+  workflow_dispatch: # the same, on request
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.ref }}-${{ github.event_name }}
   cancel-in-progress: true
 
 jobs:
-  make:
-    name: make ${{ matrix.target }}
+  plan:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 5
+    outputs:
+      jobs: ${{ steps.list.outputs.jobs }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: List the jobs and their time limits
+        id: list
+        run: python3 -m tests.runner.workflow "$GITHUB_EVENT_NAME" >>"$GITHUB_OUTPUT"
+
+  make:
+    name: make ${{ matrix.arguments }}
+    needs: plan
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ matrix.minutes }}
     strategy:
       fail-fast: false
       matrix:
-        target: [check, test, test-system]
+        include: ${{ fromJSON(needs.plan.outputs.jobs) }}
     container:
       image: debian:12
       # The tests create namespaces and run Podman, whose storage cannot be on the container's overlay file system.
@@ -35,7 +52,7 @@ jobs:
       - name: Run make
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          make ${{ matrix.target }}
+          make ${{ matrix.arguments }}
 
   binary:
     runs-on: ubuntu-24.04

@@ -15,6 +15,7 @@ from itertools import product
 from pathlib import Path
 
 from tests import ROOT
+from tests.support.isolation import isolate
 
 _TOLERATED = 1.1
 _MORE_IS_BETTER = ("/s", "1/s", "MB/s", "ratio")
@@ -47,6 +48,7 @@ def main(commit: str, *command: str) -> None:
         (ROOT / ".tmp").mkdir(exist_ok=True)
         (base / ".tmp").symlink_to(ROOT / ".tmp")  # has the peers' programs
         subprocess.run(["make", "venv"], cwd=base, check=True)
+        isolate()  # the base commit may not do so itself
         first, *ours, last = (_measure(each, command, Path(directory, "run.json")) for each in (base, ROOT, ROOT, base))
     print(report((first, last), ours))
 

@@ -59,9 +59,8 @@ def measure(directory: Path, rounds: int) -> list[Figure]:
 def _virtual_environment(directory: Path) -> Path:
     subprocess.run([sys.executable, "-m", "venv", directory / "venv"], check=True)
     wheel = binary.build_wheel(directory / "wheel")
-    subprocess.run(
-        [directory / "venv/bin/pip", "install", "-q", "-c", machine.ROOT / "constraints.txt", wheel], check=True
-    )
+    libraries = ["--no-index", "--find-links", machine.ROOT / ".tmp/pinned-libraries"]
+    subprocess.run([directory / "venv/bin/pip", "install", "-q", *libraries, wheel], check=True)
     return directory / "venv/bin/orchestr8"
 
 

@@ -18,6 +18,7 @@ from tests.bench.client import TooLate
 from tests.bench.figures import Figure, as_json, table
 from tests.cluster.api import Refused, Unreachable
 from tests.cluster.lab import CommandFailed, LabFailed
+from tests.support.isolation import isolate
 
 _FAILURES = (
     AssertionError,
@@ -36,6 +37,7 @@ class Run:
     """One run. ``only`` lists the selected parts, and ``program`` is the module name recorded in the results."""
 
     def __init__(self, program: str, only: Sequence[str]) -> None:
+        isolate()  # before any part starts a thread or a server
         self.only = only
         self.figures: list[Figure] = []
         self.peers: list[str] = []  # the compared systems, with their versions

@@ -26,8 +26,9 @@ from tests.cluster.lab import Lab, images, registry
 from tests.cluster.lab.inside import entered
 from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
 from tests.cluster.lab.registry import BUSYBOX
+from tests.support.seeds import seeds
 
-SEEDS = range(int(os.environ.get("O8_DEPLOY_SEEDS", "1")))
+SEEDS = seeds(int(os.environ.get("O8_DEPLOY_SEEDS", "1")))
 STEPS = int(os.environ.get("O8_DEPLOY_STEPS", "7"))
 SERVE = "trap exit TERM; httpd -f -p 8080 -h /www & wait"
 CHECK = "wget -qO- http://127.0.0.1:8080/ || exit 1"

@@ -18,6 +18,7 @@ from tests.cluster import api
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import CommandFailed, Lab, LabFailed, record, traces
 from tests.demo import kept, story
+from tests.support.isolation import IsolationError
 
 TOOLS = ("podman", "crun", "catatonit", "nft", "ip", "nsenter", "unshare", "docker-registry", "conntrack", "curl")
 MASTERS, WORKERS = ("m1", "m2", "m3"), ("w1", "w2")
@@ -38,13 +39,14 @@ def up(keep: bool) -> int:
         return 1
     started = time.perf_counter()
     api.patience = PATIENCE
+    listener = kept.listen() if keep else None
     lab = Lab(hosts=[*MASTERS, *WORKERS], registry=True, keep=KEPT_AS if keep else "")
     try:
         with lab, Cluster(lab, MASTERS, WORKERS) as cluster:
             story.tell(cluster)
-            if keep:
-                kept.explain(cluster)
-    except (AssertionError, CommandFailed, LabFailed) as error:
+            if listener is not None:
+                kept.explain(cluster, listener)
+    except (AssertionError, CommandFailed, IsolationError, LabFailed) as error:
         print(f"\nThe demo failed: {error}", file=sys.stderr)
         return 1
     return 0 if keep else report_cleanup([lab.id], started)

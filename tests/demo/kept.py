@@ -14,10 +14,14 @@ _FORWARD = Path(__file__).resolve().parent / "forward.py"
 ROOT = _FORWARD.parents[2]
 
 
-def explain(cluster: Cluster) -> None:
+def listen() -> socket.socket:
+    """Open the port for the user's kubectl. Call this before the lab takes the process off the user's network."""
+    return socket.create_server(("127.0.0.1", 0))
+
+
+def explain(cluster: Cluster, listener: socket.socket) -> None:
     """Start the port forwarder, write a kubeconfig for it, and print usage instructions."""
     master = cluster.masters[0]
-    listener = socket.create_server(("127.0.0.1", 0))
     with listener:
         port = listener.getsockname()[1]
         program = [sys.executable, str(_FORWARD), str(listener.fileno()), master.ip, str(API_PORT)]

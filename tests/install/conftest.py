@@ -15,15 +15,6 @@ ADDRESS = "10.9.0.1"  # the system's address as seen by other hosts
 FILE = "/root/orchestr8"
 
 
-def pytest_collection_finish(session: pytest.Session) -> None:
-    """Start building the root file systems in the background, while other tests are mostly waiting."""
-    if (
-        any("root_of" in getattr(item, "fixturenames", ()) for item in session.items)
-        and not session.config.option.collectonly
-    ):
-        debian.begin()
-
-
 @pytest.fixture(scope="session")
 def root_of() -> Callable[[str], Path]:
     """A function that returns the root file system of a Debian release."""

@@ -1,7 +1,6 @@
 """Debian root file systems with systemd, sshd and a node's required packages, but no Python.
 
-Only the build uses this machine's network, to download packages. The results are cached in .tmp and never modified, so
-concurrent test runs can share them.
+`make install-packages` builds them. They are cached in .tmp and never modified, so concurrent test runs can share them.
 """
 
 from __future__ import annotations
@@ -10,13 +9,14 @@ import fcntl
 import hashlib
 import subprocess
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from pathlib import Path
 
 from distribution.downloads import debian_sources, own_release
 from orchestr8.util.trees import remove_tree
 from tests.install import readme
+from tests.support.isolation import require_network
 
 RELEASES = ("bookworm", "trixie")
 SPARE_PACKAGE = "haproxy"  # the only package that apt can install there, from a local directory
@@ -49,33 +49,28 @@ chroot "$1" sh -ec 'cd /srv/packages
 """
 
 
-def root(release: str) -> Path:
-    """Return the root file system of this release, waiting for its build if necessary."""
-    return begin()[release].result()
-
-
 @cache
-def begin() -> dict[str, Future[Path]]:
-    """Start building all root file systems concurrently in the background."""
-    # Not in the threads: the first call may run `apt-get update`, which fails while another one holds the lock.
-    sources = {release: debian_sources(release) for release in sorted(RELEASES, key=own_release().__ne__)}
-    pool = ThreadPoolExecutor(max_workers=len(RELEASES))
-    builds = {release: pool.submit(_cached_root, release, listed) for release, listed in sources.items()}
-    pool.shutdown(wait=False)
-    return builds
+def root(release: str) -> Path:
+    """Return the root file system of this release."""
+    listed = debian_sources(release)
+    recipe = [*_PACKAGES, *_MASKED, _FINISH, *listed]
+    return kept(release, recipe, lambda directory: _make(release, directory, listed), "install-packages")
 
 
-def _cached_root(release: str, listed: list[str]) -> Path:
-    return kept(release, [*_PACKAGES, *_MASKED, _FINISH, *listed], lambda directory: _make(release, directory, listed))
+def build_all() -> None:
+    debian_sources(own_release())  # the first call may run `apt-get update`, which fails beside another one
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(root, RELEASES))
 
 
-def kept(name: str, recipe: Sequence[str], make: Callable[[Path], None]) -> Path:
-    """Return the cached directory for ``recipe``. If it is missing, one run builds it while the others wait."""
+def kept(name: str, recipe: Sequence[str], make: Callable[[Path], None], target: str) -> Path:
+    """Return the cached directory for ``recipe``. The Makefile's ``target`` builds it if it is missing."""
     _ROOTS.mkdir(parents=True, exist_ok=True)
     done = _ROOTS.resolve() / f"{name}-{hashlib.sha256(chr(10).join(recipe).encode()).hexdigest()[:12]}"
     with (_ROOTS / f"{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not done.exists():
+            require_network(f"the system {name}", target)
             for outdated in _ROOTS.glob(f"{name}-*"):
                 remove_tree(outdated)
             unfinished = done.with_name(f"{name}-unfinished")

@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 
 from distribution import binary, signing
-from distribution.build_support import SOURCE, Cache
+from distribution.build_support import SOURCE
 from orchestr8.master.ingress.proxy.pods import SUPERVISOR
 from orchestr8.release import tree
 from orchestr8.release.archive import Entry, compressed, pack_part
@@ -20,11 +20,10 @@ from orchestr8.release.keys import SigningKey
 from orchestr8.release.manifest import own_architecture, version_order
 from orchestr8.util.trees import remove_tree
 from tests.cluster.faults import previous
+from tests.support.download_cache import CACHE
 
-_DIRECTORY = SOURCE / ".tmp" / "dist"
 _OWN = own_architecture()
-CACHE = Cache(_DIRECTORY / "downloads", _DIRECTORY / "results")
-KEY_FILE = _DIRECTORY / "key-of-tests.pem"
+KEY_FILE = SOURCE / ".tmp/dist/key-of-tests.pem"
 FAILURE = "this version cannot start on this host"
 
 # Match the daemon commands: `orchestr8 master` or `orchestr8 worker`, followed only by options.

@@ -37,7 +37,8 @@ _ENTER = 'mount -t proc proc "$0/proc"; mount --rbind /dev "$0/dev"; exec chroot
 
 def root() -> Path:
     bare = debian.root(_RELEASE)
-    return debian.kept("previous", [bare.name, previous.BASELINE, _INSTALL], lambda directory: _make(bare, directory))
+    recipe = [bare.name, previous.BASELINE, _INSTALL]
+    return debian.kept("previous", recipe, lambda directory: _make(bare, directory), "previous-root")
 
 
 def _make(bare: Path, directory: Path) -> None:

@@ -22,6 +22,8 @@ from orchestr8.release.manifest import own_architecture
 from tests.install import debian, dist
 from tests.install.looks import haproxy_service
 from tests.install.machine import machines
+from tests.install.working_tree import clone_working_tree
+from tests.support.download_cache import CACHE
 
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
 # Run the command $2 without a network in the read-only root $0. The directory $1/given is mounted at /mnt.
@@ -42,7 +44,7 @@ def output(*command: str | Path, **options) -> str:
 
 def build(source: Path, directory: Path, **options) -> Path:
     dist.key()
-    chosen = [f"--output={directory}", f"--signing-key={dist.KEY_FILE}", f"--downloads={dist.CACHE.downloads}"]
+    chosen = [f"--output={directory}", f"--signing-key={dist.KEY_FILE}", f"--downloads={CACHE.downloads}"]
     output(sys.executable, "-m", "distribution", *chosen, cwd=source, **options)
     return directory
 
@@ -67,17 +69,12 @@ def test_build_is_reproducible_in_another_directory(built, tmp_path):
     Our own code goes through the same two steps, so it is enough to check that those files are unpacked identically.
     """
     copy = tmp_path / "else where"
-    output("git", "clone", "-q", "--shared", "--no-checkout", SOURCE, copy)
-    output("git", "reset", "-q", output("git", "rev-parse", "HEAD", cwd=SOURCE).strip(), cwd=copy)
-    for name in output("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", cwd=SOURCE).split("\0"):
-        if (SOURCE / name).is_file():
-            (copy / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(SOURCE / name, copy / name)
+    clone_working_tree(copy)
     results, packed = copy / ".tmp/dist/results", f"bundled-{own_architecture()}"
     results.mkdir(parents=True)
-    (results / packed).symlink_to(dist.CACHE.results / packed)
+    (results / packed).symlink_to(CACHE.results / packed)
     elsewhere = {"umask": 0o077, "env": {**os.environ, "TZ": "Asia/Tokyo", "HOME": str(tmp_path)}}
-    unpack = [sys.executable, "-m", "tests.install.third_party", dist.CACHE.downloads]
+    unpack = [sys.executable, "-m", "tests.install.third_party", CACHE.downloads]
     assert output(*unpack, cwd=copy, **elsewhere).splitlines() == output(*unpack, cwd=SOURCE).splitlines()
     again = build(copy, tmp_path / "dist", **elsewhere)
     assert (results / "code").is_dir()

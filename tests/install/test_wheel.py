@@ -12,6 +12,7 @@ import pytest
 from tests.cluster.lab import Lab
 
 ROOT = Path(__file__).resolve().parents[2]
+NEWEST_LIBRARIES = ROOT / ".tmp/newest-libraries"
 UNITS = ("orchestr8-master.service", "orchestr8-worker.service")
 INSTALL = """
 import sys
@@ -69,12 +70,14 @@ def test_install_from_the_wheel_finds_its_unit_files(wheel: Path, tmp_path: Path
 @pytest.mark.slow
 def test_example_runs_on_the_newest_libraries_without_installing_units(wheel: Path) -> None:
     """The host does not run systemd, and the virtual environment is in a directory that a master could not read."""
+    assert NEWEST_LIBRARIES.is_dir(), "run `make newest-libraries`"
     with Lab(hosts=["h1"]) as lab:
         host, environment = lab["h1"], lab.directory / "closed" / "venv"
         environment.parent.mkdir(mode=0o700)
         subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(environment)], check=True)
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", f"--python={environment}/bin/python"]
-        subprocess.run([*pip, "install", "--quiet", "--no-compile", str(wheel)], check=True, timeout=900)
+        options = ["--quiet", "--no-compile", "--no-index", f"--find-links={NEWEST_LIBRARIES}"]
+        subprocess.run([*pip, "install", *options, str(wheel)], check=True, timeout=900)
         program = str(environment / "bin" / "orchestr8")
         refused = host.run([program, "install"], check=False, timeout_seconds=300)
         assert refused.returncode == 1

@@ -9,12 +9,12 @@ from pathlib import Path
 import trio
 
 from distribution import bundled, downloads
-from distribution.build_support import Cache
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.master.sources import record, route
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.sources.leader import run_sources
 from orchestr8.master.status.problems.listing import state_problems
+from tests.support.download_cache import CACHE
 
 SOURCES = "/orchestr8/v1/sources"
 _TMP = Path(__file__).resolve().parents[2] / ".tmp"
@@ -79,16 +79,15 @@ class Leader:
 @functools.cache
 def bundled_programs() -> Path:
     """Return a directory with the kubectl and helm that a release includes."""
-    cache = Cache(_TMP / "dist/downloads", _TMP / "dist/results")
     wanted = [each for each in downloads.PROGRAMS if each.name in ("kubectl", "helm")]
 
     def unpack(directory: Path) -> None:
         for each in wanted:
-            files = bundled.program(each, downloads.program_package(cache, each, "x86_64")).files
+            files = bundled.program(each, downloads.program_package(CACHE, each, "x86_64")).files
             (directory / each.name).write_bytes(next(entry.content for entry in files.values() if entry.executable))
             (directory / each.name).chmod(0o755)
 
-    return cache.download("source-programs", [each.sha256.encode() for each in wanted], unpack)
+    return CACHE.download("source-programs", [each.sha256.encode() for each in wanted], unpack)
 
 
 def new_age_key() -> str:

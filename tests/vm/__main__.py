@@ -5,27 +5,12 @@ python -m tests.vm [PART,...]
 
 from __future__ import annotations
 
+import signal
 import subprocess
 import sys
 import threading
 
-from tests.support.vm.platforms import PLATFORMS
-
-# Each lane installs its own Debian 13 cluster. The order within a lane matters only for uninstall.
-_LANES = (
-    ("main_job", "power", "slow_host", "confinement", "resources", "uninstall"),
-    (*PLATFORMS, "network", "storage", "nfs"),
-)
-# These tests take more than an hour and keep two cores busy, so they run only on request.
-_REPLICATED = "replicated"
-# These stand in for other systems. They need images of their own, and also run only on request.
-_VARIANTS = ("ufw", "firewalld", "lxc", "minimal_kernel")
-
-
-def _test_path(part: str) -> str:
-    if part in PLATFORMS:
-        return f"tests/vm/test_platforms.py::test_a_restricted_pod_answers_behind_a_service[{part}]"
-    return "tests/vm/replicated" if part == _REPLICATED else f"tests/vm/test_{part}.py"
+from tests.vm import parts
 
 
 def _print_output(lane: int, process: subprocess.Popen[str]) -> None:
@@ -34,21 +19,16 @@ def _print_output(lane: int, process: subprocess.Popen[str]) -> None:
 
 
 def main(only: str = "") -> int:
-    default = [part for lane in _LANES for part in lane]
-    known = [*default, *_VARIANTS, _REPLICATED]
-    chosen = only.split(",") if only else default
-    if unknown := [part for part in chosen if part not in known]:
-        print(f"ONLY: there is no part {unknown[0]!r}; choose from {', '.join(known)}", file=sys.stderr)
-        return 2
+    chosen = parts.choose(only)
     pytest = [sys.executable, "-m", "pytest", "-v", "--no-header", "--show-capture=no", "--tb=short", "--durations=20"]
     processes = [
         subprocess.Popen([*pytest, "-pno:cacheprovider", *paths], stdout=subprocess.PIPE, text=True)
-        for lane in (*_LANES, _VARIANTS, (_REPLICATED,))
-        if (paths := [_test_path(part) for part in lane if part in chosen])
+        for lane in (*parts.LANES, parts.VARIANTS, parts.REPLICATED)
+        if (paths := [path for part in lane if part in chosen for path in parts.paths_of(part)])
     ]
-    # The threads also outlast Ctrl-C, so that pytest can still report while it removes the VMs.
     for lane, process in enumerate(processes, start=1):
         threading.Thread(target=_print_output, args=(lane, process)).start()
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # pytest gets it too, and reports while it removes the VMs
     exit_codes = [process.wait() for process in processes]
     return int(any(exit_codes))
 

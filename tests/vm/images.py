@@ -1,6 +1,6 @@
 """Disk images of Debian with their own kernel, similar to Debian's cloud images.
 
-Only the build uses the network. Images are cached in .tmp/roots and never modified: each VM writes to an overlay.
+`make vm-images` builds them. They are cached in .tmp/roots and never modified: each VM writes to an overlay.
 """
 
 from __future__ import annotations
@@ -97,9 +97,10 @@ def build(release: str, architecture: str, variant: Variant | None = None) -> Im
             run(*command, environment={"INITRD": "No"})
         _pack(root, directory, variant)
 
+    target = "vm-images ONLY=PART"
     if variant is None:
-        return Image(debian.kept(f"vm.{release}.{architecture}", recipe, create), architecture)
-    kept = debian.kept(f"vm.{variant.name}.{release}.{architecture}", recipe, create)
+        return Image(debian.kept(f"vm.{release}.{architecture}", recipe, create, target), architecture)
+    kept = debian.kept(f"vm.{variant.name}.{release}.{architecture}", recipe, create, target)
     return Image(kept, architecture, variant.kernel_options)
 
 

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from distribution.build_support import run
+from tests.support.isolation import isolate
 from tests.vm.images import Image
 
 T = TypeVar("T")
@@ -81,6 +82,7 @@ class Network:
 
 @contextlib.contextmanager
 def network() -> Iterator[Network]:
+    isolate()
     name = f"o8vm-{uuid.uuid4().hex[:8]}"
     with tempfile.TemporaryDirectory(prefix=f"{name}-", dir="/var/tmp") as directory:  # /tmp may be in memory
         run("ip", "netns", "add", name)

@@ -11,9 +11,7 @@ from __future__ import annotations
 import argparse
 import datetime as dt
 import json
-import os
 import shlex
-import subprocess
 import sys
 import tempfile
 from contextlib import ExitStack
@@ -23,9 +21,9 @@ from typing import Any
 from tests.bench import machine
 from tests.bench.store import cells, measure, report
 from tests.bench.store.servers import Etcd, Identities, Masters
+from tests.support.isolation import isolate
 
 _PARTS = ("writes", "mixes", "plain", "killed", "memory")
-_INSIDE = "--inside"
 
 
 def measured(directory: Path, only: list[str], rounds: int, seconds: float, kills: int, churns: int) -> dict[str, Any]:
@@ -100,17 +98,11 @@ def main() -> int:
     parser.add_argument("--rounds", type=int)
     parser.add_argument("--seconds", type=float)
     parser.add_argument("--directory", default="/var/tmp", help="on the disk to measure on")
-    parser.add_argument(_INSIDE, action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     only = options.only.split(",")
     if unknown := set(only) - set(_PARTS):
         parser.error(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(_PARTS)}")
-    if not options.inside:
-        if os.geteuid() != 0:
-            parser.error("a network namespace needs root")
-        own = 'ip link set lo up && exec "$@"'  # an anonymous namespace disappears with its last process
-        command = ["unshare", "--net", "sh", "-c", own, "sh", sys.executable, "-m", "tests.bench.store", _INSIDE]
-        return subprocess.run([*command, *sys.argv[1:]], cwd=machine.ROOT, check=False).returncode
+    isolate()
     rounds, seconds, kills, churns = (1, 1.0, 2, 1) if options.quick else (5, 2.0, 10, 3)
     started, here = dt.datetime.now(dt.UTC), machine.describe()
     with tempfile.TemporaryDirectory(dir=options.directory) as directory:
@@ -118,9 +110,7 @@ def main() -> int:
     document = {
         "date": started.isoformat(timespec="seconds"),
         "seconds": round((dt.datetime.now(dt.UTC) - started).total_seconds()),
-        "command": shlex.join(
-            ["python", "-m", "tests.bench.store", *(each for each in sys.argv[1:] if each != _INSIDE)]
-        ),
+        "command": shlex.join(["python", "-m", "tests.bench.store", *sys.argv[1:]]),
         "commit": machine.commit(),
         "machine": here,
         "load_at_end": machine.busyness(),

@@ -18,15 +18,11 @@ from tests.cluster.clients.programs import BIN, Program, Terminal
 from tests.support.ports import free_port
 
 K9S = BIN.parent.parent / ".tmp" / "k9s" / "bin" / "k9s"
-_WEB_VIEW = packages.Package(
-    "kube-web-view", "21.2.0", "4ee9a05f984a1be2bac7ed770177d0f10cc63f635c85ab5e55f9685825bcb132"
-)
 
 
 @pytest.fixture(scope="module")
 def web_view() -> Path:
-    """Download Kubernetes Web View before the test enters the cluster's network."""
-    return packages.directory(_WEB_VIEW, "kube_web").parent
+    return packages.web_view()
 
 
 def _rolled_out(kubectl: Program, image: str) -> None:

@@ -12,7 +12,6 @@ import yaml
 from orchestr8.api.kinds import KINDS
 from tests.cluster.clients import packages
 from tests.cluster.clients.objects import IMAGE, NO_IMAGE
-from tests.cluster.clients.packages import Package
 from tests.cluster.clients.programs import Program
 
 _CHART = str(Path(__file__).with_name("chart"))
@@ -32,26 +31,23 @@ _IN_NO_CHART = {
     "PodCertificateRequest",
     "Node",
 }
-_MAGNUM = Package("magnum-cluster-api", "0.38.2", "7e32ff3a607e58edacb22edad2e3f61805b892fc73038bdea43eccb498b85875")
-_DASK = Package("dask-kubernetes", "2026.3.0", "5cf138e03cb1851063b82b74e9fd4679251238e3867fcae1e3682aada6410728")
 
 
 @pytest.fixture(scope="module")
 def program() -> Path:
-    """Download Helm before a test enters the lab's network, which has no uplink."""
     return packages.helm()
 
 
 @pytest.fixture(scope="module")
 def third_party_charts() -> Path:
     """Return the directory of third-party networking, cloud and autoscaler charts."""
-    return packages.directory(_MAGNUM, "magnum_cluster_api/charts")
+    return packages.magnum_charts()
 
 
 @pytest.fixture(scope="module")
 def dask_chart() -> Path:
     """Return the chart of an operator with CustomResourceDefinitions of up to half a MiB."""
-    return packages.directory(_DASK, "dask_kubernetes/operator/deployment/helm/dask-kubernetes-operator")
+    return packages.dask_chart()
 
 
 @pytest.fixture

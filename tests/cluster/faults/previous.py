@@ -11,11 +11,14 @@ libraries.
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
 import tarfile
 from pathlib import Path
 from typing import NamedTuple
+
+from tests.support.download_cache import CACHE
 
 BASELINE = "40eb196291cb2dc984cce9ae6fd48c33d10ba7d9"
 # The baseline's own libraries: its workers fail with a newer cryptography, and this version has no CEL library.
@@ -46,9 +49,18 @@ def extract_source(directory: Path, source: Path = ARCHIVE) -> None:
 def unpacked(directory: Path) -> list[str]:
     """Unpack the previous version into ``directory``, and return the command that runs its `orchestr8`."""
     extract_source(directory)
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
-    subprocess.run([*pip, f"--target={directory}", *LIBRARIES], check=True)
+    shutil.copytree(libraries(), directory, dirs_exist_ok=True)
     return _command(directory)
+
+
+def libraries() -> Path:
+    """Return a directory in which the baseline's own libraries are installed."""
+
+    def install(directory: Path) -> None:
+        pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
+        subprocess.run([*pip, f"--target={directory}", *LIBRARIES], check=True)
+
+    return CACHE.download("previous-libraries", [each.encode() for each in (sys.version, *LIBRARIES)], install)
 
 
 def unpacked_latest(directory: Path, source: Path = LATEST_ARCHIVE) -> list[str]:

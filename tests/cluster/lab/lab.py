@@ -17,6 +17,7 @@ from typing import Any
 from tests.cluster.lab import cgroups, record
 from tests.cluster.lab.host import Host
 from tests.cluster.lab.segment import PREFIX, LabFailed, Segment, run
+from tests.support.isolation import isolate
 
 REGISTRY_HOST = "registry"
 REGISTRY = "registry.lab:5000"
@@ -30,6 +31,8 @@ class Lab:
     ``registry`` adds a host named ``registry``, which every host's Podman trusts. ``registry.start(lab)`` serves images
     there. ``keep`` is a name under which the lab outlives this process until ``python -m tests.cluster.lab down``,
     unless the block raises an exception.
+
+    Entering a lab takes this process off the machine's network, which may use the same addresses.
     """
 
     def __init__(self, hosts: Sequence[str], *, registry: bool = False, keep: str = "") -> None:
@@ -43,6 +46,7 @@ class Lab:
     # -- lifetime -----------------------------------------------------------------------------------
 
     def __enter__(self) -> Lab:
+        isolate()
         record.sweep()
         self._record = record.create(self._names)
         try:

@@ -37,7 +37,7 @@ def run_inside(podman_host: Host) -> RunInside:
 
     def run(file: str, test: str = "") -> None:
         chosen = ("-k", test) if test else ()
-        command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", file, *chosen]
+        command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--on-lab-host", file, *chosen]
         env = {"ORCHESTR8_TEST_PODMAN": SOCKET, "PYTHONDONTWRITEBYTECODE": "1"}
         done = podman_host.run(command, check=False, env=env, cwd=str(ROOT), timeout_seconds=900)
         assert done.returncode == 0, done.stdout[-6000:] + done.stderr[-2000:]

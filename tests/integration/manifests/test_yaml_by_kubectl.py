@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from orchestr8.manifests import yaml_values
+from tests.support.seeds import seeds
 
 _KUBECTL = str(Path(sys.executable).with_name("kubectl"))
 _HEAD = "apiVersion: x.io/v1\nkind: Thing\nmetadata: {name: a}\n"
@@ -69,7 +70,7 @@ def test_scalars_are_parsed_as_kubectl_does():
     check(WORDS + TAGGED)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_number_like_scalars_are_parsed_as_kubectl_does(seed):
     rng = random.Random(seed)
     words = ["".join(rng.choices("00112789+-._eExXoObBfF:", k=rng.randint(1, 7))) for _ in range(1500)]

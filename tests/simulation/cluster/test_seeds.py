@@ -1,6 +1,6 @@
 """Seeded simulations of whole clusters, which check every invariant during faults and after recovery.
 
-``O8_CLUSTER_SEEDS`` sets the number of seeds (default 6). Seeds always start at 0.
+``O8_CLUSTER_SEEDS`` sets the number of seeds (default 6).
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.simulation import parallel
+from tests.support.seeds import seeds
 
 ROOT = Path(__file__).resolve().parents[3]
 SEEDS = int(os.environ.get("O8_CLUSTER_SEEDS", "6"))
@@ -20,7 +21,7 @@ SEEDS = int(os.environ.get("O8_CLUSTER_SEEDS", "6"))
 
 def test_cluster_invariants_hold_under_random_faults() -> None:
     all_found = parallel.Found()
-    for findings in parallel.run_many("cluster", range(SEEDS), parallel.cores()):
+    for findings in parallel.run_many("cluster", seeds(SEEDS), parallel.cores()):
         all_found.add(findings)
     assert not all_found.failed, "\n\n".join(all_found.failed.values())
     figures = all_found.figures

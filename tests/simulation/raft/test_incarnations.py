@@ -9,9 +9,10 @@ from trio.testing import MockClock
 from orchestr8.raft.membership.members import INVITED, AddMember, ReplaceMember
 from tests.simulation.raft.cluster import put, running
 from tests.simulation.raft.disk import SimDisk
+from tests.support.seeds import seeds
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 async def test_masters_that_join_concurrently_each_sync_once(autojump_clock: MockClock, seed: int) -> None:
     """The first to join still lists the other as invited. That must not make the other discard its data."""
     async with running(size=1, seed=seed) as cluster:

@@ -10,6 +10,7 @@ from orchestr8 import limits
 from orchestr8.errors import Forbidden
 from orchestr8.raft.leader_probe import LeaderProbe
 from tests.simulation.raft.cluster import Cluster, put, running
+from tests.support.seeds import seeds
 
 TARGET_SECONDS = 0.6
 
@@ -37,7 +38,7 @@ def terms(cluster: Cluster) -> set[int]:
     return {store.status().term for store in cluster.stores.values()}
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
 @pytest.mark.parametrize(("size", "is_busy"), [(3, False), (3, True), (5, False)])
 async def test_write_succeeds_soon_after_the_leaders_host_is_lost(
     size: int, is_busy: bool, seed: int, autojump_clock: MockClock
@@ -52,7 +53,7 @@ async def test_write_succeeds_soon_after_the_leaders_host_is_lost(
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
 async def test_leader_that_stalls_for_less_than_the_election_timeout_is_kept(
     seed: int, autojump_clock: MockClock
 ) -> None:

@@ -9,6 +9,7 @@ from trio.testing import MockClock
 from orchestr8.raft.files.journal import PREFIX
 from orchestr8.raft.membership.founding import KEPT
 from tests.simulation.raft.cluster import Cluster, put, running
+from tests.support.seeds import seeds
 
 
 async def _write(cluster: Cluster, name: str, first: int, count: int) -> None:
@@ -29,7 +30,7 @@ def _writes(cluster: Cluster, name: str) -> int:
     return len(cluster.stores[name].view().stored_list("ConfigMap", "default"))
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(8))
 async def test_rolled_back_master_does_not_elect_a_leader_that_lacks_writes(
     autojump_clock: MockClock, seed: int
 ) -> None:

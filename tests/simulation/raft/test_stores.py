@@ -15,6 +15,7 @@ from orchestr8.store.state import State
 from tests.simulation import parallel
 from tests.simulation.faultpoints import POINTS
 from tests.simulation.raft.stores import run
+from tests.support.seeds import seeds
 
 SEEDS = int(os.environ.get("O8_STORE_SEEDS", "40"))
 
@@ -22,7 +23,7 @@ SEEDS = int(os.environ.get("O8_STORE_SEEDS", "40"))
 @pytest.mark.slow
 def test_store_is_linearizable_under_random_faults() -> None:
     all_found = parallel.Found()
-    for findings in parallel.run_many("store", range(SEEDS), parallel.cores()):
+    for findings in parallel.run_many("store", seeds(SEEDS), parallel.cores()):
         all_found.add(findings)
     assert not all_found.failed, "\n\n".join(all_found.failed.values())
     figures = all_found.figures

@@ -11,13 +11,14 @@ import sys
 
 from tests.simulation import parallel
 from tests.simulation.replica.world import run
+from tests.support.seeds import seeds
 
 SEEDS = int(os.environ.get("O8_SEEDS", "200"))
 
 
 def test_no_history_breaks_an_invariant() -> None:
     all_found = parallel.Found()
-    for findings in parallel.run_many("replica", range(SEEDS), parallel.cores()):
+    for findings in parallel.run_many("replica", seeds(SEEDS), parallel.cores()):
         all_found.add(findings)
     assert not all_found.failed, "\n\n".join(all_found.failed.values())
     figures = all_found.figures

@@ -9,6 +9,7 @@ import sys
 from tests.simulation import parallel
 from tests.simulation.replication.faults import KINDS
 from tests.simulation.replication.run import run
+from tests.support.seeds import seeds
 
 SEEDS = int(os.environ.get("O8_REPLICATION_SEEDS", "200"))
 # How often each event must occur in 100 seeds, so that the runs cannot pass by doing nothing.
@@ -36,7 +37,7 @@ _EXPECTED = {
 
 
 def test_no_run_loses_a_write_or_gets_stuck() -> None:
-    found = parallel.run_share("replication", range(SEEDS))
+    found = parallel.run_share("replication", seeds(SEEDS))
     assert not found.failed, "\n\n".join(found.failed.values())
     figures = found.figures
     assert {event: figures[event] for event, least in _EXPECTED.items() if figures[event] < least * SEEDS / 100} == {}

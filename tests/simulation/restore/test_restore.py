@@ -11,11 +11,12 @@ from orchestr8.store.command import Result, SwapState
 from orchestr8.store.state import State
 from tests.simulation.restore.run import Seen, judge, run
 from tests.simulation.story import Violation
+from tests.support.seeds import seeds
 
 life = functools.cache(run)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(12))
 def test_a_restore_is_complete_or_has_changed_nothing(seed: int) -> None:
     try:
         seen = life(seed)

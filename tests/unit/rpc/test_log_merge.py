@@ -12,6 +12,7 @@ import trio.testing
 from orchestr8 import limits
 from orchestr8.api.pods.log_lines import LogLine
 from orchestr8.rpc.log_merge import LogMerger
+from tests.support.seeds import seeds
 
 
 def lines(*times, size=1):
@@ -36,7 +37,7 @@ async def merging(*behind):
         merger.finish()
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
 async def test_backlog_is_sorted_however_slow_a_source_is(seed, autojump_clock):
     rng = random.Random(seed)
     logs = [sorted(rng.random() for _ in range(rng.choice((0, 5, 600)))) for _ in range(4)]

@@ -7,6 +7,7 @@ import random
 import pytest
 
 from orchestr8.util.workqueue import Generation, WorkQueue
+from tests.support.seeds import seeds
 
 
 def test_request_during_work_is_pending_afterwards() -> None:
@@ -19,7 +20,7 @@ def test_request_during_work_is_pending_afterwards() -> None:
     assert not newer.done(newer).done(started).is_pending, "older work that ends later undoes nothing"
 
 
-@pytest.mark.parametrize("seed", range(50))
+@pytest.mark.parametrize("seed", seeds(50))
 def test_queue_converges_on_the_latest_desired_values(seed: int) -> None:
     """Process batches that take any time and sometimes fail, while the desired values keep changing."""
     rng, queue = random.Random(seed), WorkQueue[str]()

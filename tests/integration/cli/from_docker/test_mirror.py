@@ -12,6 +12,7 @@ import pytest
 from orchestr8.cli.from_docker import mirror
 from orchestr8.cli.from_docker.mirror import TreeMirror
 from orchestr8.util.trees import remove_tree
+from tests.support.seeds import seeds
 from tests.support.volumes.file_trees import describe_tree, generate_tree
 
 
@@ -39,7 +40,7 @@ def finish(source: Path, target: Path, copier: TreeMirror) -> None:
     assert describe_tree(target) == describe_tree(source)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_any_tree_becomes_any_other(trees: tuple[Path, Path, TreeMirror], seed: int) -> None:
     source, target, copier = trees
     generate_tree(source, seed)

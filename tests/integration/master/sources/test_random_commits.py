@@ -12,6 +12,7 @@ from orchestr8.manifests.user_fields import authored_part
 from tests.support.apiserver.local_api import Api
 from tests.support.apiserver.object_paths import collection_of
 from tests.support.apiserver.samples import config_map, deployment
+from tests.support.seeds import seeds
 from tests.support.sources import Leader, chart, encrypted, new_age_key
 
 pytestmark = pytest.mark.slow
@@ -69,7 +70,7 @@ def comparable(stored):
     return authored_part(json.loads(stored.json.replace(stored.obj.metadata.uid.encode(), b"UID")))
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("O8_SOURCE_SEEDS", 2))))
+@pytest.mark.parametrize("seed", seeds(int(os.environ.get("O8_SOURCE_SEEDS", 2))))
 async def test_random_commits_equal_a_fresh_apply(leader, programs, nursery, seed):
     rng, key = random.Random(seed), new_age_key()
     objects = {(kind, "o0"): (rng.choice(DIRECTORIES), random_object(rng, kind, "o0")) for kind in KINDS}

@@ -28,6 +28,7 @@ from orchestr8.worker.runtime.base import ContainerPhase, RuntimeContainer, Runt
 from tests.fakes.host import FakeHost
 from tests.fakes.network import FakeNetwork
 from tests.support.agent.world import IMAGE, container, pod, world
+from tests.support.seeds import seeds
 
 CONFIG = ConfigMap(metadata=ObjectMeta(name="conf", namespace="default"), data={"a": "0"})
 SECRET = Secret(metadata=ObjectMeta(name="conf", namespace="default"), data={"b": b"0"})
@@ -49,7 +50,7 @@ class SlowHost(FakeHost):
         return await super().write_files(pod_uid, volume, files, in_memory)
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", seeds(10))
 async def test_files_converge_after_random_config_map_and_secret_changes(autojump_clock: MockClock, seed: int) -> None:
     rng = random.Random(seed)
     async with world(seed, agent=False) as w:
@@ -103,7 +104,7 @@ class SlowNetwork(FakeNetwork):
         await super().sync_policies(policies)
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", seeds(10))
 async def test_kernel_rules_converge_after_random_changes(autojump_clock: MockClock, seed: int) -> None:
     """The final rules must equal those that a newly started agent installs."""
     rng = random.Random(seed)
@@ -145,7 +146,7 @@ def some_policy(number: int, step: int) -> NetworkPolicy:
     return NetworkPolicy(metadata=ObjectMeta(name=f"p{number}", namespace="default"), spec=spec)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(6))
 async def test_pods_converge_after_random_changes(autojump_clock: MockClock, seed: int) -> None:
     """Create, update, delete, restore and remove pods at random times, while the runtime sometimes fails."""
     rng = random.Random(seed)

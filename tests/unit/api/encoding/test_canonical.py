@@ -9,6 +9,7 @@ import pytest
 from orchestr8.api.core.configuration import ConfigMap
 from orchestr8.api.encoding import canonical
 from orchestr8.api.meta import ObjectMeta
+from tests.support.seeds import seeds
 
 
 def _value(random_: random.Random, depth: int = 0) -> Any:
@@ -22,7 +23,7 @@ def _value(random_: random.Random, depth: int = 0) -> Any:
     return {key: _value(random_, depth + 1) for key in keys}
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", seeds(20))
 def test_long_maps_are_written_as_msgspec_orders_them(seed: int) -> None:
     value = [_value(random.Random(seed)) for _ in range(5)]
     assert canonical.encode(value) == msgspec.json.encode(value, order="deterministic")

@@ -29,6 +29,7 @@ from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.apiserver.local_api import Api
 from tests.support.compose import edits
 from tests.support.compose.samples import one_service, write
+from tests.support.seeds import seeds
 
 MERGE = "application/merge-patch+json"
 SHOP = "/api/v1/namespaces/shop"
@@ -210,7 +211,7 @@ async def test_bind_mounts_pin_pods_to_the_local_or_chosen_node() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 async def test_random_edits_end_as_a_fresh_start_would(seed: int) -> None:
     async with running() as shop:
         for text in edits.versions(seed, 8, "app"):

@@ -20,6 +20,7 @@ from orchestr8.master.apiserver.messages import ClientGone, Headers, Relay, Rela
 from tests.support.apiserver.fakes import FakeSocket
 from tests.support.apiserver.fuzz.requests import Requests, Sent
 from tests.support.apiserver.local_api import Api
+from tests.support.seeds import seeds
 
 A_SEED = 500
 SEEDS = int(os.environ.get("O8_REQUESTS", "3000")) // A_SEED
@@ -80,7 +81,7 @@ async def trouble(seed: int) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(SEEDS), ids=lambda seed: f"seed-{seed}")
+@pytest.mark.parametrize("seed", seeds(SEEDS), ids=lambda seed: f"seed-{seed}")
 async def test_random_requests_cause_no_errors_or_schema_mismatches(seed: int) -> None:
     assert await trouble(seed) == ""
 

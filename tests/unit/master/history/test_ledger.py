@@ -11,6 +11,7 @@ from orchestr8.master.history.ledger import REVISION_BOUNDS, Bounds, Ledger
 from orchestr8.master.history.pages import PagedEntries
 from orchestr8.store.command import Key
 from tests.support.apiserver import samples
+from tests.support.seeds import seeds
 
 
 def test_ledger_is_bounded_and_a_busy_object_evicts_only_its_own_entries():
@@ -52,7 +53,7 @@ def test_a_busy_namespace_leaves_half_of_the_history_to_the_others():
     assert ledger.complete_since.timestamp() == 95
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_pages_behave_like_a_sorted_map(seed):
     rng, pages, expected = random.Random(seed), PagedEntries(), {}
     for step in range(1_500):

@@ -22,6 +22,7 @@ from tests.support.nodes.fakes import FakeStore
 from tests.support.scheduler.cluster import NOON, node, pod
 from tests.support.scheduler.devices import claim, claiming_pod, device_class, exactly, manifest, resource_slice, stored
 from tests.support.scheduler.loop import get, nodes_of, scheduled, scheduler
+from tests.support.seeds import seeds
 
 GPU, OTHER = "example.com/gpu", "other.example.com"
 
@@ -137,7 +138,7 @@ async def test_new_leader_respects_existing_allocations(autojump_clock: trio.abc
         assert nodes_of(store) == {"p": "a", "q": None, "x": None}
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
 async def test_random_churn_never_overallocates_devices(seed: int, autojump_clock: trio.abc.Clock) -> None:
     rng = random.Random(seed)
     async with scheduler(*with_gpus("a", 3), *with_gpus("b", 2)) as store:

@@ -11,6 +11,7 @@ from orchestr8.master.upgrade import record
 from orchestr8.master.upgrade.decide import Observation, after_restore
 from orchestr8.master.upgrade.record import AWAY, DONE, PAUSED, RUNNING, STOPPED
 from tests.fakes.upgrade_host import FakeUpgradeHost
+from tests.support.seeds import seeds
 from tests.support.upgrade.model import NEW, OLD, Model
 from tests.support.volumes.objects import volume
 from tests.support.volumes.replicated_states import in_state
@@ -197,7 +198,7 @@ def test_upgrade_from_a_restored_backup_does_not_resume_automatically() -> None:
     assert (model.run(100), on(model, NEW)) == (STOPPED, [])
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", seeds(60))
 def test_invariants_hold_under_random_faults_and_the_upgrade_converges(seed: int) -> None:
     """``Model.tick`` checks that only a few healthy hosts restart at once, never the leader, and keeps the quorum."""
     rng = Random(seed)

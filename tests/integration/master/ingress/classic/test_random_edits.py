@@ -16,6 +16,7 @@ from tests.support.ingress.classic.annotated import endpoints, secret
 from tests.support.ingress.classic.objects import ingress, service, tls
 from tests.support.ingress.gateway.lab import running_lab
 from tests.support.ingress.proxy.filters import SECRET_HASH
+from tests.support.seeds import seeds
 
 CONFIG = "orchestr8-ingress-haproxy"
 ENABLED = {"enabled": True, "httpPort": 8080, "httpsPort": 8443}
@@ -66,7 +67,7 @@ def outcome(lab):
     return lab.configuration(CONFIG), controller.problems(lab.view)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_edited_cluster_equals_a_fresh_one(proxy, seed):
     rng, settings = random.Random(seed), ENABLED
     objects = {}  # in order of creation, which decides conflicts

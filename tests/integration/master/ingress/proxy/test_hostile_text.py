@@ -17,6 +17,7 @@ from orchestr8.master.ingress.routes import model as m
 from tests.support.ingress.proxy.filters import SECRET_HASH
 from tests.support.ingress.proxy.hostile_text import PIECES, WHOLE, hostile
 from tests.support.ingress.proxy.routes import HTTP, HTTPS, TRUST, certificate, listener, to
+from tests.support.seeds import seeds
 
 EXPRESSION_PIECES = [
     *"()[]{}|*+?^$.\\-:=,a1 '#",
@@ -65,7 +66,7 @@ def with_each_text(value, make):
                 yield from (replace(value, **{name: each}) for each in with_each_text(getattr(value, name), make))
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_hostile_text_never_breaks_the_configuration_or_other_routes(proxy, echoes, seed):
     rng, good, pair = random.Random(seed), echoes.start("good"), (certificate("good.com"),)
     rules = [each for rule in full_rules(good) * 12 for each in with_each_text(rule, lambda: hostile(rng))]
@@ -82,7 +83,7 @@ def test_hostile_text_never_breaks_the_configuration_or_other_routes(proxy, echo
     assert proxy.ask(HTTP, "good.com").backend == proxy.ask(HTTPS, "good.com", trust=TRUST).backend == "good"
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", seeds(2))
 def test_accepted_text_is_matched_and_forwarded_literally(proxy, echoes, seed):
     rng, echo = random.Random(seed), echoes.start("echo")
     rules = {}
@@ -111,7 +112,7 @@ def test_accepted_text_is_matched_and_forwarded_literally(proxy, echoes, seed):
         assert proxy.ask(HTTP, host, f"{path}?q={quote(text, safe='')}", headers={name: f"{text}x"}).status == 404
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", seeds(2))
 def test_haproxy_accepts_every_regex_that_passes_validation(proxy, seed):
     rng = random.Random(seed)
     texts = {"".join(rng.choices(EXPRESSION_PIECES, k=rng.randint(1, 6))) for _ in range(12_000)}

@@ -19,6 +19,7 @@ from orchestr8.master.ingress.routes.model import (
     VirtualHost,
 )
 from tests.support.ingress.proxy.routes import HTTP
+from tests.support.seeds import seeds
 
 HOSTS = [
     HostPattern(),
@@ -99,7 +100,7 @@ def expected(listeners: list[Listener], host: str, *request) -> str:
     return "404"
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(3))
 def test_haproxy_chooses_the_rule_that_the_apis_prescribe(proxy, seed):
     rng = random.Random(seed)
     ports = {HTTP + number: random_listeners(rng, HTTP + number) for number in range(15)}

@@ -22,13 +22,14 @@ from orchestr8.util.trees import remove_tree
 from orchestr8.worker.agent.host.volumes.disks.disk import unmount_below
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from tests.support.backup.servers import RESTIC
+from tests.support.seeds import seeds
 from tests.support.units.restrictions import call_restricted
 from tests.support.volumes.file_trees import FileFacts, describe_tree, generate_tree
 
 CLASSES = {
     name: VolumeLayout(fs_type=name.removeprefix("local"), size_bytes=32 << 20) for name in ("local", BTRFS, EXT4)
 }
-SEEDS = range(int(os.environ.get("O8_TREE_SEEDS", "1")))
+SEEDS = seeds(int(os.environ.get("O8_TREE_SEEDS", "1")))
 ORIGIN = TrashOrigin(volume="pv", reason=REPLACED)
 
 

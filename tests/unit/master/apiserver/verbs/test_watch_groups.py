@@ -15,6 +15,7 @@ from orchestr8.master.apiserver.messages import EagerSend
 from orchestr8.master.apiserver.verbs import watch_groups
 from orchestr8.store.command import Key
 from tests.support.raft.watch import MINE, Held, remembering
+from tests.support.seeds import seeds
 
 OTHER = Key("Secret", "default", "other")
 
@@ -75,7 +76,7 @@ class Client:
         self.seen += map(int, data.split())
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", seeds(40))
 async def test_watches_get_each_change_once_and_converge_on_one_writer(nursery, monkeypatch, seed):
     monkeypatch.setattr(watch_groups, "_STEP_MEMBERS", 3)
     monkeypatch.setattr(limits, "WATCH_BUFFER_CHANGES", 4)

@@ -14,6 +14,7 @@ from orchestr8.master.storage.rollback import notes
 from orchestr8.master.storage.rollback.points import RestorePoints
 from orchestr8.rpc.methods.volumes import SnapshotInfo
 from tests.support.history.cluster import deployment
+from tests.support.seeds import seeds
 
 
 def workload(name, image):
@@ -135,7 +136,7 @@ def test_repeated_rollback_of_the_current_revision_does_not_undo_itself():
         model.points().of_revision(3)
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", seeds(40))
 def test_default_is_the_newest_data_of_the_good_image_that_the_bad_one_never_touched(seed):
     rng, model, was_restored = random.Random(seed), Model(), False
     for _ in range(12):

@@ -7,6 +7,7 @@ import random
 import pytest
 
 from orchestr8.worker.agent.masters.link import MasterAddresses, load_addresses
+from tests.support.seeds import seeds
 
 
 def book(*configured: str, learned: tuple[str, ...] = (), seed: int = 1) -> MasterAddresses:
@@ -17,7 +18,7 @@ def tried(book: MasterAddresses) -> set[str]:
     return {book.current, *book.others}
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", seeds(5))
 def test_worker_tracks_masters_that_move_one_by_one(seed: int) -> None:
     known, masters = book("a:1", "b:1", "c:1", seed=seed), ["a:1", "b:1", "c:1"]
     for place in range(3):

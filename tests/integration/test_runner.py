@@ -1,0 +1,117 @@
+"""Tests of the runner with real processes: a small Makefile, and a nested pytest."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+
+from tests import ROOT
+from tests.runner import report
+from tests.runner.execution import Execution
+from tests.runner.parts import Part
+
+MAKEFILE = """\
+note-%:
+\t@echo $* >>notes
+alone-%:
+\t@mkdir running && echo $* >>notes && rmdir running
+send receive:
+\t@if [ $@ = send ]; then echo hello >pipe; else cat pipe; fi
+fail:
+\t@exit 1
+variables:
+\t@echo "only=$(ONLY) seed=$$O8_SEED"
+interrupt:
+\t@trap 'echo cleaned >>notes; exit 1' INT; kill -TERM $(RUNNER); while :; do sleep 0.1; done
+"""
+SAMPLE = """\
+import pytest
+from tests.support.seeds import seeds
+
+@pytest.mark.parametrize("case", [f"seed {seed}" for seed in seeds(2)])
+def test_random(case):
+    assert case != "seed 43"
+
+@pytest.mark.slow
+def test_slow():
+    pass
+"""
+
+
+@pytest.fixture
+def part(tmp_path):
+    (tmp_path / "Makefile").write_text(MAKEFILE)
+
+    def create(target, *variables, setup="", **fields):
+        make = ("-s", f"--directory={tmp_path}")
+        return Part(target, 1, make=(*make, target, *variables), setup=(*make, setup) if setup else (), **fields)
+
+    return create
+
+
+def verdicts(outcomes):
+    return {outcome.part.name: outcome.has_passed for outcome in outcomes}
+
+
+def test_parts_start_in_order_after_one_shared_setup(part, tmp_path):
+    chosen = [part(f"alone-{number}", setup="note-setup", load=load) for number, load in enumerate((2, 1000, 2))]
+    assert all(verdicts(Execution(tmp_path, capacity=3).run(chosen)).values())
+    assert (tmp_path / "notes").read_text().split() == ["setup", "0", "1", "2"]
+
+
+def test_parts_that_fit_run_side_by_side(part, tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    outcomes = Execution(tmp_path, capacity=4).run([part("receive"), part("send")])
+    assert verdicts(outcomes) == {"receive": True, "send": True}
+
+
+def test_a_failed_setup_fails_its_part_and_the_others_still_run(part, tmp_path):
+    outcomes = Execution(tmp_path, capacity=2).run([part("note-1", setup="fail"), part("fail"), part("note-2")])
+    assert verdicts(outcomes) == {"note-1": False, "fail": False, "note-2": True}
+    assert (tmp_path / "notes").read_text() == "2\n"
+
+
+def test_a_run_can_stop_at_the_first_failure(part, tmp_path):
+    outcomes = Execution(tmp_path, stop_on_failure=True, capacity=2).run([part("fail"), part("note-1")])
+    assert verdicts(outcomes) == {"fail": False}
+    assert not (tmp_path / "notes").exists()
+
+
+def test_a_signal_lets_the_running_part_clean_up_and_gives_it_no_outcome(part, tmp_path):
+    chosen = [part("note-1"), part("interrupt", f"RUNNER={os.getpid()}"), part("note-2")]
+    assert verdicts(Execution(tmp_path, capacity=2).run(chosen)) == {"note-1": True}
+    assert (tmp_path / "notes").read_text().split() == ["1", "cleaned"]
+
+
+def test_a_part_gets_its_seed_but_not_the_variables_of_the_outer_make(part, tmp_path, monkeypatch):
+    monkeypatch.setenv("MAKEFLAGS", "-- ONLY=outer")
+    monkeypatch.setenv("ONLY", "outer")
+    (outcome,) = Execution(tmp_path).run([part("variables", environment={"O8_SEED": "42"})])
+    assert outcome.log == "only= seed=42\n"
+
+
+def test_a_failure_prints_a_command_that_repeats_it_and_slow_tests_are_counted(tmp_path):
+    (tmp_path / "test_sample.py").write_text(SAMPLE)
+    (tmp_path / "conftest.py").write_text(
+        f"import sys\nsys.path.append({str(ROOT)!r})\n"
+        'pytest_plugins = ["tests.support.cpu_report", "tests.support.run_summary"]\n'
+    )
+    sample = Part("sample", 1, tests=(str(tmp_path / "test_sample.py"),), setup=()).quick()
+    (outcome,) = Execution(tmp_path).run([replace(sample, environment={"O8_SEED": "42"})])
+    assert report.count_omitted([outcome]) == 1
+    (line,) = (each for each in report.describe_failure(outcome, "").splitlines() if "failed tests: " in each)
+    command = shlex.split(line.partition(": ")[2])
+    assert "O8_SEED=42" in command
+    again = subprocess.run(["env", *command], cwd=ROOT, capture_output=True, text=True)
+    assert "test_random[seed 43]" in again.stdout and " 1 failed" in again.stdout.splitlines()[-1]
+
+
+def test_the_workflow_can_list_the_parts_without_any_library():
+    listed = subprocess.check_output([sys.executable, "-S", "-m", "tests.runner.workflow", "push"], cwd=ROOT, text=True)
+    assert json.loads(listed.removeprefix("jobs="))[0]["arguments"] == "check"

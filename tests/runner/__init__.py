@@ -1,0 +1,1 @@
+"""The runner behind `make test-system`, `make test-changed` and `make test-all`."""

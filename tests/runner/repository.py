@@ -1,0 +1,39 @@
+"""Queries of the git repository."""
+
+from __future__ import annotations
+
+import subprocess
+
+from tests import ROOT
+
+UNCOMMITTED = "+changes"
+
+
+def list_files() -> list[str]:
+    """Return the files of the working tree, including new ones that git does not ignore."""
+    listed = _git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0")
+    return sorted({name for name in listed if (ROOT / name).is_file()})
+
+
+def list_changes(since: str) -> list[str]:
+    """Return the files that differ from the commit, whether or not the change is committed."""
+    changed = _git("diff", "-z", "--name-only", "--no-renames", since, "--")
+    return sorted(filter(None, (changed + _git("ls-files", "-z", "--others", "--exclude-standard")).split("\0")))
+
+
+def find_base(since: str) -> str:
+    """Return the commit at which this branch left ``since``, which is by default the upstream branch or else HEAD."""
+    for name in [since] if since else ["@{upstream}", "origin/main", "HEAD"]:
+        try:
+            return _git("merge-base", "--end-of-options", name, "HEAD")[:8]
+        except subprocess.CalledProcessError:
+            continue
+    raise SystemExit(f"SINCE: {since!r} is not a commit of this repository; give a commit, a tag or a branch")
+
+
+def current_commit() -> str:
+    return _git("rev-parse", "HEAD")[:8] + (UNCOMMITTED if _git("status", "--porcelain") else "")
+
+
+def _git(*arguments: str) -> str:
+    return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=True).stdout

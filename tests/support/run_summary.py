@@ -1,0 +1,46 @@
+"""A pytest plugin that ends a run with the number of omitted slow tests, and a command that repeats failures."""
+
+from __future__ import annotations
+
+import os
+import shlex
+
+import pytest
+
+from tests.support.seeds import FIRST_SEED
+
+OMITTED = "slow tests not run: "
+REPEAT = "repeat with: "
+_REPEATED_TESTS_MAX = 10
+_OMITTED_COUNT = pytest.StashKey[int]()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--omit-slow", action="store_true", help="leave out the tests marked slow, and count them")
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.getoption("--omit-slow"):
+        slow = [item for item in items if item.get_closest_marker("slow")]
+        items[:] = [item for item in items if not item.get_closest_marker("slow")]
+        config.hook.pytest_deselected(items=slow)
+        config.stash[_OMITTED_COUNT] = len(slow)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if omitted := config.stash.get(_OMITTED_COUNT, 0):
+        terminalreporter.write_line(f"{OMITTED}{omitted}")
+    reports = [*terminalreporter.stats.get("failed", ()), *terminalreporter.stats.get("error", ())]
+    if failed := list(dict.fromkeys(_from_working_directory(report.nodeid, config) for report in reports)):
+        variables = {name: value for name, value in os.environ.items() if name.startswith("O8_")}
+        variables["O8_SEED"] = str(FIRST_SEED)
+        assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in sorted(variables.items()))
+        terminalreporter.write_line(
+            f"{REPEAT}{assignments} .venv/bin/pytest {shlex.join(failed[:_REPEATED_TESTS_MAX])}"
+        )
+
+
+def _from_working_directory(nodeid: str, config: pytest.Config) -> str:
+    path, separator, name = nodeid.partition("::")
+    return os.path.relpath(config.rootpath / path, config.invocation_params.dir) + separator + name
