@@ -3,9 +3,9 @@
     with under_load(cluster, "1 leader killed") as load:
         load.fault_begins(); cluster.kill(leader, "master"); load.wait_for_writes(); load.fault_ends("it exited")
 
-The fault starts only once the clients reach FLOOR_PER_SECOND acknowledged writes a second. A slower run would prove
-nothing, so it fails. On exit, the block repairs the cluster, waits until all masters agree and runs the checks. The
-measurements are saved for the report (`python -m tests.cluster.faults --report FILE`).
+A fault in an idle cluster would prove nothing, so it starts only once every client has had several writes acknowledged.
+On exit, the block repairs the cluster, waits until all masters agree and runs the checks. The measurements are saved
+for the report (`python -m tests.cluster.faults --report FILE`).
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import os
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
@@ -27,16 +28,15 @@ from orchestr8.util.trees import remove_tree
 from tests.cluster.api import NODES, Api, until
 from tests.cluster.cluster import Cluster
 from tests.cluster.faults import verdicts
-from tests.cluster.faults.clients import REGISTERS
+from tests.cluster.faults.clients import REGISTERS, WRITERS
 from tests.cluster.faults.verdicts import Seen
 from tests.cluster.manifests import config_map
 from tests.cluster.space import Space, space
 from tests.simulation.checkers.history import Op, dump
 from tests.simulation.checkers.history import load as read_ops
 
-FLOOR_PER_SECOND = 50
 REPORT = "ORCHESTR8_FAULTS_REPORT"  # environment variable: the file to append one line per result to
-_FLOOR_WINDOW_SECONDS = 1.0
+_WRITES_BEFORE_FAULT = 6  # per client
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,6 @@ class Result:
     """
 
     row: str
-    floor_per_second: float
     gap_seconds: float
     p99_seconds: float
     healed_seconds: float
@@ -72,7 +71,7 @@ class Load:
         self._row = row
         self._directory = directory
         self._clients = clients
-        self._begun = self._ended = self._healed = self._floor = 0.0
+        self._begun = self._ended = self._healed = 0.0
         self._in_force = ""
         self.result: Result
         self.listed: list[dict[str, Any]] = []  # all ConfigMaps that existed at the end
@@ -80,22 +79,22 @@ class Load:
 
     # -- during the run -----------------------------------------------------------------------------
     def fault_begins(self) -> None:
-        """Wait for a complete cluster and the minimum write rate, then start measuring gaps and leader changes."""
+        """Wait for a complete cluster in which every client writes, then start measuring gaps and leader changes."""
         until(
             "every master is a voter",  # a master that has just joined or rejoined is a learner at first
             lambda: self.cluster.status()["masters"],
             holds=lambda members: all(each.get("role") != "learner" for each in members),
             seconds=60,
         )
-        until(
-            f"{FLOOR_PER_SECOND} acknowledged writes a second",
-            self._recent_per_second,
-            holds=lambda rate: rate >= FLOOR_PER_SECOND,
-            seconds=60,
-            step=0.2,
-        )
-        self._floor = self._recent_per_second()
         self._wait_for_observers()
+        now = time.monotonic()
+        until(
+            f"each of the {WRITERS} clients has {_WRITES_BEFORE_FAULT} more acknowledged writes",
+            lambda: self._acknowledged_by_client(now),
+            holds=lambda counts: len(counts) == WRITERS and min(counts.values()) >= _WRITES_BEFORE_FAULT,
+            seconds=60,
+            step=0.1,
+        )
         self._begun = time.monotonic()
 
     def fault_ends(self, in_force: str) -> None:
@@ -116,7 +115,7 @@ class Load:
         now = time.monotonic()
         until(
             f"{count} more acknowledged writes",
-            lambda: sum(verdicts.is_acknowledged_write(op) and op.started > now for op in self.ops()),
+            lambda: self._acknowledged_by_client(now).total(),
             holds=lambda acknowledged: acknowledged >= count,
             seconds=seconds,
             step=0.1,
@@ -146,12 +145,9 @@ class Load:
             step=0.1,
         )
 
-    def _recent_per_second(self) -> float:
-        now = time.monotonic()
-        begun = now - _FLOOR_WINDOW_SECONDS
-        return (
-            sum(verdicts.is_acknowledged_write(op) and op.ended >= begun for op in self.ops()) / _FLOOR_WINDOW_SECONDS
-        )
+    def _acknowledged_by_client(self, since: float) -> Counter[str]:
+        """Count each client's acknowledged writes that started after ``since``."""
+        return Counter(op.client for op in self.ops() if verdicts.is_acknowledged_write(op) and op.started > since)
 
     # -- after the run ------------------------------------------------------------------------------
     def has_healed(self) -> None:
@@ -182,7 +178,6 @@ class Load:
         ops, seen = self.ops(), self.seen()
         self.result = Result(
             row=self._row,
-            floor_per_second=self._floor,
             gap_seconds=round(verdicts.longest_gap(ops, self._begun, self._ended), 2),
             p99_seconds=round(verdicts.p99(ops, self._begun, self._ended), 3),
             healed_seconds=round(self._healed - self._ended, 1),
@@ -196,6 +191,7 @@ class Load:
         if history_reset:
             self._wait_for_expired_watches()
         violations = [
+            *verdicts.idle_during_fault(ops, self._begun, self._ended),
             *verdicts.lost_or_moved(ops, stored),
             *verdicts.undead(ops, stored),
             *verdicts.not_linearizable(ops, stored, ended),

@@ -50,14 +50,14 @@ def test_power_cut_loses_writes_when_fsync_is_a_no_op(lab_of: Callable[..., Abst
             load.fault_begins()
             for shim in masters.shims.values():
                 shim.lying_fsync()
-            load.wait_for_writes(200)
             for shim in masters.shims.values():
-                shim.seen("lie")
+                shim.wait_for("lie")
+            load.wait_for_writes(20)  # few, because the kernel writes dirty pages back by itself after 30 s
             masters.power_cut()
             acknowledged = [op for op in load.ops() if is_acknowledged_write(op)]
         disks = b"".join(masters.log_files(name) for name in NAMES)
         lost = [op for op in acknowledged if str(op.value).encode() not in disks]
-        assert len(lost) >= 100, (
+        assert len(lost) >= 10, (
             f"only {len(lost)} of {len(acknowledged)} writes were lost: the power cut discards too little"
         )
 

@@ -123,6 +123,13 @@ def test_injected_violation_is_detected(plant: Callable[[list[Op], Any, Any], No
     assert any(expected in violation for violation in _violations(*run))
 
 
+def test_fault_without_a_write_in_flight_is_found() -> None:
+    ops, _, _ = _valid_run()
+    assert not verdicts.idle_during_fault(ops, since=7, until=8.5)  # the outcome of this write is unknown
+    assert verdicts.idle_during_fault(ops, since=3.5, until=5.5)  # only a read
+    assert verdicts.idle_during_fault(ops, since=20, until=30)
+
+
 def _seen(at: float, master: str, term: int, leader: str | None, claim: int | None = 1) -> Seen:
     return Seen(at=at, master=master, term=term, leader=leader, claim=claim)
 

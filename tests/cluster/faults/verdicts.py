@@ -34,6 +34,12 @@ class Seen:
     claim: int | None
 
 
+def idle_during_fault(ops: Iterable[Op], since: float, until: float) -> list[str]:
+    """Check that a write was started during the fault, whatever its outcome."""
+    is_busy = any(op.kind != "read" and since <= op.started <= until for op in ops)
+    return [] if is_busy else ["no client tried to write during the fault"]
+
+
 def lost_or_moved(ops: Iterable[Op], stored: Stored) -> list[str]:
     """Check that every acknowledged create is stored with the revision and value that its client received."""
     created = [op for op in ops if _creates(op) and op.outcome == "ok" and op.revision]
