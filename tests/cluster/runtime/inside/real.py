@@ -137,15 +137,20 @@ async def test_oom_kill_of_a_child_is_not_reported_for_the_container() -> None:
         assert (state.exit_code, state.oom_killed) == (3, False)
 
 
-async def test_exit_is_reported_within_a_second() -> None:
+async def test_exit_is_reported_without_waiting_for_podman() -> None:
+    """Podman learns of an exit from the monitor, which is frozen here."""
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
+        monitor = (await runtime._containers.report(state.id))["State"]["ConmonPid"]
         async with runtime.events() as events:
-            start_time = trio.current_time()
-            os.kill(state.pid, signal.SIGKILL)
-            event = await events.__anext__()
-            assert (event.pod_uid, event.container_id, event.what) == ("uid-1", state.id, "exited")
-            assert trio.current_time() - start_time < 1
+            os.kill(monitor, signal.SIGSTOP)
+            try:
+                os.kill(state.pid, signal.SIGKILL)
+                with trio.fail_after(WAIT_SECONDS):
+                    event = await events.__anext__()
+            finally:
+                os.kill(monitor, signal.SIGCONT)
+        assert (event.pod_uid, event.container_id, event.what) == ("uid-1", state.id, "exited")
         assert (await runtime.inspect_container(state.id)).exit_code == 137
 
 
@@ -374,7 +379,8 @@ async def test_image_volumes_are_removed_and_image_health_checks_disabled(
     assert podman_output("volume", "ls", "-q") == "", "the last volume was not removed with its sandbox"
 
 
-async def test_exec_leaks_no_monitor_and_does_not_delay_removal() -> None:
+async def test_exec_leaks_no_monitor() -> None:
+    """A leaked monitor sleeps for five minutes, and delays the container's removal by three seconds."""
     async with opened() as (runtime, sandbox):
         state = await started(runtime, sandbox, FOREVER)
         before = conmons()
@@ -384,9 +390,17 @@ async def test_exec_leaks_no_monitor_and_does_not_delay_removal() -> None:
                     pass
                 assert await session.exit_code() == 0
         await wait_until(lambda: not conmons() - before)
-        start_time = trio.current_time()
-        await runtime.remove_sandbox(sandbox.id)
-        assert trio.current_time() - start_time < 3, "Podman waited its three seconds for an exec monitor"
+
+
+async def test_removing_a_sandbox_grants_no_grace_period() -> None:
+    """Podman's default grace period of ten seconds would begin with SIGTERM."""
+    async with opened() as (runtime, sandbox):
+        state = await started(runtime, sandbox, f"trap 'echo terminated' TERM; echo ready; {FOREVER}")
+        log = Path((await runtime._containers.report(state.id))["HostConfig"]["LogConfig"]["Path"])
+        await wait_until(lambda: b"ready" in log.read_bytes())
+        async with await trio.open_file(log, "rb") as file:  # the removal deletes the log
+            await runtime.remove_sandbox(sandbox.id)
+            assert b"terminated" not in await file.read()
 
 
 async def test_leaving_an_exec_early_kills_its_command() -> None:

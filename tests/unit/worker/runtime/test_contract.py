@@ -227,9 +227,7 @@ async def test_removing_a_sandbox_removes_its_running_containers(
     async with open_runtime() as runtime:
         container_id = await started(runtime, "trap '' TERM; while true; do sleep 0.1; done")
         (listed,) = await runtime.list_sandboxes()
-        start_time = trio.current_time()
         await runtime.remove_sandbox(listed.id)
-        assert trio.current_time() - start_time < 10, "the removal waited for Podman's default grace period of 10 s"
         assert await runtime.list_sandboxes() == []
         with pytest.raises(ContainerNotFound):
             await runtime.start_container(container_id)
