@@ -80,10 +80,11 @@ def writing(cluster: Cluster, config: Path, masters: Sequence[str]) -> Iterator[
     thread.start()
     try:
         yield
+        until("every master was written to", lambda: len(outcomes), holds=lambda sent: sent > len(apis), seconds=60)
     finally:
         stopping.set()
         thread.join()
-    assert len(outcomes) > len(apis) and not any(outcomes), [each for each in outcomes if each]
+    assert not any(outcomes), [each for each in outcomes if each]
 
 
 class SingleConnection:
@@ -149,7 +150,8 @@ def test_the_ca_is_rotated_under_load_while_the_leader_dies(own: Cluster) -> Non
             assert "have dropped the old CA" in as_root(own, first, "cert", "rotate-ca", "--finish").stdout
             own.start_master(leader)
             own.wait_masters()
-    assert requests.sent > 20 and not requests.failed
+        until("more than 20 requests are sent", requests.refresh, holds=lambda seen: seen.sent > 20, seconds=60)
+    assert not requests.failed
     assert kept.status(NODES) == 401
     kept.close()
     assert "unknown authority" in kubectl(own, old) and "node/w2" in kubectl(own, new)

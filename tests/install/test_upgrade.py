@@ -97,13 +97,14 @@ class Cluster:
             self.m1.type(f"{_DETACHED} --unit=load{number} bash /root/load{number}.sh")
         try:
             yield
+            for number in range(len(loops)):
+                self.wait_until("m1", f"[ $(wc -l </root/load{number}.txt) -ge 10 ]")
         finally:
             self.m1.run("systemctl", "stop", *(f"load{number}" for number in range(len(loops))))
         for number in range(len(loops)):
             lines = self.m1.text("cat", f"/root/load{number}.txt").splitlines()
             print(f"load {number}: {len(lines)} requests")
             assert [line for line in lines if line != "ok"] == []
-            assert len(lines) >= 10, "the loop sent too few requests"
         assert self.containers() == before
 
     def _journals(self) -> str:

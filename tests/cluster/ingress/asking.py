@@ -8,6 +8,8 @@ import ssl
 import threading
 from types import TracebackType
 
+from tests.cluster.api import until
+
 _SECONDS = 10
 
 
@@ -51,6 +53,10 @@ class Asking:
         self._stop.set()
         for thread in self._threads:
             thread.join()
+
+    def wait_for_responses(self, count: int) -> None:
+        """Wait until ``count`` responses have arrived in total, or a request has failed."""
+        until(f"{count} responses", lambda: self.count, holds=lambda now: now >= count or self.failures, seconds=60)
 
     def _run(self) -> None:
         while not self._stop.is_set():

@@ -101,13 +101,14 @@ def test_host_moves_from_ingress_to_gateway_and_gets_a_certificate(gateways_on, 
         assert wait_for_response(node, "new.lab", WHO).startswith("b-")
         assert wait_for_response(node, "moving.lab", WHO).startswith("a-")
     with Asking(nodes[0], "moving.lab") as asking:
+        asking.wait_for_responses(1)
         kubectl("delete", "ingress", "old")
         until(
             "the Gateway serves the host",
             lambda: ask(nodes[0], "moving.lab", WHO)[1],
             holds=lambda who: who[:2] == "b-",
         )
-    assert asking.count and not asking.failures
+    assert not asking.failures
     with pebble(
         gateways_on, gateways_on.lab[REGISTRY_HOST], AUTHORITY, dt.datetime.now(dt.UTC), names_are=nodes[1]
     ) as authority:

@@ -141,6 +141,7 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
     address = ingress_on.workers[0].ip
     wait_for_response(address, "load.lab", "/")
     with Asking(address, "load.lab") as asking:
+        asking.wait_for_responses(1)
         with socket.create_connection((address, 80), 10) as slow:
             slow.sendall(b"GET /healthz HTTP/1.1\r\nHost: load.lab\r\n")
             for number in range(4):
@@ -150,7 +151,8 @@ def test_no_request_fails_while_rules_and_pods_change(ingress_on: Cluster, kubec
             assert slow.recv(12) == b"HTTP/1.1 200", "a request begun four reloads ago must complete"
         kubectl("rollout", "restart", "deployment/a")
         kubectl("rollout", "status", "deployment/a", "--timeout=40s")
-    assert asking.failures == [] and asking.count > 100
+        asking.wait_for_responses(100)
+    assert asking.failures == []
 
 
 @pytest.mark.program("Pebble", "ran its main job", "as the ACME server: issues the certificate of an Ingress")

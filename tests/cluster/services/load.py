@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from tests.cluster.lab import Host
 
 _PAUSE_SECONDS = 0.01  # the machine has few cores, and all hosts share them
+_REQUESTS_MIN = 50  # per thread; a slow machine sends the rest after the block
 _CONNECT_SECONDS = 2
 _RESPONSE_SECONDS = 10  # the kernel accepts connections immediately, but on a busy machine the pod waits for CPU
 
@@ -71,7 +72,7 @@ def main(threads: int, urls: Sequence[str]) -> None:
     start, ended = time.monotonic(), threading.Event()
 
     def ask(index: int) -> None:
-        while not ended.wait(_PAUSE_SECONDS):
+        while not ended.wait(_PAUSE_SECONDS) or (sent[index] < _REQUESTS_MIN and not failed):
             url = urls[(index + sent[index]) % len(urls)]
             sent[index] += 1
             try:

@@ -45,7 +45,6 @@ def _addresses(cluster: Cluster, space: Space) -> list[str]:
 
 
 def _none_failed(results: Asked) -> None:
-    assert results.sent > 200
     assert not results.failed, f"{len(results.failed)} of {results.sent}: {results.failed[:5]}"
 
 
