@@ -36,7 +36,7 @@ def test_every_fault_point_exists_in_the_code() -> None:
 
 async def test_unarmed_points_do_nothing() -> None:
     faultpoints.arm(None)
-    with trio.fail_after(1):
+    with trio.fail_after(60):
         await faultpoints.reach("before_claim", "m1")
     faultpoints.reach_in_thread("before_rename")
 

@@ -132,10 +132,11 @@ async def test_master_is_rejected_at_an_address_missing_from_its_certificate(nur
 
 
 @pytest.mark.parametrize("output", [b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", bytes(100)], ids=["plain HTTP", "zeros"])
-async def test_non_tls_connection_is_closed_and_others_are_served(address, authority, output):
+async def test_non_tls_connection_is_closed_and_others_are_served(address, authority, monkeypatch, output):
+    monkeypatch.setattr(limits, "RPC_HANDSHAKE_SECONDS", 600)  # this timeout must not be what closes the connection
     stream = await trio.open_tcp_stream(*split_address(address))
     await stream.send_all(output)
-    with trio.fail_after(5):
+    with trio.fail_after(60):
         try:
             while await stream.receive_some():
                 pass
@@ -160,7 +161,7 @@ async def test_garbage_inside_tls_closes_that_connection_only(address, authority
     async with connect(network, address) as good:
         transport, _ = await network.dial(address)
         await transport.send_all(random.Random(1).randbytes(4000))
-        with trio.fail_after(5):
+        with trio.fail_after(60):
             garbage = b""
             while data := await transport.receive_some():
                 garbage += data

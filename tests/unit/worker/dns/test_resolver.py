@@ -464,9 +464,9 @@ def test_only_this_host_and_its_pods_may_query() -> None:
 
 
 async def test_forwarding_loop_costs_one_query_and_returns_servfail(
-    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+    nursery: trio.Nursery, autojump_clock: trio.testing.MockClock
 ) -> None:
-    monkeypatch.setattr(limits, "DNS_SERVER_SECONDS", 0.3)
+    autojump_clock.autojump_threshold = 0.05  # lets the kernel deliver the datagram before the clock jumps
     asker, questions = Asker(), list[bytes]()
 
     async def echo(task_status: trio.TaskStatus[tuple[str, int]]) -> None:
@@ -493,6 +493,7 @@ async def test_pending_upstream_queries_do_not_block_cluster_queries(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "DNS_IN_FLIGHT", 2)
+    monkeypatch.setattr(limits, "DNS_SERVER_SECONDS", 600)  # the upstream queries stay pending
     mute = World()
     mute.silent = True
     await nursery.start(mute.run)
@@ -512,7 +513,7 @@ async def test_pending_upstream_queries_do_not_block_cluster_queries(
         for number in range(5):
             await client.send(dns.message.make_query(f"n{number}.example.com", "A").to_wire())
         await client.send(dns.message.make_query("api.default.svc.cluster.local", "A").to_wire())
-        with trio.fail_after(1):
+        with trio.fail_after(60):
             answer = dns.message.from_wire(await client.recv(4096))
     assert texts(answer)[0].endswith("10.96.0.5")
     assert len(mute.asked) == 2

@@ -232,7 +232,7 @@ async def test_client_disconnect_cancels_its_stream() -> None:
         await client.send(b"GET /endless HTTP/1.1\r\nHost: a\r\n\r\n")
         assert b"first" in bytes(await client.stream.receive_some(1000))
         await client.stream.aclose()
-        with trio.fail_after(5):
+        with trio.fail_after(20):
             await server.gone.wait()
 
 

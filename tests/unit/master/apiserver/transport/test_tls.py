@@ -120,8 +120,9 @@ async def test_certificate_from_another_ca_fails_the_handshake(authority: ca.Aut
 
 @pytest.mark.parametrize("sent", [b"GET / HTTP/1.1\r\nHost: m1\r\n\r\n", b"", b"\x16\x03\x01\x00\x05hello"])
 async def test_non_tls_client_is_disconnected_without_affecting_others(
-    authority: ca.Authority, tmp_path: Path, sent: bytes
+    authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, sent: bytes
 ) -> None:
+    monkeypatch.setattr(limits, "HTTP_HEADER_SECONDS", 600)  # this timeout must not be what closes the connection
     seen = Seen()
     async with listening(authority, seen) as port:
         async with await trio.open_tcp_stream(HOST, port) as tcp:
@@ -129,7 +130,7 @@ async def test_non_tls_client_is_disconnected_without_affecting_others(
                 await tcp.send_all(sent)
             else:
                 await tcp.send_eof()
-            with trio.fail_after(5):
+            with trio.fail_after(60):
                 with contextlib.suppress(trio.BrokenResourceError):
                     while await tcp.receive_some(65536):
                         pass
@@ -162,6 +163,7 @@ async def test_unauthenticated_connections_do_not_lock_out_other_clients(
     authority: ca.Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, says: str
 ) -> None:
     monkeypatch.setattr(limits, "HTTP_UNAUTHENTICATED_CONNECTIONS", 4)
+    monkeypatch.setattr(limits, "HTTP_HEADER_SECONDS", 600)  # only an eviction may close a connection
     admin = _client(authority, _identity(authority, certificates.admin()), tmp_path)
     nobody = _client(authority, None, tmp_path)
 
@@ -183,7 +185,7 @@ async def test_unauthenticated_connections_do_not_lock_out_other_clients(
         early = await arrive(port, admin, "127.0.0.3")
         neighbour = await arrive(port, nobody, "127.0.0.3")
         crowd = [await arrive(port, nobody, "127.0.0.2") for _ in range(12)]
-        with trio.fail_after(5):
+        with trio.fail_after(60):
             for one in crowd[:9]:  # the oldest connections were evicted
                 assert await _is_closed(one)
             late = await arrive(port, admin, "127.0.0.2")

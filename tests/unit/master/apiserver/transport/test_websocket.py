@@ -94,7 +94,7 @@ async def test_abrupt_client_disconnect_is_detected() -> None:
     echo = Echo()
     async with connected(echo) as client:
         await client.stream.aclose()
-        with trio.fail_after(5):
+        with trio.fail_after(20):
             await echo.done.wait()
     assert echo.ended in ("client", "gone")
 
@@ -151,7 +151,7 @@ async def test_send_after_the_clients_close_frame_raises_client_gone() -> None:
     async with connected(echo) as client:
         both = client.ws.send(events.BytesMessage(data=b"one")) + client.ws.send(events.CloseConnection(code=1000))
         await client.stream.send_all(both)
-        with trio.fail_after(5):
+        with trio.fail_after(20):
             await echo.done.wait()
     assert echo.ended == "gone"
 

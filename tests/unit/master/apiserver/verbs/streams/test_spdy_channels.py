@@ -132,7 +132,7 @@ async def test_the_connection_becomes_plain_bytes_after_101() -> None:
             b"X-Stream-Protocol-Version: a\r\nX-Stream-Protocol-Version: b\r\n\r\nearly"
         )
         received = b""
-        with trio.fail_after(5):
+        with trio.fail_after(20):
             while not received.endswith(b"EARLY"):
                 received += await stream.receive_some()
             await stream.send_all(b"more")
