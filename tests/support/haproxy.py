@@ -27,6 +27,7 @@ from orchestr8.master.ingress.routes.model import Certificate, Routes
 from tests.cluster.api import until
 from tests.support import denied_signals
 from tests.support.echoes import Echoes, joined, load_certificate
+from tests.support.haproxy_releases import selected_haproxy
 from tests.support.ports import free_port
 
 __all__ = ["Answer", "Echoes", "Proxy", "running_proxy"]
@@ -69,12 +70,15 @@ class Proxy:
             run,
             directory / "proxy.log",
         )
-        self._environment = {"LOOK_SECONDS": "0.01", "REST_SECONDS": "0.01", **environment}
+        self._haproxy, launchers = selected_haproxy(), directory / "bin"
+        path = f"{launchers}:{os.environ['PATH']}"
+        self._environment = {"PATH": path, "LOOK_SECONDS": "0.01", "REST_SECONDS": "0.01", **environment}
         self._supervisor: subprocess.Popen[bytes] | None = None
         self._version, self._pids = "", set()
         self.denied = ""
-        for each in (self._config, self._data):
+        for each in (self._config, self._data, launchers):
             each.mkdir(parents=True)
+        self._haproxy.write_launcher(launchers)
         (self._config / SUPERVISOR_KEY).write_bytes(SUPERVISOR)
         self._log.touch()
 
@@ -120,17 +124,31 @@ class Proxy:
         verdict = until("the supervisor has tried the configuration", verdicts, holds=bool, step=0.005)[-1]
         with contextlib.suppress(OSError, ValueError):
             self._pids.add(self.pid)
+        if before is None and self._haproxy.branch and verdict.startswith("proxy: serves"):
+            running = self.query("show version").strip()
+            assert running.startswith(f"{self._haproxy.branch}."), f"HAProxy {running} runs, not {self._haproxy.branch}"
         if before is not None and before != self.pid and not self.denied:
             until(
                 "the old process has stopped listening", lambda: _listens(before), holds=lambda it: not it, step=0.005
             )
         return verdict
 
+    def query(self, command: str) -> str:
+        """Return the newest process's response to a command on its admin socket."""
+        # Where signals are denied, each process has a directory of its own.
+        path = max(self._run.glob("**/admin"), key=lambda each: each.stat().st_mtime)
+        with socket.socket(socket.AF_UNIX) as admin:
+            admin.settimeout(_SECONDS)
+            admin.connect(str(path))
+            admin.sendall(f"{command}\n".encode())
+            with admin.makefile() as response:
+                return response.read()
+
     def _start(self) -> subprocess.Popen[bytes]:
         command = ["/bin/bash", self._config / SUPERVISOR_KEY, self._config, self._data, self._run]
         if self.denied:
             command = [sys.executable, denied_signals.__file__, self.denied, *command]
-        environment = {"PATH": f"{os.environ['PATH']}:/usr/sbin", "ADDRESS": self.address, **self._environment}
+        environment = {"ADDRESS": self.address, **self._environment}
         with self._log.open("ab") as log:
             return subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 

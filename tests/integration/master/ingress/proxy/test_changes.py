@@ -10,6 +10,8 @@ import signal
 import socket
 import threading
 import time
+from dataclasses import replace
+from pathlib import Path
 
 import pytest
 import websocket
@@ -20,6 +22,7 @@ from orchestr8.master.status.problems.proxies import denied_signals, last_verdic
 from tests.cluster.api import until
 from tests.support.controllers.cluster import pod
 from tests.support.haproxy import Http2Stream, running_proxy
+from tests.support.haproxy_releases import selected_haproxy
 from tests.support.ingress.proxy.routes import HTTP, HTTPS, certificate, listener, shown, to
 
 
@@ -151,18 +154,21 @@ def test_old_processes_exit_after_a_timeout_or_when_there_are_too_many(tmp_path,
 
 
 def test_package_update_starts_a_new_process_and_keeps_connections(tmp_path, echoes):
+    packaged, installed = selected_haproxy(), tmp_path / "installed"
+
     def install():
-        shutil.copy("/usr/sbin/haproxy", tmp_path / "unpacked")
-        (tmp_path / "unpacked").rename(tmp_path / "haproxy")
+        shutil.copy(packaged.binary, tmp_path / "unpacked")
+        (tmp_path / "unpacked").rename(installed)
 
     install()
+    replace(packaged, binary=installed).write_launcher(tmp_path)
     with running_proxy(tmp_path, PATH=f"{tmp_path}:/usr/bin", LOOKS_UNTIL_UPDATE="1") as proxy:
         proxy.serve(routes(echoes.start("a")))
         first, opened = proxy.pid, open_websocket(proxy)
         assert "updated" not in proxy.log
         install()
         until("the updated HAProxy serves", lambda: proxy.log.count("proxy: serves"), holds=lambda count: count == 2)
-        assert proxy.pid != first and os.readlink(f"/proc/{proxy.pid}/exe") == str(tmp_path / "haproxy")
+        assert proxy.pid != first and f" {installed}\n" in Path(f"/proc/{proxy.pid}/maps").read_text()
         assert (echoed(opened, "still"), proxy.ask(HTTP, "h.com").backend) == ("still", "a")
         opened.shutdown()
 
@@ -271,8 +277,7 @@ def test_without_signals_a_stuck_draining_process_restarts_the_container(tmp_pat
         assert opened.sock.recv(1) == b""
         opened.shutdown()
     # This HAProxy keeps draining long after the supervisor's deadline, so it is still there to be frozen.
-    (tmp_path / "haproxy").write_text('#!/bin/sh\nDRAIN_SECONDS=3600 exec /usr/sbin/haproxy "$@"\n')
-    (tmp_path / "haproxy").chmod(0o755)
+    selected_haproxy().write_launcher(tmp_path, DRAIN_SECONDS="3600")
     with running_proxy(
         tmp_path / "stuck", PATH=f"{tmp_path}:/usr/bin", DRAIN_SECONDS="1", OVERDUE_SECONDS="1"
     ) as proxy:

@@ -90,11 +90,8 @@ class Sites:
             )
 
     def count_wakeups(self):
-        with socket.socket(socket.AF_UNIX) as admin:
-            admin.connect(str(self.directory / "admin"))
-            admin.sendall(b"show activity\n")
-            with admin.makefile() as response:
-                return next(int(line.split()[1]) for line in response if line.startswith("ctxsw:"))
+        lines = self.proxy.query("show activity").splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith("ctxsw:"))
 
     def is_untouched(self, name):
         return not readable([self.servers[name]])
