@@ -117,7 +117,7 @@ def test_package_metadata_has_only_the_address_that_the_build_was_given(url: str
 
 
 def test_changelog_and_security_policy_name_this_version() -> None:
-    assert re.findall(r"^## (.+)", (hatch_build.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0] == NUMBER
+    assert re.findall(r"^## (\d.+)", (hatch_build.ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0] == NUMBER
     assert f"| {NUMBER} | yes |" in (hatch_build.ROOT / "SECURITY.md").read_text()
 
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import h2.connection
+import h2.errors
 import h2.events
 
 from orchestr8.api.network.site_traffic import PROXY_FILE
@@ -252,6 +253,19 @@ class Http2Stream:
 
     def finish(self, data: bytes = b"") -> Answer:
         self._http.send_data(1, data, end_stream=True)
+        return self.read_answer()
+
+    def send_body(self, data: bytes) -> None:
+        """Complete the request without waiting for the response."""
+        self._http.send_data(1, data, end_stream=True)
+        self._peer.sendall(self._http.data_to_send())
+
+    def cancel(self) -> None:
+        """Reset the stream and keep the connection, as a browser does when its user leaves the page."""
+        self._http.reset_stream(1, h2.errors.ErrorCodes.CANCEL)
+        self._peer.sendall(self._http.data_to_send())
+
+    def read_answer(self) -> Answer:
         while not self._ended:
             self._read()
         return self._answer

@@ -17,6 +17,7 @@ from orchestr8.master.ingress.proxy import (
     counting,
     filters,
     forwarding,
+    hold,
     matches,
     no_replay,
     node_stops,
@@ -190,7 +191,8 @@ def _sni_frontends(
     for number, site in enumerate(sites):
         listener = site.listener
         if listener.certificates:
-            lines = ["mode tcp", "retry-on conn-failure", f"server inner {inner[listener.protocol]} send-proxy-v2"]
+            server = f"server inner {inner[listener.protocol]} send-proxy-v2 {hold.INNER_SERVER_OPTIONS}"
+            lines = ["mode tcp", "retry-on conn-failure", server]
             outer.append(f"{number} {files.section('backend', lines)}")
         if listener.protocol == "TLS" and site.steps:
             with contextlib.suppress(quoting.InvalidProxyValue):
@@ -199,7 +201,7 @@ def _sni_frontends(
                 (terminated if listener.certificates else outer).append(f"{number} {backend}")
     await_hello = ["tcp-request inspect-delay 10s", f"{_CONNECTION} reject unless {{ req.ssl_hello_type 1 }}"]
     choice = _tcp_lines("req.ssl_sni,lower", sites, outer, files)
-    yield section_text(f"frontend names-{port}", ["mode tcp", *binds, *await_hello, *choice])
+    yield section_text(f"frontend names-{port}", ["mode tcp", hold.OUTER_FRONTEND_LINE, *binds, *await_hello, *choice])
     if https:
         yield section_text(f"frontend https-{port}", [f"bind {inner['HTTPS']} accept-proxy {tls}", *https])
     if terminated:

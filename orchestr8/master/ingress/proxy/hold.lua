@@ -8,6 +8,12 @@ local POLL_MILLISECONDS = 100
 local WAIT_SECONDS_MAX = tonumber(os.getenv("HOLD_SECONDS")) or 60
 local SPACING_MILLISECONDS = 4 -- between released requests, so that they do not overflow a new server's listen queue
 local ROOMY_BYTES = 28 * 1024 -- a longer request may have filled its buffer, which also stops HAProxy from reading
+-- The first snapshot may be older than the connection, and the kernel can skip a row while its table changes.
+local SNAPSHOTS_TO_MISS = 3
+local SOCKETS_PER_YIELD = 100
+local SOCKETS_PER_MILLISECOND = 20 -- a larger snapshot is used for longer, which bounds the share of CPU time
+local CLAIM_MILLISECONDS = 1000
+local snapshots, claimed_until = {}, {} -- by the path of the kernel's table of TCP sockets
 local limits = Map.new("held.map", Map._str)
 local last_held_at = {} -- when any request last found each Service held, which approximates the end of its hold
 
@@ -20,14 +26,95 @@ local function reject(txn)
     txn:done(reply)
 end
 
--- A client that has given up may repeat its request, so the first one must not be sent later.
-local function has_client_left(txn)
-    return not txn.req:may_recv() and txn.req:input() < ROOMY_BYTES
-end
-
 local function now_milliseconds()
     local now = core.now()
     return now.sec * 1000 + now.usec // 1000
+end
+
+-- A client that has given up may repeat its request, so the first one must not be sent later. HAProxy notices a closed
+-- HTTP/2 stream, but since 2.9 (and its backports) it does not watch an HTTP/1 connection while the request waits.
+local function has_input_closed(txn)
+    return not txn.req:may_recv() and txn.req:input() < ROOMY_BYTES
+end
+
+local function pack_groups(text)
+    local bytes = ""
+    for group in text:gmatch("[^:]+") do
+        local octets = { group:match("^(%d+)%.(%d+)%.(%d+)%.(%d+)$") }
+        bytes = bytes .. (#octets > 0 and string.char(table.unpack(octets)) or (">I2"):pack(tonumber(group, 16)))
+    end
+    return bytes
+end
+
+local function pack_address(address)
+    local head, tail = address:match("^(.*)::(.*)$")
+    if not head then
+        return pack_groups(address)
+    end
+    head, tail = pack_groups(head), pack_groups(tail)
+    return head .. ("\0"):rep(16 - #head - #tail) .. tail
+end
+
+-- Returns the kernel's table for the client's connection, and the client's endpoint as that table spells it. The local
+-- endpoint is of no use, because HAProxy reports the destination from before any NAT.
+local function locate_client(txn)
+    local address, port = txn.f:fc_src(), txn.f:fc_src_port()
+    if not address then -- an inner frontend, to which the outer one has passed the endpoint
+        address, port = txn.f:fc_pp_unique_id():match("^(.+):(%d+)$")
+    end
+    local bytes = pack_address(address)
+    local words = bytes:gsub("....", function(word) return ("%08X"):format((("=I4"):unpack(word))) end)
+    return #bytes == 4 and "/proc/net/tcp" or "/proc/net/tcp6", ("%s:%04X"):format(words, port)
+end
+
+-- Returns the remote endpoints of the established connections, and when to read them again. `peers` is nil if the
+-- table is not available. The function yields often, so that it does not stall the thread's other requests.
+local function read_snapshot(path)
+    local file, peers, count = io.open(path), {}, 0
+    if file then
+        for line in file:lines() do
+            local peer = line:match("^ *%d+: %S+ (%S+) 01 ")
+            if peer then
+                peers[peer] = true
+            end
+            count = count + 1
+            if count % SOCKETS_PER_YIELD == 0 then
+                core.yield()
+            end
+        end
+        file:close()
+    end
+    local lifetime = POLL_MILLISECONDS + count // SOCKETS_PER_MILLISECOND
+    return { peers = count > 1 and peers or nil, expires_at = now_milliseconds() + lifetime } -- after the header
+end
+
+-- One request reads the table for all of its thread. Its claim expires, because HAProxy may abort it at any yield.
+local function current_snapshot(path)
+    while not snapshots[path] or now_milliseconds() >= snapshots[path].expires_at do
+        if now_milliseconds() >= (claimed_until[path] or 0) then
+            claimed_until[path] = now_milliseconds() + CLAIM_MILLISECONDS
+            snapshots[path] = read_snapshot(path)
+            claimed_until[path] = nil
+            break
+        end
+        core.msleep(SPACING_MILLISECONDS)
+    end
+    return snapshots[path]
+end
+
+-- Asks the kernel, which knows about a closed connection even if HAProxy does not read from it.
+local function has_disconnected(txn)
+    local path, peer = locate_client(txn)
+    for attempt = 1, SNAPSHOTS_TO_MISS do
+        local snapshot = current_snapshot(path)
+        if not snapshot.peers or snapshot.peers[peer] then
+            return false
+        end
+        if attempt < SNAPSHOTS_TO_MISS then
+            core.msleep(math.max(snapshot.expires_at - now_milliseconds(), 0) + 1)
+        end
+    end
+    return true
 end
 
 -- A request leaves `delay` after the hold's end, so it need not check more often than that. If all requests polled at
@@ -36,6 +123,7 @@ core.register_action("hold", { "http-req" }, function(txn, address)
     local position, deadline = txn.f:sc1_conn_cur(), now_milliseconds() + WAIT_SECONDS_MAX * 1000
     local delay = POLL_MILLISECONDS + position * SPACING_MILLISECONDS
     local limit = limits:lookup(address)
+    txn:set_var("txn.is_waiting", true)
     while limit do
         local now = now_milliseconds()
         last_held_at[address] = now
@@ -47,10 +135,17 @@ core.register_action("hold", { "http-req" }, function(txn, address)
         if remaining > 0 and not limits:lookup(address) then -- in HAProxy 3.0, a sleep of 0 ms never ends
             core.msleep(remaining)
         end
-        if has_client_left(txn) then
+        if has_input_closed(txn) then
             return reject(txn)
         end
         limit = limits:lookup(address)
+        if not limit then
+            if has_disconnected(txn) or has_input_closed(txn) then
+                return reject(txn)
+            end
+            limit = limits:lookup(address) -- the check can take long enough for another hold to begin
+        end
     end
+    txn:unset_var("txn.is_waiting")
     txn:set_var("txn.was_held", true)
 end, 1)

@@ -10,12 +10,15 @@ from collections.abc import Iterable, Iterator
 
 from orchestr8.master.ingress.proxy import quoting
 from orchestr8.master.ingress.proxy.files import Files, script_text, section_text
-from orchestr8.master.ingress.proxy.filters import REQUEST
+from orchestr8.master.ingress.proxy.filters import REQUEST, answer
 from orchestr8.master.ingress.routes.model import RuleBackend
 
 _MAP, _TABLE = "held.map", "held"  # as in the scripts
-# In a frontend, this only makes HAProxy notice that a waiting client has closed. A backend would abort any request.
+# In a frontend, this only makes HAProxy 2.6 notice that a waiting client has closed. A backend would abort any request.
 FRONTEND_DEFAULTS = ("option abortonclose",)
+# An inner frontend has no TCP connection that hold.lua could look up, so the outer one sends its peer's endpoint.
+OUTER_FRONTEND_LINE = "unique-id-format %[fc_src]:%[fc_src_port]"
+INNER_SERVER_OPTIONS = "proxy-v2-options unique-id"
 TABLE = section_text(f"backend {_TABLE}", ["stick-table type string len 46 size 100k expire 10s store conn_cur"])
 
 
@@ -32,6 +35,8 @@ def hold_lines(backends: Iterable[RuleBackend]) -> Iterator[str]:
         ip = quoting.ip_address(address)
         yield f"{REQUEST} track-sc1 str({ip}) table {_TABLE} if {{ str({ip}),map_str({_MAP}) -m found }}"
         yield f"{REQUEST} lua.hold {ip} if {{ sc1_tracked }}"
+        # After an error on the client's side, HAProxy aborts the action and would then forward the request.
+        yield answer(503, " if { var(txn.is_waiting) -m found }")
 
 
 def detour_lines(backend: RuleBackend, server_options: str) -> Iterator[str]:

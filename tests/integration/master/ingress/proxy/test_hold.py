@@ -2,23 +2,45 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
+import re
 import select
 import socket
+import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
 import pytest
 
-from orchestr8.master.ingress.routes.model import Routes, Rule, RuleBackend, SessionCookie
+from orchestr8.master.ingress.routes.model import Routes, Rule, RuleBackend, SessionCookie, TrustedProxies
 from orchestr8.worker.agent.host.proxy_files import read_reports, write_holds
 from tests.cluster.api import until
 from tests.support.haproxy import Http2Stream, running_proxy
-from tests.support.ingress.proxy.routes import HTTP, listener
+from tests.support.ingress.proxy.routes import HTTP, HTTPS, certificate, listener
 
 # Each site's cluster IP and namespace
 SITES = {"shop": ("127.97.0.1", "a"), "blog": ("127.97.0.2", "a"), "wiki": ("127.97.0.3", "b")}
 SITES["mail"] = ("127.97.0.4", "c")
+OWN_ADDRESS = "127.97.1.1"
+
+
+class Entrance(NamedTuple):
+    """How clients reach the proxy. A port that is shared with TLS passthrough relays HTTPS to an inner frontend."""
+
+    is_tls: bool = False
+    is_shared: bool = False
+    is_behind_balancer: bool = False
+
+
+ENTRANCES = {
+    "plain": Entrance(),
+    "tls": Entrance(is_tls=True),
+    "shared-port": Entrance(is_tls=True, is_shared=True),
+    "balancer": Entrance(is_behind_balancer=True),
+    "balancer-and-shared-port": Entrance(is_tls=True, is_shared=True, is_behind_balancer=True),
+}
 
 
 class Sites:
@@ -41,6 +63,18 @@ class Sites:
             rules.setdefault(name, Rule(backends=(RuleBackend(addresses=(address,), cluster_address=address),)))
         rules[f"reload{next(self._numbers)}"] = Rule()
         self.proxy.serve(Routes(listeners=tuple(listener(rule, host=name) for name, rule in rules.items())))
+
+    def enter_through(self, entrance):
+        """Serve only the shop, through this entrance."""
+        address = self.servers["shop"].getsockname()
+        rule = Rule(backends=(RuleBackend(addresses=(address,), cluster_address=address),))
+        secure = {"port": HTTPS, "protocol": "HTTPS", "certificates": (certificate("shop"),)} if entrance.is_tls else {}
+        listeners = [listener(rule, host="shop", **secure)]
+        if entrance.is_shared:
+            listeners.append(listener(rule, host="passed", port=HTTPS, protocol="TLS"))
+        networks = ("127.0.0.0/8",) if entrance.is_behind_balancer else ()
+        trusted = TrustedProxies(networks=networks, proxy_protocol=entrance.is_behind_balancer)
+        self.proxy.serve(Routes(listeners=tuple(listeners), trusted=trusted))
 
     def hold(self, *names, seconds=600):
         expiry = int(time.time()) + seconds
@@ -89,6 +123,22 @@ class Sites:
                 holds=lambda reports, before=before: any(each.written_at > before for each in reports),
             )
 
+    def queue_length(self, name):
+        """Return the number of a site's requests that were held and have not ended yet."""
+        found = re.search(rf"key={SITES[name][0]} .*conn_cur=(\d+)", self.proxy.query("show table held"))
+        return int(found[1]) if found else 0
+
+    def wait_for_queue(self, name, length):
+        until(f"{length} requests are held", lambda: self.queue_length(name), holds=lambda found: found == length)
+
+    def assert_rest_is_dropped(self, name):
+        until(
+            "the held requests have ended, or one has reached the server",
+            lambda: self.queue_length(name),
+            holds=lambda length: length == 0 or not self.is_untouched(name),
+        )
+        assert self.is_untouched(name)
+
     def count_wakeups(self):
         lines = self.proxy.query("show activity").splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith("ctxsw:"))
@@ -105,16 +155,22 @@ def status(peer):
     return int(peer.recv(65536).split()[1])
 
 
-@pytest.fixture
-def sites(tmp_path, request):
+@contextlib.contextmanager
+def running_sites(directory, **environment):
     sockets = []
-    with running_proxy(tmp_path, **getattr(request, "param", {})) as proxy:
+    with running_proxy(directory, **environment) as proxy:
         try:
             yield Sites(proxy, sockets)
         finally:
             for each in sockets:
                 each.close()
         assert "runtime error" not in proxy.log and "cannot update" not in proxy.log
+
+
+@pytest.fixture
+def sites(tmp_path, request):
+    with running_sites(tmp_path, **getattr(request, "param", {})) as running:
+        yield running
 
 
 def test_held_posts_survive_a_reload_and_arrive_once_while_other_sites_are_served(sites):
@@ -176,24 +232,67 @@ def test_request_that_has_waited_too_long_gets_503_and_is_never_sent(sites):
     assert sites.respond("shop") == "/next"
 
 
-@pytest.mark.parametrize("is_http2", [False, True])
-def test_post_whose_client_has_left_is_not_sent(sites, is_http2):
+def send_post(sites, entrance, is_http2, path):
+    """Send a whole POST for the shop, and return the connection and, with HTTP/2, the stream."""
+    preamble = b"PROXY TCP4 192.0.2.1 192.0.2.2 1111 2222\r\n" if entrance.is_behind_balancer else b""
+    port = HTTPS if entrance.is_tls else HTTP
+    peer = sites.keep(sites.proxy.connect(port, "shop", tls=entrance.is_tls, http2=is_http2, preamble=preamble))
+    if not is_http2:
+        peer.sendall(f"POST {path} HTTP/1.1\r\nHost: shop\r\nContent-Length: 2\r\n\r\nhi".encode())
+        return peer, None
+    stream = Http2Stream(peer, "shop", path, "POST", {"content-length": "2"})
+    stream.send_body(b"hi")
+    return peer, stream
+
+
+def close_connection(peer, _stream):
+    peer.shutdown(socket.SHUT_WR)  # `close` would reset a connection that has unread data
+
+
+def reset_connection(peer, _stream):
+    peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    peer.close()
+
+
+def cancel_stream(_peer, stream):
+    stream.cancel()
+
+
+@pytest.mark.parametrize("entrance", ENTRANCES.values(), ids=ENTRANCES)
+def test_post_is_sent_only_if_its_client_is_still_there(sites, entrance):
+    sites.enter_through(entrance)
     sites.hold("shop")
-    if is_http2:
-        leaving = sites.keep(sites.proxy.connect(HTTP))
-        stream = Http2Stream(leaving, "shop", "/left", "POST", {"content-length": "2"})
-        stream._http.send_data(1, b"hi", end_stream=True)
-        leaving.sendall(stream._http.data_to_send())
-    else:
-        leaving = sites.post("shop", "/left")
-    sites.settle()
-    leaving.close()
-    staying = sites.post("shop", "/stayed")
-    sites.settle()
-    sites.hold("blog")
-    assert sites.respond("shop") == "/stayed" and status(staying) == 204
+    departures = [(is_http2, leave) for is_http2 in (False, True) for leave in (close_connection, reset_connection)]
+    leaving = [
+        (leave, send_post(sites, entrance, is_http2, f"/{leave.__name__}?http2={is_http2}"))
+        for is_http2, leave in (*departures, (True, cancel_stream))
+    ]
+    peer, _ = send_post(sites, entrance, False, "/stayed")
+    _, stream = send_post(sites, entrance, True, "/stayed")
+    sites.wait_for_queue("shop", len(leaving) + 2)
+    for leave, client in leaving:
+        leave(*client)
     sites.settle()
     assert sites.is_untouched("shop")
+    sites.hold("blog")
+    assert [sites.respond("shop") for _ in range(2)] == ["/stayed"] * 2
+    assert (status(peer), stream.read_answer().status) == (204, 204)
+    sites.assert_rest_is_dropped("shop")
+
+
+# The kernel lists a connection to an IPv4-mapped address among those of IPv6, while its packets stay on 127.0.0.0/8.
+@pytest.mark.parametrize("prefix", ["", "::ffff:"], ids=["ipv4", "ipv6"])
+def test_upload_that_fills_the_buffer_is_not_sent_after_its_client_has_left(tmp_path, prefix):
+    with running_sites(tmp_path, ADDRESS=prefix + OWN_ADDRESS) as sites:
+        sites.proxy.address = OWN_ADDRESS
+        sites.hold("shop")
+        leaving, staying = sites.keep(sites.proxy.connect(HTTP)), sites.post("shop", "/stayed")
+        leaving.sendall(b"POST /left HTTP/1.1\r\nHost: shop\r\nContent-Length: 40000\r\n\r\n" + b"x" * 40_000)
+        sites.wait_for_queue("shop", 2)
+        leaving.close()
+        sites.hold("blog")
+        assert sites.respond("shop") == "/stayed" and status(staying) == 204
+        sites.assert_rest_is_dropped("shop")
 
 
 def test_uploads_around_and_above_the_size_of_the_buffer_are_held(sites, echoes):
