@@ -10,6 +10,7 @@ import socket
 import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from typing import NamedTuple
 
 import pytest
@@ -18,6 +19,7 @@ from orchestr8.master.ingress.routes.model import Routes, Rule, RuleBackend, Ses
 from orchestr8.worker.agent.host.proxy_files import read_reports, write_holds
 from tests.cluster.api import until
 from tests.support.haproxy import Http2Stream, running_proxy
+from tests.support.haproxy_releases import selected_haproxy
 from tests.support.ingress.proxy.routes import HTTP, HTTPS, certificate, listener
 
 # Each site's cluster IP and namespace
@@ -129,7 +131,7 @@ class Sites:
         return int(found[1]) if found else 0
 
     def wait_for_queue(self, name, length):
-        until(f"{length} requests are held", lambda: self.queue_length(name), holds=lambda found: found == length)
+        until(f"{length} requests are held", lambda: self.queue_length(name), holds=lambda it: it == length, step=0.005)
 
     def assert_rest_is_dropped(self, name):
         until(
@@ -331,6 +333,22 @@ def test_full_queues_are_shared_among_namespaces_and_then_among_their_sites(site
     sites.hold()
     for name, count in {"shop": 2, "blog": 2, "wiki": 4, "mail": 4}.items():
         assert [sites.respond(name) for _ in range(count)] == ["/"] * count
+
+
+def test_open_file_limit_lowers_the_number_of_held_requests_as_documented(tmp_path):
+    haproxy, files = selected_haproxy(), 1600
+    replace(haproxy, loader=("prlimit", f"--nofile={files}", *haproxy.loader)).write_launcher(tmp_path)
+    with running_sites(tmp_path, PATH=f"{tmp_path}:/usr/bin") as sites:
+        info = dict(line.split(": ", 1) for line in sites.proxy.query("show info").splitlines() if ": " in line)
+        expected = int(info["Maxconn"]) // 8
+        assert 0.8 * files / 16 < expected <= files / 16  # HAProxy needs a few files for itself and for each thread
+        sites.hold("shop")
+        for count in range(1, expected + 1):
+            sites.post("shop")
+            sites.wait_for_queue("shop", count)  # requests that arrive at the same moment can count each other
+        assert status(sites.post("shop", "/surplus")) == 503
+        sites.hold()
+        assert [sites.respond("shop") for _ in range(expected)] == ["/"] * expected
 
 
 def test_held_request_of_a_session_goes_to_the_cluster_ip_instead_of_the_old_pod(sites):
