@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 import http.client
 import uuid
 
@@ -36,15 +37,31 @@ def _wait_for(proxy, host: str, requests: int) -> list[int]:
     return row
 
 
+def _count_idle_connections(proxy) -> int:
+    rows = csv.DictReader(proxy.query("show stat").splitlines())
+    return sum(int(row["srv_icur"] or 0) for row in rows)
+
+
 def test_failures_of_the_server_and_of_the_proxy_count_as_errors(proxy, echoes):
     proxy.serve(_routes(echoes.start("web"), host="errors.lab"))
     statuses = [
         proxy.ask(HTTP, "errors.lab", path, method=method).status
-        for method, path in (("GET", "/"), ("POST", "/"), ("GET", "/crash/a"), ("POST", "/crash/b"))
+        for method, path in (("GET", "/crash/a"), ("GET", "/"), ("POST", "/"), ("POST", "/crash/b"))
     ]
     proxy.serve(_routes(host="errors.lab"))
-    assert [*statuses, proxy.ask(HTTP, "errors.lab").status] == [200, 200, 502, 502, 503]
+    assert [*statuses, proxy.ask(HTTP, "errors.lab").status] == [502, 200, 200, 502, 503]
     assert _wait_for(proxy, "errors.lab", 5)[ERRORS] == 3
+
+
+def test_get_that_fails_on_a_reused_connection_and_on_every_retry_counts_as_an_error(proxy, echoes, request):
+    proxy.serve(_routes(echoes.start("web"), host="reused.lab"))
+    if proxy.query("show version").startswith("3.0.11-"):
+        reason = "HAProxy closes the client's connection instead of responding (haproxy/haproxy#3414)"
+        request.applymarker(pytest.mark.xfail(reason=reason, raises=http.client.RemoteDisconnected, strict=True))
+    assert proxy.ask(HTTP, "reused.lab").status == 200
+    until("the connection to the server is idle", lambda: _count_idle_connections(proxy), holds=bool)
+    assert proxy.ask(HTTP, "reused.lab", "/crash/reused").status == 502
+    assert _wait_for(proxy, "reused.lab", 2)[ERRORS] == 1
 
 
 def test_latency_is_counted_in_buckets(proxy, echoes):
