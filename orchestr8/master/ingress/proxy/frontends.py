@@ -2,6 +2,7 @@
 
 Invalid input affects only itself: an invalid host or match is omitted, and an invalid rule responds with 500. A port
 with TLS passthrough has a frontend that inspects the SNI and forwards all other connections to an inner frontend.
+A frontend's name ends with its port, which ``hold.lua`` relies on.
 """
 
 from __future__ import annotations

@@ -55,8 +55,8 @@ local function pack_address(address)
     return head .. ("\0"):rep(16 - #head - #tail) .. tail
 end
 
--- Returns the kernel's table for the client's connection, and the client's endpoint as that table spells it. The local
--- endpoint is of no use, because HAProxy reports the destination from before any NAT.
+-- Returns the kernel's table for the client's connection, and the local port and remote endpoint as that table spells
+-- them. The port comes from the frontend's name, because HAProxy reports the destination from before any NAT.
 local function locate_client(txn)
     local address, port = txn.f:fc_src(), txn.f:fc_src_port()
     if not address then -- an inner frontend, to which the outer one has passed the endpoint
@@ -64,18 +64,19 @@ local function locate_client(txn)
     end
     local bytes = pack_address(address)
     local words = bytes:gsub("....", function(word) return ("%08X"):format((("=I4"):unpack(word))) end)
-    return #bytes == 4 and "/proc/net/tcp" or "/proc/net/tcp6", ("%s:%04X"):format(words, port)
+    local connection = ("%04X %s:%04X"):format(txn.f:fe_name():match("%d+$"), words, port)
+    return #bytes == 4 and "/proc/net/tcp" or "/proc/net/tcp6", connection
 end
 
--- Returns the remote endpoints of the established connections, and when to read them again. `peers` is nil if the
--- table is not available. The function yields often, so that it does not stall the thread's other requests.
+-- Returns the established connections, and when to read them again. `established` is nil if the table is not
+-- available. The function yields often, so that it does not stall the thread's other requests.
 local function read_snapshot(path)
-    local file, peers, count = io.open(path), {}, 0
+    local file, established, count = io.open(path), {}, 0
     if file then
         for line in file:lines() do
-            local peer = line:match("^ *%d+: %S+ (%S+) 01 ")
-            if peer then
-                peers[peer] = true
+            local connection = line:match("^ *%d+: %x+:(%x+ %S+) 01 ")
+            if connection then
+                established[connection] = true
             end
             count = count + 1
             if count % SOCKETS_PER_YIELD == 0 then
@@ -85,7 +86,8 @@ local function read_snapshot(path)
         file:close()
     end
     local lifetime = POLL_MILLISECONDS + count // SOCKETS_PER_MILLISECOND
-    return { peers = count > 1 and peers or nil, expires_at = now_milliseconds() + lifetime } -- after the header
+    local has_sockets = count > 1 -- the first line is a header
+    return { established = has_sockets and established or nil, expires_at = now_milliseconds() + lifetime }
 end
 
 -- One request reads the table for all of its thread. Its claim expires, because HAProxy may abort it at any yield.
@@ -104,10 +106,10 @@ end
 
 -- Asks the kernel, which knows about a closed connection even if HAProxy does not read from it.
 local function has_disconnected(txn)
-    local path, peer = locate_client(txn)
+    local path, connection = locate_client(txn)
     for attempt = 1, SNAPSHOTS_TO_MISS do
         local snapshot = current_snapshot(path)
-        if not snapshot.peers or snapshot.peers[peer] then
+        if not snapshot.established or snapshot.established[connection] then
             return false
         end
         if attempt < SNAPSHOTS_TO_MISS then

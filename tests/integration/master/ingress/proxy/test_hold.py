@@ -297,6 +297,21 @@ def test_upload_that_fills_the_buffer_is_not_sent_after_its_client_has_left(tmp_
         sites.assert_rest_is_dropped("shop")
 
 
+def test_another_connection_from_the_same_port_does_not_pass_for_a_client_that_has_left(sites):
+    leaving, other = sites.keep(socket.socket()), sites.keep(socket.socket())
+    for each in (leaving, other):
+        each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    leaving.connect((sites.proxy.address, HTTP))
+    other.bind(leaving.getsockname())
+    other.connect(sites.servers["mail"].getsockname())
+    sites.hold("shop")
+    leaving.sendall(b"POST /left HTTP/1.1\r\nHost: shop\r\nContent-Length: 2\r\n\r\nhi")
+    sites.wait_for_queue("shop", 1)
+    leaving.close()
+    sites.hold("blog")
+    sites.assert_rest_is_dropped("shop")
+
+
 def test_uploads_around_and_above_the_size_of_the_buffer_are_held(sites, echoes):
     address = echoes.start("shop", address=(SITES["shop"][0], 0))
     sites.reload(shop=Rule(backends=(RuleBackend(addresses=(address,), cluster_address=address),)))
