@@ -18,18 +18,17 @@ from tests.runner.report import join_names
 _LOGS = ROOT / ".tmp/results"
 _HISTORY = _LOGS / "test-all"
 _SEEDS_MAX = 1_000_000_000
-_ON_THIS_KERNEL = (*parts.SYSTEM, parts.OTHER_HAPROXY)
 _OTHER_VERSIONS = f"other versions of Podman, and minimal hosts: {join_names((*parts.PODMAN, *parts.DEBIAN))}"
 _FRESH_SEEDS = "fresh seeds; `make test-all` runs these and everything above"
 
 
 def run_system(only: str, quick: bool) -> bool:
-    chosen = _choose(only, _ON_THIS_KERNEL) if only else parts.SYSTEM
+    chosen = _choose(only, parts.SYSTEM) if only else parts.SYSTEM
     outcomes = Execution(_LOGS, _announce, _print_end).run([part.quick() if quick else part for part in chosen])
     not_run = _describe_unfinished(chosen, outcomes)
     if omitted := report.count_omitted(outcomes):
         not_run.append(f"{omitted} tests that are marked as slow")
-    if others := [part for part in _ON_THIS_KERNEL if part not in chosen]:
+    if others := [part for part in parts.SYSTEM if part not in chosen]:
         not_run.append(f"other parts: {join_names(others)}")
     print(report.describe_not_run([*not_run, _OTHER_VERSIONS, "the VM tests", _FRESH_SEEDS]))
     return _conclude(chosen, outcomes, lambda part: f"make test-system ONLY={part.name}" + " QUICK=1" * quick)
@@ -42,7 +41,7 @@ def run_changed(since: str, dry_run: bool) -> bool:
         print(f"Nothing has changed since {base}, so no test was run. Pass SINCE=COMMIT to test earlier changes.")
         return True
     selected = selection.select(changed, files)
-    system = selected.narrow((parts.DEMO, *_ON_THIS_KERNEL))
+    system = selected.narrow((parts.DEMO, *parts.SYSTEM))
     print(f"Files changed since {base}: {len(changed)}. Areas: {', '.join(selected.areas) or 'only tests'}.")
     print("Running the checks, all unit tests, and " + ("these system tests:" if system else "no system tests."))
     for part in system:

@@ -116,16 +116,15 @@ SYSTEM = (
     Part("plugins", 10, tests=_cluster("plugins")),
     Part("kubernetes", 10, tests=("tests/kubernetes",), niceness=5),
     Part("network", 10, tests=_cluster("network")),
+    Part(
+        "other-haproxy",  # the part `integration` runs the same tests with this machine's HAProxy
+        5,
+        tests=tuple(f"tests/integration/master/ingress/{each}" for each in ("classic", "gateway", "proxy")),
+        environment={"O8_HAPROXY": _OTHER_DEBIAN},
+        setup=(*_PROGRAMS, f".tmp/haproxy-{_OTHER_DEBIAN}"),
+        niceness=5,
+    ),
     Part("bench", 1, tests=("tests/bench",)),
-)
-# The part `integration` runs the same tests with this machine's HAProxy.
-OTHER_HAPROXY = Part(
-    "other-haproxy",
-    8,
-    tests=("tests/integration/master/ingress",),
-    environment={"O8_HAPROXY": _OTHER_DEBIAN},
-    setup=(*_PROGRAMS, f".tmp/haproxy-{_OTHER_DEBIAN}"),
-    niceness=5,
 )
 PODMAN = (_podman("4.8.1"), _podman("5.8.2"))
 DEBIAN = (_debian("bookworm"), _debian("trixie"))
@@ -135,4 +134,4 @@ VMS = (
     *(_vm(part, 25, part) for part in (*vm.PLATFORMS, *vm.VARIANTS)),
     *(_vm(part, 80 if part == "replicated_load" else 50, part, load=_WHOLE_MACHINE) for part in vm.REPLICATED),
 )
-ALL = (CHECK, UNIT, DEMO, *SYSTEM, OTHER_HAPROXY, *PODMAN, *DEBIAN, *VMS)
+ALL = (CHECK, UNIT, DEMO, *SYSTEM, *PODMAN, *DEBIAN, *VMS)

@@ -16,7 +16,7 @@ def list_jobs(event: str) -> list[dict[str, str | int]]:
         jobs = {f"test-all ONLY={part.name}": part.minutes for part in parts.ALL}
     else:
         jobs = {"check": parts.CHECK.minutes, "test": parts.UNIT.minutes + parts.DEMO.minutes}
-        jobs |= {f"test-system ONLY={part.name}": part.minutes for part in (*parts.SYSTEM, parts.OTHER_HAPROXY)}
+        jobs |= {f"test-system ONLY={part.name}": part.minutes for part in parts.SYSTEM}
     return [{"arguments": arguments, "minutes": _SETUP_MINUTES + 2 * minutes} for arguments, minutes in jobs.items()]
 
 
