@@ -66,7 +66,9 @@ class Drain:
         self.record("hold" if params.get("seconds") else "release")
         yield SimpleNamespace(receive=receive)
 
-    async def start_successor(self, old, node):
+    async def start_successor(self, old, node, task_status):
+        """Replace a pod. As with a real eviction, the first change is visible when the request returns."""
+        task_status.started()
         app = old.metadata.name
         if self.stop_seconds:  # the successor cannot be scheduled while the old pod has the volume
             self.world.put(with_metadata(self.world.get(Pod, app), deletion_timestamp=self.world.now.wall))
@@ -86,7 +88,7 @@ class Drain:
             if self.refusals < 0 and not dry_run:
                 assert each.metadata.name != "db" or not self.in_flight
                 self.record(f"evict {each.metadata.name}")
-                nursery.start_soon(self.start_successor, each, destination)
+                await nursery.start(self.start_successor, each, destination)
             return self.refusals < 0
 
         pods = [each for each in self.view.list(Pod, "default") if each.spec.node_name == "n1"]
