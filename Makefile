@@ -196,7 +196,8 @@ debian-packages: venv
 	@.ci/packages mmdebstrap debian-archive-keyring zstd
 
 # The libraries that `pip install .` would choose today, and those that it chooses with constraints.txt.
-WHEELS = rm -rf $(1).new $(1) && $(BIN)/pip wheel -q --disable-pip-version-check -w $(1).new $(2) . && mv $(1).new $(1)
+WHEELS = rm -rf $(1).new $(1) && $(BIN)/pip wheel -q --disable-pip-version-check --use-pep517 -w $(1).new $(2) . \
+         && mv $(1).new $(1)
 newest-libraries: venv
 	@$(call WHEELS,.tmp/newest-libraries)
 

@@ -14,8 +14,8 @@ import pytest
 
 # The README requires git, and the others are part of every Debian system.
 BASE_PROGRAMS = (
-    *("apt-config", "bash", "cat", "chmod", "cp", "diff", "dirname", "env", "false", "git", "grep", "head", "ldconfig"),
-    *("ln", "ls", "mkdir", "mv", "rm", "sed", "sh", "sleep", "sort", "tail", "tar", "touch", "tr", "true", "uname"),
+    *("apt-config", "awk", "bash", "cat", "chmod", "cp", "diff", "dirname", "env", "false", "git", "grep", "head"),
+    *("ldconfig", "ln", "ls", "mkdir", "mv", "rm", "sed", "sh", "sleep", "sort", "tar", "touch", "tr", "true", "uname"),
 )
 _STARTS = ("subprocess.Popen", "os.exec", "os.posix_spawn")  # audit events with the program first, the environment last
 _VENV = Path(sys.executable).parent
