@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 
 import click
 
+from orchestr8.cli.deps import command_deps
 from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, DENIED, Failure, reporting_errors
 from orchestr8.cli.options import CLUSTER_OPTIONS, option_value, with_cluster_options
@@ -62,6 +63,7 @@ class Cluster:
 
     ``namespace`` comes from -n or else from the context, and ``explicit_namespace`` only from -n. ``user`` and
     ``groups`` are impersonated. ``applied`` collects the objects that the command changed, for the dashboard link.
+    Procedures take their time from ``clock`` and their keys from ``random_bytes``, so that they can be simulated.
     """
 
     def __init__(
@@ -73,6 +75,7 @@ class Cluster:
         groups: tuple[str, ...] = (),
     ) -> None:
         self.paths = paths
+        self.clock, self.random_bytes = command_deps()
         self.access: Access = access.load(paths, context)
         self.login_hint = ""  # replaces the usual advice after a 401
         if self.access.token_source is not None:

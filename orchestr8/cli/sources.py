@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 from typing import Any
 from urllib.parse import quote
 
@@ -36,12 +35,12 @@ def webhook_url(cluster: Cluster, added: Source) -> str:
 
 def wait_for_answer(cluster: Cluster, requested: Source, wait_seconds: float) -> Source:
     """Return the source once the requested sync has finished. Raises Failure."""
-    deadline, current, name = time.monotonic() + wait_seconds, requested, requested["name"]
+    deadline, current, name = cluster.clock.monotonic_seconds() + wait_seconds, requested, requested["name"]
     with output.ProgressLine() as progress:
         while current["id"] != requested["id"] or current["status"]["answered"] < requested["requested"]:
-            if time.monotonic() >= deadline:
+            if cluster.clock.monotonic_seconds() >= deadline:
                 raise Failure(f"timed out waiting for source {name} to sync", "orchestr8 source list", TIMED_OUT)
             progress.update(f"syncing source/{name}")
-            time.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)
             current = find_source(cluster, name) or current
     return current

@@ -14,7 +14,7 @@ _FETCHED_BYTES = 4096
 
 
 class NameGenerator:
-    """Generates uids and name suffixes from a random source. The same seed gives the same names."""
+    """Generates uids, name suffixes and keys from a random source. The same seed gives the same values."""
 
     def __init__(self, source: random.Random) -> None:
         self._source = source
@@ -26,6 +26,10 @@ class NameGenerator:
 
     def suffix(self, length: int = 5) -> str:
         return "".join(self._source.choices(_SUFFIX_ALPHABET, k=length))
+
+    def random_bytes(self, count: int) -> bytes:
+        """Return bytes for a key or password. They are secure if the generator is ``system_name_generator()``."""
+        return self._source.randbytes(count)
 
 
 def host_name() -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, NamedTuple
 from urllib.parse import quote
@@ -109,7 +108,7 @@ def wait_for_nodes(
 
     ``before`` holds stale reports from an earlier attempt. With ``needed``, those nodes suffice, or else any one.
     """
-    started = shown_at = time.monotonic()
+    started = shown_at = cluster.clock.monotonic_seconds()
     pause = _FIRST_POLL_SECONDS
     with output.ProgressLine() as progress:
         while True:
@@ -117,21 +116,21 @@ def wait_for_nodes(
             image = cluster.api.get(f"{paths.images}/{name}")
             reports = node_reports(image)
             loaded_on = {node["node"] for node in reports if node["state"] == "Loaded"}
-            old = before if time.monotonic() - started < _NODE_RETRY_SECONDS else ()
+            old = before if cluster.clock.monotonic_seconds() - started < _NODE_RETRY_SECONDS else ()
             failed = {
                 node["node"]: node["message"] for node in reports if node["state"] == "Failed" and node not in old
             }
             awaited = ready & needed if needed is not None and ready & loaded_on else ready
             if awaited <= loaded_on | failed.keys():
                 return reports, failed
-            if time.monotonic() > deadline:
+            if cluster.clock.monotonic_seconds() > deadline:
                 waiting = ", ".join(sorted(awaited - loaded_on))
                 hint = "the transfer continues in the background: orchestr8 image list"
                 raise Failure(f"timed out waiting for the image on: {waiting}", hint, TIMED_OUT)
-            if sys.stderr.isatty() or time.monotonic() - shown_at >= _PIPE_LINE_SECONDS:
+            if sys.stderr.isatty() or cluster.clock.monotonic_seconds() - shown_at >= _PIPE_LINE_SECONDS:
                 progress.update(describe_progress(image, ready))
-                shown_at = time.monotonic()
-            time.sleep(pause)
+                shown_at = cluster.clock.monotonic_seconds()
+            cluster.clock.sleep(pause)
             pause = min(1.1 * pause, _LONGEST_POLL_SECONDS)
 
 

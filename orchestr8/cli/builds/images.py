@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import datetime as dt
-import time
 from collections.abc import Iterable, Iterator
 
 import msgspec
@@ -89,7 +87,7 @@ def _explaining_errors(request: BuildRequest) -> Iterator[None]:
 
 
 def _wait_until_loaded(cluster: Cluster, image: Object, nodes: set[str] | None, paths: ImagePaths) -> Object:
-    deadline = time.monotonic() + limits.BUILD_SECONDS
+    deadline = cluster.clock.monotonic_seconds() + limits.BUILD_SECONDS
     reports, failed = wait_for_nodes(cluster, image["metadata"]["name"], node_reports(image), deadline, nodes, paths)
     problems = [f"{node} cannot load the image: {why}" for node, why in failed.items()]
     if problems and not any(each["state"] == "Loaded" for each in reports):
@@ -126,7 +124,7 @@ class _ImageBuild:
         """Return the LoadedImage if the cluster already has it."""
         if (image := self._reusable_image()) is not None:
             echo(f"Image {_name(image)} is up to date", err=True)
-            change = {"metadata": {"annotations": {REQUESTED_AT: dt.datetime.now(dt.UTC).isoformat()}}}
+            change = {"metadata": {"annotations": {REQUESTED_AT: self._cluster.clock.now().isoformat()}}}
             path = f"{self.paths.images}/{image['metadata']['name']}"
             self._cluster.api.request("PATCH", path, change, content_type=MERGE)
         return image
@@ -143,7 +141,7 @@ class _ImageBuild:
         if name:
             echo(f"Built {name}", err=True)
             return dict(self._cluster.api.get(f"{self.paths.images}/{built_object_name(name)}"))
-        name, now = self._new_name(), dt.datetime.now(dt.UTC)
+        name, now = self._new_name(), self._cluster.clock.now()
         is_shared = any(PRIVATE_TO not in each["metadata"]["annotations"] for each in self._earlier)
         owner = None if is_shared else self._cluster.namespace
         image = built_image_object(name, result, source, self._architecture, now, owner)
@@ -178,7 +176,7 @@ class _ImageBuild:
         Call this after the context has been sent, as its files may change until then.
         """
         name, same = self._with_same_inputs()
-        return f"{name}-{time.time_ns() // 1_000_000:x}" if same else name
+        return f"{name}-{int(1000 * self._cluster.clock.now().timestamp()):x}" if same else name
 
     def _with_same_inputs(self) -> tuple[str, list[Object]]:
         name = complete(self._prefix + self._digest_inputs())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Iterator
 
 from orchestr8.api.storage.volume import LOCAL_CLASS
@@ -38,7 +37,7 @@ def create_database(
     _check_options(request)
     name, engine = request.name, ENGINES[request.engine]
     names = object_names(request, read_objects(cluster, {"Deployment": name}).get("Deployment"))
-    live, password, claim = read_objects(cluster, names), secrets.token_hex(24), names[CLAIM]
+    live, password, claim = read_objects(cluster, names), cluster.random_bytes(24).hex(), names[CLAIM]
     claims = [each for each in database_objects(request, live, password) if each["kind"] == CLAIM]
     earlier = None
     if CLAIM in live:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Callable
 
 import click
@@ -108,11 +107,11 @@ def _restore(cluster: Cluster, claim: str, source: str, create: Callable[[], obj
 
 def _scale(cluster: Cluster, replicas: dict[str, int]) -> None:
     """Set the replica counts, and wait until the Deployments that were set to 0 have no pods."""
-    deadline = time.monotonic() + _STOP_SECONDS
+    deadline = cluster.clock.monotonic_seconds() + _STOP_SECONDS
     for name, count in replicas.items():
         item = reference(cluster, "Deployment", name)
         cluster.api.request("PATCH", cluster.path(item), {"spec": {"replicas": count}}, content_type=MERGE)
         while not count and cluster.get(item).get("status", {}).get("replicas"):
-            if time.monotonic() > deadline:
+            if cluster.clock.monotonic_seconds() > deadline:
                 raise Failure(f"the pods of {item.text} did not stop", exit_code=TIMED_OUT)
-            time.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)

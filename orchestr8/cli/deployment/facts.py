@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import secrets
 
 from orchestr8.cli.cluster import Cluster
 from orchestr8.cli.deployment.writing import read_objects
@@ -27,4 +26,4 @@ def read_facts(cluster: Cluster, app: Application, live: Document | None, image:
     with contextlib.suppress(Forbidden):
         selector = f"{APPLICATION_LABEL}={app.name}"
         pods = tuple(cluster.list(cluster.find("pods"), app.namespace, labelSelector=selector)) if live else ()
-    return ApplicationFacts(image=image, sources=sources, pods=pods, random=secrets.token_hex(32))
+    return ApplicationFacts(image=image, sources=sources, pods=pods, random=cluster.random_bytes(32).hex())

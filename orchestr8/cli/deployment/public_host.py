@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import secrets
-import time
 from collections.abc import Mapping
 
 from orchestr8.api.cluster.ingress_settings import LETS_ENCRYPT
@@ -41,7 +39,7 @@ def serve_public_host(cluster: Cluster, host: str, acme_directory: str, *, is_we
     def plan(live: Mapping[str, Document]) -> list[Document]:
         metadata = {"name": PUBLIC_NAME, "namespace": PUBLIC_NAMESPACE}
         secret = live.get("Secret", {"apiVersion": "v1", "kind": "Secret", "metadata": metadata})
-        data = {TOKEN_KEY: base64.b64encode(secrets.token_hex(32).encode()).decode(), **secret.get("data", {})}
+        data = {TOKEN_KEY: base64.b64encode(cluster.random_bytes(32).hex().encode()).decode(), **secret.get("data", {})}
         return [
             secret | {"data": data},
             public_ingress(site.host, live.get("Ingress"), is_webhook_only=is_webhook_only),
@@ -49,7 +47,7 @@ def serve_public_host(cluster: Cluster, host: str, acme_directory: str, *, is_we
 
     write_objects(cluster, ChangeSender(None, "none"), _NAMES, plan)
     site.enable_ingress()
-    site.wait_until_served(PUBLIC_NAME, time.monotonic() + _WAIT_SECONDS, allows_errors=False)
+    site.wait_until_served(PUBLIC_NAME, cluster.clock.monotonic_seconds() + _WAIT_SECONDS, allows_errors=False)
     served = "only git webhooks" if is_webhook_only else "git webhooks, the dashboard and its API, which needs a login"
     echo(f"This address serves {served}. In existing webhook URLs, replace the master's address with it.", err=True)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Iterator, Mapping, Sequence
 
 from orchestr8.api.images.builds import ImageHealthCheck
@@ -56,7 +55,7 @@ class ServiceMonitor:
 
     def check_health(self, services: Sequence[str]) -> None:
         """Raise Failure if a new container keeps crashing, or has failed its check for as long as Docker allows."""
-        now, containers = time.monotonic(), self._containers()
+        now, containers = self._objects.cluster.clock.monotonic_seconds(), self._containers()
         self._check_crashes(containers, services, now)
         for each in containers:
             name, key = self._names[each.service], (each.pod["metadata"]["uid"], each.service)
@@ -97,10 +96,10 @@ class ServiceMonitor:
     def wait_until_stable(self, deadline: float) -> None:
         """Wait until the containers have kept running for a moment, or have succeeded. Raises Failure."""
         restarts: dict[tuple[str, str], int] = {}
-        stable_since, failing_since = time.monotonic(), None
+        stable_since, failing_since = self._objects.cluster.clock.monotonic_seconds(), None
         with output.ProgressLine() as progress:
             while True:
-                containers, now = self._containers(), time.monotonic()
+                containers, now = self._containers(), self._objects.cluster.clock.monotonic_seconds()
                 for each in containers:
                     key, count = (each.pod["metadata"]["uid"], each.service), each.status.get("restartCount", 0)
                     if (problem := _crash_of(each, has_restarted=count > restarts.get(key, count))) is not None:
@@ -117,7 +116,7 @@ class ServiceMonitor:
                 needs_time = failing_since or not all(each.has_succeeded for each in unproven)
                 if not needs_time or now - stable_since >= _STABLE_SECONDS:
                     return
-                time.sleep(_POLL_SECONDS)
+                self._objects.cluster.clock.sleep(_POLL_SECONDS)
 
     def _containers(self) -> list[LiveContainer]:
         found = (each for each in containers_of(self._objects.of_kinds("Pod")) if each.service in self._names)

@@ -6,7 +6,6 @@ import contextlib
 import http.client
 import socket
 import ssl
-import time
 from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import compress, starmap
@@ -83,7 +82,7 @@ class HttpsSite:
             while obstacle := self._find_obstacle(report := self.report(), ingress) or (
                 None if allows_errors else self._server_error(report)
             ):
-                now = time.monotonic()
+                now = self._cluster.clock.monotonic_seconds()
                 if obstacle != previous:
                     previous, since = obstacle, now
                 if now >= min(deadline, since + obstacle.patience_seconds):
@@ -91,7 +90,7 @@ class HttpsSite:
                     message = f"{report['url']} is not served: {obstacle.text}"
                     raise Failure(message, hint, TIMED_OUT if now >= deadline else FAILED)
                 progress.update(obstacle.text)
-                time.sleep(_POLL_SECONDS)
+                self._cluster.clock.sleep(_POLL_SECONDS)
         output.print_warnings(report["problems"][ingress])
         output.print_warnings(filter(None, [site_check.server_error(report, self._results)]))
         _warn_about_unreachable(self._unreachable)

@@ -10,12 +10,12 @@ import datetime as dt
 import json
 import re
 import sys
-import time
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 import click
 
+from orchestr8.cli.deps import command_deps
 from orchestr8.cli.display.problem_list import print_problem
 from orchestr8.cli.display.wrapping import DEFAULT_WIDTH, echo, terminal_width, truncate, wrap, wrap_words
 from orchestr8.util.terminal_text import WIPED_LINE, sanitized, styled, visible_length
@@ -162,7 +162,7 @@ def print_warnings(texts: Iterable[str]) -> None:
 
 def age_of(timestamp: str) -> str:
     """Return the age of an API timestamp."""
-    return format_age(time.time() - dt.datetime.fromisoformat(timestamp).timestamp())
+    return format_age(command_deps().clock.now().timestamp() - dt.datetime.fromisoformat(timestamp).timestamp())
 
 
 def format_age(seconds: float) -> str:
@@ -195,7 +195,8 @@ class ProgressLine:
     _DELAY_SECONDS = 1.0
 
     def __init__(self) -> None:
-        self._since = time.monotonic()
+        self._clock = command_deps().clock
+        self._since = self._clock.monotonic_seconds()
         self._terminal = sys.stderr.isatty()
         self._shown = ""
 
@@ -212,7 +213,7 @@ class ProgressLine:
 
     def update(self, text: str, reason: str = "") -> None:
         """Show the progress and the reason for a delay. If both do not fit, the reason gets most of the line."""
-        waited = time.monotonic() - self._since
+        waited = self._clock.monotonic_seconds() - self._since
         if waited < self._DELAY_SECONDS:
             return
         if self._terminal:

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import datetime as dt
 import json
-import secrets
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
@@ -69,11 +66,11 @@ class ComposeUp:
     def __init__(self, objects: ProjectObjects, project: Project, sources: BindSources, options: UpOptions) -> None:
         self._objects, self._cluster = objects, objects.cluster
         self._project, self._sources, self._options = project, sources, options
-        self.deadline = time.monotonic() + options.wait_seconds
+        self.deadline = self._cluster.clock.monotonic_seconds() + options.wait_seconds
         self._live = {key_of(each): each for each in objects.of_kinds(*KINDS)}
         self._workloads = [each for each in self._live.values() if each["kind"] in WORKLOADS]
         claims = [each for each in self._live.values() if each["kind"] == CLAIM]
-        self._key = recorded_key(project.name, self._live.values(), secrets.token_bytes(32))
+        self._key = recorded_key(project.name, self._live.values(), self._cluster.random_bytes(32))
         self._state = dataclasses.replace(
             recorded_state(project, self._workloads, claims),
             may_always_pull=options.pull in ("policy", "always"),
@@ -146,16 +143,16 @@ class ComposeUp:
             return
         workload, images = request
         path = self._cluster.path(self._objects.ref(*key_of(workload)))
-        for value in (" ".join([dt.datetime.now(dt.UTC).isoformat(), *images]), None):
+        for value in (" ".join([self._cluster.clock.now().isoformat(), *images]), None):
             patch = {"metadata": {"annotations": {BEFORE_MIGRATION: value}}}
             self._warn(self._cluster.api.request("PATCH", path, patch, content_type=MERGE).warnings)
 
     def _prepare_claims(self, conversion: ConvertedProject) -> None:
         if self._options.prepare_claims is None or not (claims := self._new_claims(conversion)):
             return
-        started = time.monotonic()
+        started = self._cluster.clock.monotonic_seconds()
         self._options.prepare_claims({key_of(each)[1]: partial(self._apply_all, [each]) for each in claims})
-        self.deadline += time.monotonic() - started  # a prompt or a restore can take any time
+        self.deadline += self._cluster.clock.monotonic_seconds() - started  # a prompt or a restore can take any time
         self._live |= {key_of(each): each for each in self._objects.of_kinds(CLAIM)}
 
     def _warn(self, warnings: Iterable[str]) -> None:
@@ -165,7 +162,7 @@ class ComposeUp:
 
     def _convert(self, recreated: Iterable[str] = ()) -> ConvertedProject:
         """Convert the project such that the pods of these services, and those that restart with them, are replaced."""
-        conversion, now = convert(self._project, self._sources, self._state), dt.datetime.now(dt.UTC).isoformat()
+        conversion, now = convert(self._project, self._sources, self._state), self._cluster.clock.now().isoformat()
         stamps = recreation_times(conversion.pods.values(), self._state.recreated, dict.fromkeys(recreated, now))
         if stamps != filled(**self._state.recreated):
             conversion = convert(self._project, self._sources, dataclasses.replace(self._state, recreated=stamps))

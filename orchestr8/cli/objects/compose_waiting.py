@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -66,7 +65,9 @@ class ServiceWaiter:
     def _wait_rolled_out(self, owner: str) -> None:
         if owner not in self._rolled_out:
             item, check = self._workload(owner), partial(self._check, self._groups[owner].members)
-            wait_rolled_out(self._cluster, item, item.namespace, self._deadline - time.monotonic(), check)
+            wait_rolled_out(
+                self._cluster, item, item.namespace, self._deadline - self._cluster.clock.monotonic_seconds(), check
+            )
             self._rolled_out.add(owner)
 
     def _wait_for_a_container(self, name: str, condition: str) -> None:
@@ -84,7 +85,7 @@ class ServiceWaiter:
                 if rollout_progress(workload)[0] and not (condition == _COMPLETED and containers):
                     return
                 self._check([name])
-                timed_out = time.monotonic() >= self._deadline
+                timed_out = self._cluster.clock.monotonic_seconds() >= self._deadline
                 finder.check(workload, force=timed_out)
                 if finder.problem and any(map(_is_restarted_after_success, containers)):
                     hint = 'set `restart: "no"` for a service that is meant to exit'
@@ -97,7 +98,7 @@ class ServiceWaiter:
                 if timed_out or finder.is_persistent:
                     raise Failure(text, problem["remedy"], TIMED_OUT if timed_out else FAILED)
                 progress.update(text)
-                time.sleep(_POLL_SECONDS)
+                self._cluster.clock.sleep(_POLL_SECONDS)
 
 
 def _has_reached(container: LiveContainer, condition: str) -> bool:

@@ -5,8 +5,6 @@ This serves dry runs, a node that leaves by itself, and clusters whose leader ru
 
 from __future__ import annotations
 
-import datetime as dt
-import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -52,7 +50,7 @@ def select_node_pods(cluster: Cluster, node: str, labels: str | None, rules: Dra
             return False
 
     pods = cluster.list(cluster.find("pods"), None, fieldSelector=f"spec.nodeName={node}", labelSelector=labels)
-    return select_pods(node, pods, rules, dt.datetime.now(dt.UTC), has_daemon_set)
+    return select_pods(node, pods, rules, cluster.clock.now(), has_daemon_set)
 
 
 @dataclass(slots=True)
@@ -83,7 +81,9 @@ class PodRemoval:
 
         Raises Failure on timeout.
         """
-        deadline = time.monotonic() + self.timeout_seconds if self.timeout_seconds else float("inf")
+        deadline = (
+            self.cluster.clock.monotonic_seconds() + self.timeout_seconds if self.timeout_seconds else float("inf")
+        )
         if self.copies is None or self.dry_run:
             self._remove_pods(pods, deadline)
             return
@@ -100,7 +100,7 @@ class PodRemoval:
         with output.ProgressLine() as progress:
             while True:
                 for each in remaining:
-                    if not each.is_accepted and time.monotonic() >= each.retry_at:
+                    if not each.is_accepted and self.cluster.clock.monotonic_seconds() >= each.retry_at:
                         self._request_removal(resource, each, progress)
                 remaining = (
                     []
@@ -112,7 +112,7 @@ class PodRemoval:
                 descriptions = [
                     f"{pod_label(each.pod)} ({each.blocked_by or describe_termination(each.pod)})" for each in remaining
                 ]
-                if time.monotonic() >= deadline:
+                if self.cluster.clock.monotonic_seconds() >= deadline:
                     raise Failure(
                         f"timed out waiting for {', '.join(descriptions)}",
                         "run the command again to continue",
@@ -120,7 +120,7 @@ class PodRemoval:
                     )
                 gone = f"{total - len(remaining)} of {total} pods removed"
                 progress.update(f"{gone}; {descriptions[0]}" + (" ..." if remaining[1:] else ""))
-                time.sleep(_POLL_SECONDS)
+                self.cluster.clock.sleep(_POLL_SECONDS)
 
     @property
     def _deleted_errors(self) -> tuple[type[Exception], ...]:
@@ -143,7 +143,7 @@ class PodRemoval:
         except self._deleted_errors:
             pass
         except TooManyRequests as error:
-            eviction.retry_at = time.monotonic() + _RETRY_SECONDS
+            eviction.retry_at = self.cluster.clock.monotonic_seconds() + _RETRY_SECONDS
             reason = "; ".join(cause.message for cause in error.causes) or error.message
             if reason != eviction.blocked_by:
                 progress.print_line(f"cannot evict pod {namespace}/{name} yet: {reason}", err=True)
@@ -160,7 +160,7 @@ class PodRemoval:
             current = None
         if current is not None and current["metadata"].get("uid") == metadata.get("uid"):
             eviction.pod = current
-            if not is_overdue(current, self.rules, dt.datetime.now(dt.UTC)):
+            if not is_overdue(current, self.rules, self.cluster.clock.now()):
                 return False
             seconds = self.rules.forget_after_seconds
             progress.print_line(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
@@ -96,7 +95,7 @@ class ImageInspector:
 
     def _create(self, place: Place, requests: list[InspectionRequest]) -> str:
         """Return the name of the new pod, or "" if the user may not create it."""
-        seconds = int(max(self._deadline - time.monotonic(), 0) + _START_SECONDS)
+        seconds = int(max(self._deadline - self._cluster.clock.monotonic_seconds(), 0) + _START_SECONDS)
         spec = {"activeDeadlineSeconds": seconds, **self._placement(place)}
         for body in inspection_pods([(each.image, each.policy) for each in requests], self._labels, spec, place.mode):
             with contextlib.suppress(Forbidden):
@@ -125,22 +124,22 @@ class ImageInspector:
     def _collect(self, pods: dict[str, list[InspectionRequest]]) -> dict[InspectionRequest, ImageReport | str]:
         results: dict[InspectionRequest, ImageReport | str] = {}
         selector = ",".join(f"{key}={value}" for key, value in self._labels.items())
-        start_by = time.monotonic() + _START_SECONDS
+        start_by = self._cluster.clock.monotonic_seconds() + _START_SECONDS
         with output.ProgressLine() as progress:
             while pods:
                 listed = self._cluster.list(self._pods, self._cluster.namespace, labelSelector=selector)
                 found = {each["metadata"]["name"]: each for each in listed}
                 for name, requests in list(pods.items()):
                     pod = found.get(name, {})
-                    results |= _results(pod, requests, is_late=time.monotonic() >= start_by)
+                    results |= _results(pod, requests, is_late=self._cluster.clock.monotonic_seconds() >= start_by)
                     if not pod or document_has_finished(pod) or all(each in results for each in requests):
                         del pods[name]
                 if waiting := [each.image for group in pods.values() for each in group if each not in results]:
                     text = next(_progress(found.values()), f"waiting for image {waiting[0]}")
-                    if time.monotonic() >= self._deadline:
+                    if self._cluster.clock.monotonic_seconds() >= self._deadline:
                         raise Failure(f"timed out: {text}", "try again with a longer --timeout", TIMED_OUT)
                     progress.update(text)
-                    time.sleep(_POLL_SECONDS)
+                    self._cluster.clock.sleep(_POLL_SECONDS)
         return results
 
 

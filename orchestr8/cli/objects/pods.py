@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from typing import Any
 
 import click
@@ -33,7 +32,7 @@ def find_pod(cluster: Cluster, what: str, pod_timeout: str = "0") -> tuple[Pod, 
     A ready pod of the newest revision is preferred, and a terminating one is never chosen for a workload.
     ``pod_timeout`` is how long to wait for a workload's pod to be running. Raises NotFound.
     """
-    deadline = time.monotonic() + duration_seconds(pod_timeout)
+    deadline = cluster.clock.monotonic_seconds() + duration_seconds(pod_timeout)
     while True:
         pods, named = find_pods(cluster, what)
         if named["kind"] == "Pod":
@@ -41,10 +40,10 @@ def find_pod(cluster: Cluster, what: str, pod_timeout: str = "0") -> tuple[Pod, 
         staying = [pod for pod in pods if not _is_terminating(pod)]
         if running := [pod for pod in staying if (pod.get("status") or {}).get("phase") == "Running"]:
             return _of_newest_revision(cluster, list(filter(document_is_ready, running)) or running)[0], named
-        if time.monotonic() >= deadline:
+        if cluster.clock.monotonic_seconds() >= deadline:
             terminating = f", {len(pods) - len(staying)} terminating" if staying != pods else ""
             raise NotFound(f"{what} has no running pod ({len(pods)} in total{terminating})")
-        time.sleep(_POLL_SECONDS)
+        cluster.clock.sleep(_POLL_SECONDS)
 
 
 def current_pods(cluster: Cluster, pods: list[Pod]) -> list[Pod]:
@@ -180,7 +179,7 @@ def wait_started(cluster: Cluster, pod: str, container: str, wait_seconds: float
 
     Prints the waiting reason whenever it changes. Raises DeadlineExceeded.
     """
-    deadline, last_reason = time.monotonic() + wait_seconds, ""
+    deadline, last_reason = cluster.clock.monotonic_seconds() + wait_seconds, ""
     while True:
         document = cluster.get(ResourceRef(cluster.find("pods"), pod))
         state = _status(document, container).get("state") or {}
@@ -191,9 +190,9 @@ def wait_started(cluster: Cluster, pod: str, container: str, wait_seconds: float
         if reason != last_reason:
             echo(f"waiting for the container to start: {reason}", err=True)
             last_reason = reason
-        if time.monotonic() > deadline:
+        if cluster.clock.monotonic_seconds() > deadline:
             raise DeadlineExceeded(f"container {container} did not start within {wait_seconds:.0f} s: {reason}")
-        time.sleep(_POLL_SECONDS)
+        cluster.clock.sleep(_POLL_SECONDS)
 
 
 def wait_exit_code(cluster: Cluster, pod: str, container: str, wait_seconds: float) -> int:
@@ -201,13 +200,13 @@ def wait_exit_code(cluster: Cluster, pod: str, container: str, wait_seconds: flo
 
     Raises DeadlineExceeded.
     """
-    deadline = time.monotonic() + wait_seconds
-    while time.monotonic() < deadline:
+    deadline = cluster.clock.monotonic_seconds() + wait_seconds
+    while cluster.clock.monotonic_seconds() < deadline:
         status = _status(cluster.get(ResourceRef(cluster.find("pods"), pod)), container)
         for state in (status.get("state") or {}, status.get("lastState") or {}):
             if "terminated" in state:
                 return int(state["terminated"].get("exitCode", 0))
-        time.sleep(_POLL_SECONDS)
+        cluster.clock.sleep(_POLL_SECONDS)
     raise DeadlineExceeded(f"pod {pod} did not exit within {wait_seconds:.0f} s")
 
 

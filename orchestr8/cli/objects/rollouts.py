@@ -5,7 +5,6 @@ The rules are those of ``kubectl rollout status``.
 
 from __future__ import annotations
 
-import time
 from typing import Any
 from urllib.parse import quote
 
@@ -180,7 +179,7 @@ class PodProblemFinder:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._checked_at = time.monotonic()  # delay the first check, since most pods start quickly
+        self._checked_at = cluster.clock.monotonic_seconds()  # delay the first check, since most pods start quickly
         self._since = 0.0
         self.problem: Document | None = None
 
@@ -188,11 +187,12 @@ class PodProblemFinder:
     def is_persistent(self) -> bool:
         """Return whether the problem has persisted for a while and will not resolve itself."""
         return (
-            bool(self.problem and self.problem.get("lasting")) and time.monotonic() - self._since >= _PERSISTENT_SECONDS
+            bool(self.problem and self.problem.get("lasting"))
+            and self._cluster.clock.monotonic_seconds() - self._since >= _PERSISTENT_SECONDS
         )
 
     def check(self, workload: Document, *, force: bool = False) -> None:
-        now = time.monotonic()
+        now = self._cluster.clock.monotonic_seconds()
         if now - self._checked_at < _CHECK_SECONDS and not force:
             return
         self._checked_at = now

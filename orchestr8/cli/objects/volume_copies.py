@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 from orchestr8.api.encoding import codec
 from orchestr8.api.storage.redundancy import ReplicatedVolume, replicated_volumes
 from orchestr8.api.storage.replication import REPLICATION
@@ -46,14 +44,14 @@ class CopyWaiter:
                         announced.add(each.label)
                         progress.print_line(sanitized(self._announcement(each, node)), err=True)
                 states = sanitized("; ".join(f"{each.label} is {each.describe()}" for each in volumes))
-                if (seconds_left := deadline - time.monotonic()) <= 0:
+                if (seconds_left := deadline - self._cluster.clock.monotonic_seconds()) <= 0:
                     raise Failure(
                         f"timed out waiting for the replicated volumes on {node} to be Protected: {states}",
                         f"see `orchestr8 status` and run the command again, or add {self._skip_option}",
                         TIMED_OUT,
                     )
                 progress.update(states)
-                time.sleep(min(_POLL_SECONDS, seconds_left))
+                self._cluster.clock.sleep(min(_POLL_SECONDS, seconds_left))
         return bool(announced)
 
     def _announcement(self, volume: ReplicatedVolume, node: str) -> str:

@@ -7,7 +7,6 @@ expired.
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
@@ -45,7 +44,7 @@ def follow(
         except Unavailable as error:
             echo(f"{error.message}; trying another master", err=True)
             cluster.api.next_server()
-            time.sleep(_RETRY_SECONDS)
+            cluster.clock.sleep(_RETRY_SECONDS)
 
 
 def _events(cluster: Cluster, path: str, accept: str) -> Iterator[tuple[str, Document]]:

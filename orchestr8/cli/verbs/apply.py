@@ -5,7 +5,6 @@ The server merges each object (docs/development/design/server-side-apply.md).
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -133,9 +132,12 @@ def _defined_kinds(definition: dict[str, Any]) -> set[tuple[str, str]]:
 
 def wait_until_served(cluster: Cluster, manifest: Manifest) -> None:
     """Wait a few seconds at most for the API to serve a kind that an earlier manifest defined."""
-    deadline = time.monotonic() + _SERVED_SECONDS
-    while cluster.catalogue().by_kind(manifest.api_version, manifest.kind) is None and time.monotonic() < deadline:
-        time.sleep(_POLL_SECONDS)
+    deadline = cluster.clock.monotonic_seconds() + _SERVED_SECONDS
+    while (
+        cluster.catalogue().by_kind(manifest.api_version, manifest.kind) is None
+        and cluster.clock.monotonic_seconds() < deadline
+    ):
+        cluster.clock.sleep(_POLL_SECONDS)
         cluster.catalogue(fresh=True)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 import click
@@ -89,7 +88,7 @@ def set_(
             if not any(each["isReady"] and each["automaticUpdates"] is None for each in described["nodes"]):
                 break
             progress.update("checking the hosts' automatic updates")
-            time.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)
     _print_window(cluster, described)
 
 

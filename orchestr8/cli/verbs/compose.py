@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -209,7 +208,7 @@ def pull(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: s
 
     The next `up` replaces the pods whose image has changed.
     """
-    deadline = time.monotonic() + duration_seconds(timeout)
+    deadline = cluster.clock.monotonic_seconds() + duration_seconds(timeout)
     project = load(_options(), services)
     objects = _project_objects(cluster, project.name)
     imported = ImportedImages(objects, project.name)
@@ -273,7 +272,7 @@ def down(cluster: Cluster, services: tuple[str, ...], volumes: bool, timeout: st
 
     Volumes are kept unless you pass -v.
     """
-    deadline = time.monotonic() + duration_seconds(timeout)
+    deadline = cluster.clock.monotonic_seconds() + duration_seconds(timeout)
     objects = _project_objects(cluster)
     found = objects.of_kinds(*KINDS)
     found = _filter_by_service(found, services) if services else [*found, *objects.inspection_pods()]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -143,7 +142,7 @@ def replace(
     """Replace objects entirely with the contents of files."""
     if force and sender.is_dry:
         raise BadRequest("--force cannot be combined with --dry-run")
-    deadline = time.monotonic() + duration_seconds(timeout)
+    deadline = cluster.clock.monotonic_seconds() + duration_seconds(timeout)
     for manifest in manifests.read(sources, recursive=recursive):
         placed = files.place(cluster, manifest)
         live = cluster.api.get(placed.path)

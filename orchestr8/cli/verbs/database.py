@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 from contextlib import suppress
 from typing import Any
 
@@ -178,7 +177,7 @@ def delete(cluster: Cluster, name: str, yes: bool) -> None:
         with suppress(NotFound):
             cluster.api.request("DELETE", cluster.path(item), {"preconditions": {"uid": uid}})
         click.echo(f"{item.text} deleted")
-    wait_for_deletion(cluster, objects, time.monotonic() + _DELETE_SECONDS)
+    wait_for_deletion(cluster, objects, cluster.clock.monotonic_seconds() + _DELETE_SECONDS)
 
 
 def _state(deployment: dict[str, Any]) -> str:
@@ -189,7 +188,7 @@ def _state(deployment: dict[str, Any]) -> str:
 
 def _wait_for_pod(cluster: Cluster, name: str) -> str:
     """Return the name of the ready pod. Only a starting server gets much time, because it may be replaying its log."""
-    started = starting_at = time.monotonic()
+    started = starting_at = cluster.clock.monotonic_seconds()
     finder, item = PodProblemFinder(cluster), ResourceRef(cluster.find("deployments"), name, cluster.namespace)
     with output.ProgressLine() as progress:
         while True:
@@ -198,7 +197,7 @@ def _wait_for_pod(cluster: Cluster, name: str) -> str:
                 if document_is_ready(pod) and "deletionTimestamp" not in pod["metadata"]:
                     return str(pod["metadata"]["name"])
             finder.check(deployment := cluster.get(item))
-            now, is_scheduled = time.monotonic(), any(each["spec"].get("nodeName") for each in pods)
+            now, is_scheduled = cluster.clock.monotonic_seconds(), any(each["spec"].get("nodeName") for each in pods)
             if any(each["status"].get("phase") == "Running" for each in pods) or (is_scheduled and not finder.problem):
                 starting_at = now
             is_stuck = finder.is_persistent or now - starting_at >= _STUCK_SECONDS
@@ -209,4 +208,4 @@ def _wait_for_pod(cluster: Cluster, name: str) -> str:
             progress.update(
                 f"waiting until database {name} is ready", finder.problem["cause"] if finder.problem else ""
             )
-            time.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 import click
@@ -60,7 +59,7 @@ def delete(
     **options: Any,
 ) -> None:
     """Delete objects by name, label or file."""
-    deadline = time.monotonic() + duration_seconds(timeout)
+    deadline = cluster.clock.monotonic_seconds() + duration_seconds(timeout)
     targets = selection.items(cluster, what)
     if selection.sources:
         targets.reverse()  # delete in reverse order of creation
@@ -110,7 +109,7 @@ def wait_for_deletion(cluster: Cluster, deleted: list[tuple[ResourceRef, str]], 
     with output.ProgressLine() as progress:
         for item, uid in deleted:
             while not _is_deleted(cluster, item, uid):
-                if time.monotonic() >= deadline:
+                if cluster.clock.monotonic_seconds() >= deadline:
                     where = f" -n {item.namespace}" if item.namespace else ""
                     raise Failure(
                         f"timed out waiting for {item.text} to be deleted",
@@ -118,7 +117,7 @@ def wait_for_deletion(cluster: Cluster, deleted: list[tuple[ResourceRef, str]], 
                         TIMED_OUT,
                     )
                 progress.update(f"waiting for {item.text} to be deleted")
-                time.sleep(_POLL_SECONDS)
+                cluster.clock.sleep(_POLL_SECONDS)
 
 
 def _is_deleted(cluster: Cluster, item: ResourceRef, uid: str) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -116,7 +115,7 @@ def _expose_host(
     if not sender.is_dry:
         site.enable_ingress()
         with keeping_stdout_for_objects(sender):
-            site.wait_until_served(name, time.monotonic() + wait_seconds)
+            site.wait_until_served(name, cluster.clock.monotonic_seconds() + wait_seconds)
 
 
 def _check_reusable(service: Document, target: Document, overrides: str | None, options: dict[str, Any]) -> None:

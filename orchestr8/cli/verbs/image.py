@@ -7,7 +7,6 @@ load resumes it.
 from __future__ import annotations
 
 import contextlib
-import time
 from pathlib import Path
 from typing import Any
 
@@ -74,7 +73,7 @@ def load(cluster: Cluster, file: Path, names: tuple[str, ...], no_wait: bool, ti
 
     FILE is a docker-archive or an OCI archive. Nodes that are down or join later receive the image when they connect.
     """
-    deadline = time.monotonic() + duration_seconds(timeout)
+    deadline = cluster.clock.monotonic_seconds() + duration_seconds(timeout)
     with Archive(file) as archive:
         with output.ProgressLine() as progress:
             images = archive.images(lambda percent: progress.update(f"read {percent // 5 * 5}% of {file.name}"))

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import datetime as dt
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -157,7 +155,7 @@ def undo(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions, *
 @with_cluster
 def restart(cluster: Cluster, what: tuple[str, ...], selection: SelectionOptions) -> None:
     """Replace all pods with a rolling update."""
-    now = dt.datetime.now().astimezone().isoformat(timespec="seconds")
+    now = cluster.clock.now().astimezone().isoformat(timespec="seconds")
     change = {"spec": {"template": {"metadata": {"annotations": {_RESTARTED_AT: now}}}}}
     _patch(cluster, what, selection, change, "restarted")
 
@@ -272,18 +270,18 @@ def _workloads_among(cluster: Cluster, owners: list[str], namespace: str) -> lis
 
 def _wait_for_followers(cluster: Cluster, item: ResourceRef, wait_seconds: float) -> None:
     """Wait until the workers and cron jobs made with --from have the Deployment's version. Raises Failure."""
-    deadline, followers = time.monotonic() + wait_seconds, list[ResourceRef]()
+    deadline, followers = cluster.clock.monotonic_seconds() + wait_seconds, list[ResourceRef]()
     for resource in (cluster.find(kind.lower()) for kind in FOLLOWER_KINDS):
         with contextlib.suppress(Forbidden):
             found = cluster.list(resource, item.namespace, labelSelector=f"{FOLLOWS}={item.name}")
             followers += [ResourceRef(resource, each["metadata"]["name"], item.namespace) for each in found]
     for follower in followers:
         while (live := cluster.get(follower)) != updated_follower(live, cluster.get(item)):
-            if time.monotonic() >= deadline:
+            if cluster.clock.monotonic_seconds() >= deadline:
                 raise Failure(f"{follower.text} has not followed {item.text} yet", "orchestr8 status", TIMED_OUT)
-            time.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)
         if follower.resource.kind == "Deployment" and not live["spec"].get("paused"):
-            wait_rolled_out(cluster, follower, item.namespace, deadline - time.monotonic())
+            wait_rolled_out(cluster, follower, item.namespace, deadline - cluster.clock.monotonic_seconds())
 
 
 def _print_diff(cluster: Cluster, item: ResourceRef, number: int) -> None:
@@ -311,7 +309,7 @@ def wait_rolled_out(
 
     A persistent problem ends the wait early, and so does an error from ``check``.
     """
-    deadline = time.monotonic() + wait_seconds
+    deadline = cluster.clock.monotonic_seconds() + wait_seconds
     finder = PodProblemFinder(cluster)
     with output.ProgressLine() as progress:
         while True:
@@ -324,13 +322,13 @@ def wait_rolled_out(
             if done:
                 break
             check()
-            timed_out = time.monotonic() >= deadline
+            timed_out = cluster.clock.monotonic_seconds() >= deadline
             finder.check(workload, force=timed_out)
             if timed_out or finder.is_persistent:
                 hint = f"for details: orchestr8 describe {item.text} -n {namespace}"
                 raise with_problem(Failure(text, hint, TIMED_OUT if timed_out else FAILED), finder.problem)
             progress.update(text, finder.problem["cause"] if finder.problem else "")
-            time.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)
     echo(text)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -64,7 +63,7 @@ def wait(
     """Wait until objects meet a condition."""
     checks = [(text, _parse_condition(text)) for text in conditions]
     limit = _MAX_WAIT_SECONDS if timeout.startswith("-") else duration_seconds(timeout)
-    deadline = time.monotonic() + limit
+    deadline = cluster.clock.monotonic_seconds() + limit
     sender = ChangeSender(output_format, "none")
     items = selection.items(cluster, what)
     if not items and conditions != ("delete",):
@@ -83,9 +82,9 @@ def wait(
                         document = None
                     except Unavailable:
                         # Outlast an election or a restart, but report at once a cluster that never responded.
-                        if not has_responded or time.monotonic() >= deadline:
+                        if not has_responded or cluster.clock.monotonic_seconds() >= deadline:
                             raise
-                        time.sleep(_POLL_SECONDS)
+                        cluster.clock.sleep(_POLL_SECONDS)
                         continue
                     has_responded = True
                     if text == "delete" and document is not None:
@@ -98,11 +97,11 @@ def wait(
                         if document is not None or text != "delete":
                             sender.show(item, document or {}, "condition met")
                         break
-                    if time.monotonic() >= deadline:
+                    if cluster.clock.monotonic_seconds() >= deadline:
                         overdue.append(item.text)
                         break
                     progress.update(f"waiting for {text} of {item.text}")
-                    time.sleep(_POLL_SECONDS)
+                    cluster.clock.sleep(_POLL_SECONDS)
     if overdue:
         raise Failure(
             f"timed out waiting for {' and '.join(conditions)} of {', '.join(overdue)}",

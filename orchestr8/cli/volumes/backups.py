@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 import json
-import time
 from pathlib import Path
 from typing import Any
 
@@ -124,9 +123,9 @@ def _save_to_file(cluster: Cluster, claim: str, path: Path) -> None:
                 data, last_bytes = received[:-NOTES_BYTES], received[-NOTES_BYTES:]
                 length_bytes += file.write(data)
                 check.feed(data)
-                if time.monotonic() >= next_update:  # without a terminal, each update is a line
+                if cluster.clock.monotonic_seconds() >= next_update:  # without a terminal, each update is a line
                     progress.update(f"{format_size(length_bytes)} received")
-                    next_update = time.monotonic() + 1
+                    next_update = cluster.clock.monotonic_seconds() + 1
             if (notes := decode_notes(last_bytes)) is None:
                 length_bytes += file.write(last_bytes)
                 check.feed(last_bytes)

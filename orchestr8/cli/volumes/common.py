@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from typing import Any
 from urllib.parse import quote
 
@@ -110,7 +109,7 @@ class _Follower:
                     ) from error
             progress.update(f"reconnecting to follow operation {self.name}")
             self._cluster.api.next_server()
-            time.sleep(_RECONNECT_SECONDS)
+            self._cluster.clock.sleep(_RECONNECT_SECONDS)
             path, body, silent_seconds = operation_path(self._namespace, self.name), None, _SILENT_SECONDS
 
     def _read(self, progress: output.ProgressLine, path: str, body: Any, silent_seconds: float) -> dict[str, Any]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -44,10 +43,10 @@ def waiting_for_pods(cluster: Cluster, claim: str, wait_seconds: float) -> Itera
 
 
 def _wait_until_ready(cluster: Cluster, claim: str, wait_seconds: float) -> Failure | None:
-    deadline, finder = time.monotonic() + wait_seconds, PodProblemFinder(cluster)
+    deadline, finder = cluster.clock.monotonic_seconds() + wait_seconds, PodProblemFinder(cluster)
     with output.ProgressLine() as progress:
         while not (pods := _pods_using(cluster, claim)) or not all(map(document_is_ready, pods)):
-            timed_out = time.monotonic() >= deadline
+            timed_out = cluster.clock.monotonic_seconds() >= deadline
             if waiting := [each for each in pods if not document_is_ready(each)]:
                 finder.check(waiting[0], force=timed_out)
             if timed_out or finder.is_persistent:
@@ -56,8 +55,8 @@ def _wait_until_ready(cluster: Cluster, claim: str, wait_seconds: float) -> Fail
                 failure = Failure(message, f"{hint} -n {cluster.namespace}", TIMED_OUT if timed_out else FAILED)
                 return with_problem(failure, finder.problem)
             progress.update(f"waiting for the pods of {claim}")
-            time.sleep(_POLL_SECONDS)
-    time.sleep(limits.SERVICE_RULES_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)
+    cluster.clock.sleep(limits.SERVICE_RULES_SECONDS)
     return None
 
 

@@ -6,7 +6,6 @@ is recorded (state.py), and a failure is undone (undo.py).
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Mapping
 from functools import partial
 from typing import Any
@@ -56,7 +55,7 @@ class _Release:
         self._site: ReleaseSite | None = None
         self._host = ""
         self._image_facts: ImageFacts | None = None
-        self._random = secrets.token_hex(32)
+        self._random = run.deps.names.random_bytes(32).hex()
         self._state: ReleaseState
 
     async def perform(self) -> None:

@@ -7,8 +7,6 @@ POST databases/NS/NAME/upgrade   UpgradeParameters  start the operation and foll
 
 from __future__ import annotations
 
-import secrets
-
 from msgspec.structs import replace
 
 from orchestr8.api.access.rules import Attributes
@@ -60,7 +58,7 @@ async def _create(deps: ApiDeps, call: Call, request: objects.DatabaseRequest) -
     live = {kind: found for kind, name in names.items() if (found := await client.find(target(kind, name)))}
     if "Deployment" in live:
         raise AlreadyExists(f"deployment {request.name} already exists: choose another name or namespace")
-    planned = objects.database_objects(request, live, secrets.token_hex(24))
+    planned = objects.database_objects(request, live, deps.names.random_bytes(24).hex())
     if CLAIM not in live:
         selector = f"{objects.DATABASE_LABEL}={request.name}"
         objects.check_no_claim(request, (await client.request("GET", target(CLAIM), labelSelector=selector))["items"])

@@ -16,11 +16,10 @@ RUNNING = {"state": {"running": {}}}
 CRASHED = {"state": {"waiting": {}}, "lastState": {"terminated": {"exitCode": 3}}}
 
 
-def monitor_of(monkeypatch, status_at, service=None, *, is_new=True):
+def monitor_of(status_at, service=None, *, is_new=True):
     """Return a monitor and its clock. ``status_at`` maps the time to the status of the only container."""
-    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    clock = SimpleNamespace(now=0.0, monotonic_seconds=lambda: clock.now)
     clock.sleep = lambda seconds: setattr(clock, "now", clock.now + seconds)
-    monkeypatch.setattr(services, "time", clock)
 
     def pods(kind):
         metadata = {"name": "web-1", "uid": "1", "labels": labels("shop", "web")}
@@ -28,7 +27,7 @@ def monitor_of(monkeypatch, status_at, service=None, *, is_new=True):
         pod = {"metadata": metadata, "spec": {"containers": [{"name": "web"}]}, "status": status}
         return [pod] if clock.now or not is_new else []
 
-    objects = SimpleNamespace(of_kinds=pods, cluster=SimpleNamespace(namespace="shop"))
+    objects = SimpleNamespace(of_kinds=pods, cluster=SimpleNamespace(namespace="shop", clock=clock))
     monitor = services.ServiceMonitor(objects, SimpleNamespace(services={"web": service or {}}), {})
     clock.now = 1.0
     return monitor, clock
@@ -45,16 +44,16 @@ def monitor_of(monkeypatch, status_at, service=None, *, is_new=True):
     ],
     ids=["runs", "succeeds", "recovers", "crashes", "restarts"],
 )
-def test_service_must_keep_running_or_succeed(monkeypatch, status_at, fails):
-    monitor, _ = monitor_of(monkeypatch, status_at)
+def test_service_must_keep_running_or_succeed(status_at, fails):
+    monitor, _ = monitor_of(status_at)
     with pytest.raises(Failure, match="web has failed: it exited with code 3") if fails else contextlib.nullcontext():
         monitor.wait_until_stable(math.inf)
 
 
 @pytest.mark.parametrize("is_new", [True, False])
-def test_only_a_new_pod_is_unhealthy_and_only_after_its_start_period_and_retries(monkeypatch, is_new):
+def test_only_a_new_pod_is_unhealthy_and_only_after_its_start_period_and_retries(is_new):
     check = {"test": ["CMD", "false"], "interval": 5, "retries": 2, "start_period": 30}
-    monitor, clock = monitor_of(monkeypatch, lambda now: RUNNING, {"healthcheck": check}, is_new=is_new)
+    monitor, clock = monitor_of(lambda now: RUNNING, {"healthcheck": check}, is_new=is_new)
     for seconds in (39, 1):
         monitor.check_health(["web"])
         clock.sleep(seconds)
@@ -63,8 +62,8 @@ def test_only_a_new_pod_is_unhealthy_and_only_after_its_start_period_and_retries
 
 
 @pytest.mark.parametrize("recovers", [False, True])
-def test_repeated_crashes_end_the_wait_for_a_rollout(monkeypatch, recovers):
-    monitor, clock = monitor_of(monkeypatch, lambda now: CRASHED | RUNNING if recovers and now > 11 else CRASHED)
+def test_repeated_crashes_end_the_wait_for_a_rollout(recovers):
+    monitor, clock = monitor_of(lambda now: CRASHED | RUNNING if recovers and now > 11 else CRASHED)
     for seconds in (14, 1):
         monitor.check_health(["web"])
         clock.sleep(seconds)
@@ -75,8 +74,8 @@ def test_repeated_crashes_end_the_wait_for_a_rollout(monkeypatch, recovers):
 
 
 @pytest.mark.parametrize(("status", "headline"), [(CRASHED, "web has failed: it exited"), (RUNNING, "1 old replicas")])
-def test_a_crash_is_the_headline_of_a_timeout(monkeypatch, status, headline):
-    monitor, _ = monitor_of(monkeypatch, lambda now: status)
+def test_a_crash_is_the_headline_of_a_timeout(status, headline):
+    monitor, _ = monitor_of(lambda now: status)
     with pytest.raises(Failure, match=f"^{headline}") as raised, monitor.blaming_crashes():
         raise Failure("1 old replicas are pending termination", exit_code=TIMED_OUT)
     assert raised.value.exit_code == TIMED_OUT

@@ -9,7 +9,6 @@ This route changes nothing. The page writes the objects through the Kubernetes A
 from __future__ import annotations
 
 import hmac
-import secrets
 
 from msgspec.structs import replace
 
@@ -119,7 +118,7 @@ class _Planner:
         view = self._deps.store.view()
         namespace, key = view.get(Namespace, "", self._namespace), shared_key(view)
         if namespace is None or key is None:
-            return secrets.token_bytes(32)
+            return self._deps.names.random_bytes(32)
         return hmac.digest(key.secret, f"compose digest key {namespace.metadata.uid} {project}".encode(), "sha256")
 
     async def prepare_host(self, plan: DeployPlan) -> None:

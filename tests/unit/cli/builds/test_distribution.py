@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from orchestr8.cli.builds.distribution import wait_for_nodes
+from orchestr8.cli.deps import BlockingClock
 from orchestr8.cli.failures import Failure
 
 
@@ -25,7 +26,7 @@ def test_only_the_needed_nodes_delay_a_rollout(loaded, needed, missing):
         "nodes": ["w1", "w2", "w3"],
         "status": {"nodes": [{"node": each, "state": "Loaded"} for each in loaded]},
     }
-    cluster = SimpleNamespace(api=SimpleNamespace(get=lambda path: response))
+    cluster = SimpleNamespace(api=SimpleNamespace(get=lambda path: response), clock=BlockingClock())
     if missing:
         with pytest.raises(Failure, match=f"on: {missing}$"):
             wait_for_nodes(cluster, "image", [], 0, needed)

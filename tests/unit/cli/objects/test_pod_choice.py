@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
+from orchestr8.cli.deps import BlockingClock
 from orchestr8.cli.objects.pods import current_pods, find_pod
 from orchestr8.errors import NotFound
 
@@ -28,7 +29,11 @@ def cluster_with(names: str) -> Any:
 
     pods = list(map(pod, names.split()))
     return SimpleNamespace(
-        namespace="n", find=lambda kind: SimpleNamespace(kind=kind), get=get, list=lambda *_, **__: pods
+        clock=BlockingClock(),
+        namespace="n",
+        find=lambda kind: SimpleNamespace(kind=kind),
+        get=get,
+        list=lambda *_, **__: pods,
     )
 
 

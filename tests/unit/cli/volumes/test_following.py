@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from types import SimpleNamespace
 
 import pytest
@@ -18,9 +17,8 @@ LOST = Unavailable("the connection was lost")
 
 
 @pytest.fixture
-def restore(monkeypatch):
+def restore():
     """Return a function that runs a restore. Each argument lists the lines and errors of one response."""
-    monkeypatch.setattr(time, "sleep", lambda seconds: None)
 
     def run(*responses):
         def stream(path, *, method, **_):
@@ -31,7 +29,8 @@ def restore(monkeypatch):
                 yield json.dumps(each).encode() + b"\n"
 
         api = SimpleNamespace(stream=stream, next_server=lambda: None, server="m1")
-        return run_with_progress(SimpleNamespace(api=api), "/restore", {}, "restored")
+        clock = SimpleNamespace(sleep=lambda seconds: None)
+        return run_with_progress(SimpleNamespace(api=api, clock=clock), "/restore", {}, "restored")
 
     run.requests = []
     return run
