@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Sequence
 from typing import Any
 from urllib.parse import quote
 
 from orchestr8.cli.cluster import Cluster
+from orchestr8.cli.deps import command_deps
 from orchestr8.cli.display import output
 from orchestr8.cli.failures import TIMED_OUT, Failure
 from orchestr8.errors import DeadlineExceeded, Unavailable
@@ -54,7 +54,8 @@ def master_wait_reason(cluster: Cluster, name: str, *, must_vote: bool) -> str:
 
 def wait_while(pending: Callable[[], str], timeout_seconds: float, hint: str) -> None:
     """Poll ``pending`` and show its result until it returns "", tolerating unreachable masters. Raises Failure."""
-    deadline = time.monotonic() + timeout_seconds
+    clock = command_deps().clock
+    deadline = clock.monotonic_seconds() + timeout_seconds
     with output.ProgressLine() as progress:
         while True:
             try:
@@ -63,7 +64,7 @@ def wait_while(pending: Callable[[], str], timeout_seconds: float, hint: str) ->
                 reason = "no master is reachable"
             if not reason:
                 return
-            if time.monotonic() >= deadline:
+            if clock.monotonic_seconds() >= deadline:
                 raise Failure(f"timed out after {output.format_duration(timeout_seconds)}: {reason}", hint, TIMED_OUT)
             progress.update(reason)
-            time.sleep(_POLL_SECONDS)
+            clock.sleep(_POLL_SECONDS)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 import sys
 import threading
-import time
 from typing import Any
 
 import click
@@ -105,10 +104,10 @@ def logs(
         "limitBytes": options["limit_bytes"],
     }
     search = {name: options[name] for name in ("match", "level", "deleted") if options[name]}
-    deadline = time.monotonic() + duration_seconds(pod_timeout)
+    deadline = cluster.clock.monotonic_seconds() + duration_seconds(pod_timeout)
     choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
-    while pods is not None and _are_starting(pods) and time.monotonic() < deadline:
-        time.sleep(_POLL_SECONDS)
+    while pods is not None and _are_starting(pods) and cluster.clock.monotonic_seconds() < deadline:
+        cluster.clock.sleep(_POLL_SECONDS)
         choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
     if pods == [] and not options["deleted"]:
         raise NotFound(

@@ -11,7 +11,6 @@ from structlog.testing import capture_logs
 
 from orchestr8.cli.display.usage_history import sparkline
 from orchestr8.cli.main import main
-from orchestr8.cli.verbs import logs
 from tests.support.apiserver.kubectl import kubectl_for
 from tests.support.logs.two_nodes import site
 
@@ -71,7 +70,7 @@ def test_logs_waits_for_a_starting_pod_only_with_a_timeout(cli, monkeypatch):
         cli.api.put(path, {**pod, "status": {"phase": "Succeeded"}})
         cli.api.canned[("GET", f"{path}/log")] = (200, b"done\n")
 
-    monkeypatch.setattr(logs.time, "sleep", ends)
+    monkeypatch.setattr("time.sleep", ends)
     assert cli("logs web").exit_code != 0
     assert cli("logs web --pod-running-timeout 1h").stdout == "done\n"
 
