@@ -5,11 +5,12 @@ from __future__ import annotations
 import io
 import tarfile
 from collections.abc import AsyncIterable, Awaitable, Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 import trio
 
+from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.util.names import NameGenerator
 from orchestr8.worker.runtime.image_store import (
     DiskUse,
@@ -23,6 +24,14 @@ from orchestr8.worker.runtime.image_store import (
 
 _LAYERS = 3
 _REF_NAME = "org.opencontainers.image.ref.name"
+
+
+class PublishedImage(NamedTuple):
+    """An image that is the same on every host, with its CMD and HEALTHCHECK."""
+
+    image: Image
+    command: tuple[str, ...]
+    health_check: ImageHealthCheck | None
 
 
 class FakeImages:
@@ -39,6 +48,7 @@ class FakeImages:
     ) -> None:
         self.here: dict[str, Image] = {}
         self.registry: set[str] | None = None
+        self.published: dict[str, PublishedImage] = {}  # any other reference is a new image on each host
         self.logins: dict[str, PullCredentials] = {}
         self.tags: dict[str, str] = {}  # digests at the registry
         self.stalled: set[str] = set()
@@ -73,7 +83,9 @@ class FakeImages:
         on_progress(PullProgress(layers_done=1, layers=_LAYERS, bytes_done=1, bytes_total=1_000_000))
         if reference in self.stalled:
             await trio.sleep_forever()
-        if reference not in self.here:
+        if reference in self.published:
+            self.here[reference] = self.published[reference].image
+        elif reference not in self.here:
             self.add(reference)
         return self.here[reference]
 
@@ -83,8 +95,11 @@ class FakeImages:
             raise ImagePullFailed("the registry answers 404")
         return self.tags[reference]
 
-    async def health_check(self, image: Image) -> None:
-        return None
+    async def health_check(self, image: Image) -> ImageHealthCheck | None:
+        return next((each.health_check for each in self.published.values() if each.image.id == image.id), None)
+
+    def default_command(self, image_id: str) -> tuple[str, ...]:
+        return next((each.command for each in self.published.values() if each.image.id == image_id), ())
 
     async def tag(self, reference: str, name: str, tag: str) -> None:
         await self._verb("tag_image")

@@ -1,8 +1,8 @@
 """The processes of the fake runtime: a small subset of a shell that runs on trio's clock.
 
-It supports these commands, separated by ``;`` or newlines: ``sleep N``, ``echo TEXT`` (with ``$NAME``, ``>&2``),
-``exit N``, ``true``, ``false``, ``cat``, ``trap 'exit N' TERM``, ``trap '' TERM``, ``while true; do ...; done``. Any
-other command runs forever, like a server.
+It supports these commands, separated by ``;`` or newlines: ``sleep N``, ``echo TEXT`` (with ``$NAME``, ``>&2``,
+``>> FILE``), ``exit N``, ``true``, ``false``, ``cat``, ``trap 'exit N' TERM``, ``trap '' TERM``,
+``while true; do ...; done``. Any other command runs forever, like a server.
 """
 
 from __future__ import annotations
@@ -33,10 +33,12 @@ class Exit(Exception):
 class Process:
     """A fake process. ``terminate`` sends SIGTERM, which a container's PID 1 ignores unless it sets a trap."""
 
-    def __init__(self, argv: Sequence[str], env: Mapping[str, str], write: Write) -> None:
+    def __init__(
+        self, argv: Sequence[str], env: Mapping[str, str], write: Write, append: Write = lambda path, data: None
+    ) -> None:
         self.argv = tuple(argv)
         self._env = env
-        self._write = write
+        self._write, self._append = write, append
         self._trap: str | None = None
         self._input = bytearray()
         self._input_ended = trio.Event()
@@ -87,7 +89,8 @@ class Process:
             case "echo":
                 channel = "stderr" if rest.endswith(">&2") else "stdout"
                 text = re.sub(r"\$(\w+)", lambda match: self._env.get(match[1], ""), rest.removesuffix(">&2").strip())
-                self._write(channel, text.encode() + b"\n")
+                text, _, path = text.partition(" >> ")
+                (self._append if path else self._write)(path or channel, text.encode() + b"\n")
             case "cat":
                 await self._input_ended.wait()
                 self._write("stdout", bytes(self._input))

@@ -77,7 +77,7 @@ class FakeRuntime:
 
     If ``available`` is False, every call fails. If ``hangs`` is set, every call times out. ``delay_seconds(verb)`` adds
     latency to a call. ``images.here`` holds the images on the host, and ``images.registry`` those that can be pulled
-    (None for all).
+    (None for all). ``append_to_mount`` receives what a container's process appends to a file in a mount.
     """
 
     def __init__(self, nursery: trio.Nursery, clock: Clock, random: Random) -> None:
@@ -85,6 +85,7 @@ class FakeRuntime:
         self.hangs = False
         self.delay_seconds: Callable[[str], float] = lambda verb: 0.0
         self.fail: Fail = lambda verb: None
+        self.append_to_mount: Callable[[str, bytes], None] = lambda source, data: None
         self.all_pods_limits = ResourceLimits()
         self._nursery = nursery
         self._clock = clock
@@ -211,10 +212,10 @@ class FakeRuntime:
         container = await self._at(container_id, "start_container")
         if container.state.phase is ContainerPhase.RUNNING:
             return container.state
-        argv = (*container.spec.command, *container.spec.args)
+        argv = (*container.spec.command, *container.spec.args) or self.images.default_command(container.state.image_id)
         if argv and "nope" in argv[0]:
             raise RuntimeFailed(f"executable file `{argv[0]}` not found in $PATH: No such file or directory")
-        process = Process(argv, container.spec.env, self._writer(container))
+        process = Process(argv, container.spec.env, self._writer(container), self._appender(container))
         container.process, container.ended = process, trio.Event()
         container.state = msgspec.structs.replace(
             container.state, phase=ContainerPhase.RUNNING, started_at=self._clock.now(), pid=self._pid()
@@ -357,6 +358,14 @@ class FakeRuntime:
                 container.log += f"{stamp} {channel} F ".encode() + line + b"\n"
 
         return write
+
+    def _appender(self, container: _Container) -> Callable[[str, bytes], None]:
+        def append(path: str, data: bytes) -> None:
+            for mount in container.spec.mounts:
+                if path.startswith(f"{mount.target}/"):
+                    self.append_to_mount(mount.source, data)
+
+        return append
 
     def _drop(self, container_id: str) -> None:
         container = self._containers.pop(container_id)

@@ -24,7 +24,7 @@ from orchestr8.worker.agent.host.volumes.base import (
 from tests.fakes.trash import FakeTrash
 
 
-class _NoDisks:
+class NoDisks:
     """The ``DiskHost`` of a host that does not declare the feature DiskVolumes."""
 
     async def _refuse(self, request: Any) -> NoReturn:
@@ -83,8 +83,9 @@ class FakeVolumes:
         self.mounted: dict[tuple[str, str], str] = {}
         self.owned: dict[tuple[str, str], int] = {}
         self.filled: dict[str, str] = {}  # path of a volume -> source path in the image
+        self.staged: dict[str, bytes] = {}  # by the path of a staging directory
         self.trash = FakeTrash()
-        self.disks = _NoDisks()
+        self.disks = NoDisks()
         self.replicas = _NoReplicas()
 
     @asynccontextmanager
@@ -221,7 +222,7 @@ class _Staging:
 
     async def publish(self, replaced: TrashOrigin) -> None:
         await trio.lowlevel.checkpoint()
-        self._volumes.replace(self._name, b"", replaced)
+        self._volumes.replace(self._name, self._volumes.staged.pop(self.path, b""), replaced)
 
 
 class _Writing:

@@ -8,6 +8,7 @@ import sys
 import termios
 
 import trio
+from structlog.testing import capture_logs
 
 from orchestr8.cli.main import main
 from orchestr8.raft.files.disk import DiskSpace
@@ -77,7 +78,7 @@ async def test_output_fits_80_columns_and_a_log_stays_text(operating, autojump_c
     async with operating(workers=2) as operator:
         await operator.apply(huge, workload(command=["sh", "-c", f"echo \x1b[31mred\x1b[2J{'語' * 300}; exit 1"]))
         await operator.problem("CrashLoopBackOff")
-        with terminal(monkeypatch) as written:
+        with terminal(monkeypatch) as written, capture_logs():  # the cluster's logs would go to the terminal too
             termios.tcsetwinsize(sys.stdout, (24, COLUMNS))
             for target in ("huge", "deploy/web"):
                 await operator.in_lockstep(functools.partial(main, ["why", target], standalone_mode=False))

@@ -113,6 +113,7 @@ class SimMaster:
         self.reboot_reason = ""
         self.backups: BackupLocation | None = None
         self.deps: ApiDeps | None = None
+        self.api_closed = trio.Event()  # set when the API that ``deps`` belongs to stops
         self.clock = SteppedClock(EPOCH_SECONDS)
         self._world = world
         self._scope: trio.CancelScope | None = None
@@ -161,7 +162,7 @@ class SimMaster:
         )
 
         async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
-            self.deps = deps
+            self.deps, self.api_closed = deps, trio.Event()
             task_status.started()
             if not api_is_up:
                 api_is_up.append(True)
@@ -170,6 +171,7 @@ class SimMaster:
                 await stopping.wait()
             finally:
                 self.deps = None
+                self.api_closed.set()
 
         trust = Trust(self.keys.authorities, self.keys.revoked)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import time
 
 import pytest
 import trio
@@ -55,7 +54,6 @@ async def world(nursery):
 
 @pytest.fixture
 async def operator(world, tmp_path, monkeypatch, autojump_clock):
-    monkeypatch.setattr(time, "monotonic", autojump_clock.current_time)
     return Operator.of_api(world.deps, tmp_path, monkeypatch)
 
 

@@ -4,88 +4,45 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import io
 import json
-import queue
 import re
 import shlex
-import threading
-import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 from typing import Any
-from urllib.parse import unquote
 
 import pytest
-import structlog
 import trio
 from click.testing import CliRunner, Result
 
+from orchestr8.cli.deps import CommandDeps
 from orchestr8.cli.main import main
 from orchestr8.cli.transport import http
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.apiserver.handler import ApiHandler
-from orchestr8.master.apiserver.messages import Query, Request, Response, StreamResponse
 from orchestr8.master.status.problems.listing import state_problems
 from orchestr8.problems import problem_json
 from tests.simulation.cluster.world import World
-from tests.support.apiserver.local_api import ADMIN
 from tests.support.cli.fixtures import write_kubeconfig
+from tests.support.cli.lockstep import Command, LockstepClock, LockstepConnection
 
 Json = dict[str, Any]
 _PATIENCE_SECONDS = 600
 
 
-class _Connection:
-    """Replaces the command line's HTTPS connection with calls to a master's request handler."""
-
-    socket = SimpleNamespace(settimeout=lambda seconds: None, fileno=lambda: -1)
-
-    def __init__(self, exchange: Callable[[Request], Response]) -> None:
-        self._exchange = exchange
-
-    def send_request(self, method: str, path: str, headers: Iterable[tuple[str, str]], body: bytes | None) -> None:
-        bare, _, query = path.partition("?")
-        fields = {name.lower(): value for name, value in headers}
-        response = self._exchange(Request(method, unquote(bare), Query.parse(query), fields, body or b"", ADMIN))
-        self.status, self._body = response.status, response.body
-        self.headers = {name.lower(): [value] for name, value in response.headers}
-
-    def header(self, name: str) -> str:
-        return ",".join(self.headers.get(name, ()))
-
-    def body(self) -> list[bytes]:
-        return [self._body]
-
-    def close(self) -> None:
-        pass
-
-
 class Operator:
-    """An administrator at a shell.
-
-    A command runs in a thread, in lockstep with the cluster: virtual time passes only while the command waits for a
-    response or sleeps, so the speed of the machine cannot cause a timeout.
-    """
+    """An administrator at a shell, whose commands run in lockstep with the cluster (tests/support/cli/lockstep.py)."""
 
     def __init__(self, world: World, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.world = world
-        self._host = ""
-        self._calls: queue.SimpleQueue[tuple[Callable[[], Awaitable[Any]], Future[Any]] | None] = queue.SimpleQueue()
-        kubeconfig = write_kubeconfig(home / "config", ["https://127.0.0.1:1"])
+        self._home, self._host = home, ""
+        self._deps = CommandDeps(LockstepClock(world.clock), world.random.randbytes)
+        kubeconfig = write_kubeconfig(home / "config", [f"https://{name}:6443" for name in world.masters])
         monkeypatch.setenv("KUBECONFIG", str(kubeconfig))
         monkeypatch.setenv("HOME", str(home))
-        exchange, real_sleep = functools.partial(self._in_cluster, self._handle), time.sleep
-
-        def sleep(seconds: float) -> None:
-            is_command = threading.current_thread().name.startswith("command")
-            self._in_cluster(trio.sleep, seconds) if is_command else real_sleep(seconds)
-
-        monkeypatch.setattr(http, "HttpsConnection", lambda *_, **__: _Connection(exchange))
-        monkeypatch.setattr(time, "sleep", sleep)
+        monkeypatch.setattr(http, "HttpsConnection", self._connect)
 
     @classmethod
     def of_api(cls, deps: ApiDeps, home: Path, monkeypatch: pytest.MonkeyPatch) -> Operator:
@@ -95,28 +52,22 @@ class Operator:
             found = state_problems(deps.store.view(), deps.clock.now())
             return {"problems": [problem_json(each.id, each) for each in found]}
 
-        master = dataclasses.replace(deps, status_fn=status)
-        return cls(SimpleNamespace(api=lambda: [master], masters={}), home, monkeypatch)
+        masters = {"m1": SimpleNamespace(deps=dataclasses.replace(deps, status_fn=status), api_closed=trio.Event())}
+        return cls(SimpleNamespace(masters=masters, clock=deps.clock, random=Random(1)), home, monkeypatch)
 
     async def attempt(self, line: str, stdin: str = "") -> Result:
         """Run ``orchestr8 LINE``."""
-        return await self.in_lockstep(
-            lambda: CliRunner().invoke(main, shlex.split(line), stdin, catch_exceptions=False)
-        )
+        return await self.in_lockstep(functools.partial(self._invoke, line, stdin))
 
-    async def in_lockstep(self, command: Callable[[], Any]) -> Any:
-        # The cluster logs to stdout, which would mix with the output of the command.
-        with structlog.testing.capture_logs(), ThreadPoolExecutor(thread_name_prefix="command") as pool:
-            done = pool.submit(command)
-            done.add_done_callback(lambda _: self._calls.put(None))
-            with trio.CancelScope(shield=True):  # the thread cannot be abandoned
-                for work, outcome in iter(self._calls.get, None):
-                    try:
-                        with trio.fail_after(_PATIENCE_SECONDS):
-                            outcome.set_result(await work())
-                    except Exception as error:  # noqa: BLE001 - raised again in the command's thread
-                        outcome.set_exception(error)
-            return done.result()
+    def start(self, line: str) -> Command:
+        """Run ``orchestr8 LINE`` in another terminal."""
+        command = Command(functools.partial(self._invoke, line, ""))
+        self.world.nursery.start_soon(command.run)
+        return command
+
+    async def in_lockstep(self, function: Callable[[], Any]) -> Any:
+        await (command := Command(function)).run()
+        return await command.result()
 
     async def run(self, line: str, stdin: str = "") -> str:
         result = await self.attempt(line, stdin)
@@ -183,24 +134,16 @@ class Operator:
         self._host = ""
         return printed
 
-    def _in_cluster(self, work: Callable[..., Awaitable[Any]], *arguments: Any) -> Any:
-        self._calls.put((functools.partial(work, *arguments), outcome := Future()))
-        return outcome.result()
+    def _invoke(self, line: str, stdin: str) -> Result:
+        for cache in self._home.glob(".cache/orchestr8/*"):
+            cache.touch()  # it would expire in real time
+        return CliRunner().invoke(main, shlex.split(line), stdin, catch_exceptions=False, obj=self._deps)
 
-    async def _handle(self, request: Request) -> Response:
-        if not self.world.api():
+    def _connect(self, name: str, *_: object, **__: object) -> LockstepConnection:
+        master = self.world.masters[self._host if self._host in self.world.masters else name]
+        if master.deps is None:
             raise ConnectionRefusedError
-        deps = self.world.masters[self._host].deps if self._host in self.world.masters else self.world.api()[0]
-        response = await ApiHandler(deps).handle(request)
-        if not isinstance(response, StreamResponse):
-            return response
-        body = io.BytesIO()
-
-        async def send(data: bytes) -> None:
-            body.write(data)
-
-        await response.run(send)
-        return Response(response.status, body.getvalue(), response.content_type, response.headers)
+        return LockstepConnection(master.deps, master.api_closed)
 
 
 @pytest.fixture

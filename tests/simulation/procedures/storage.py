@@ -1,0 +1,170 @@
+"""The disks of a simulated cluster, with snapshots, and its backup target. The agents that use them are real.
+
+A volume holds one log. Each ``echo TEXT >> FILE`` of a pod appends a line, to which a unique number is added.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock
+
+import msgspec
+import pytest
+import trio
+
+from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.file_notes import FileNotes
+from orchestr8.api.storage.layout import BTRFS_FEATURE, DISK_FEATURE, RESTIC_FEATURE, TRASH_FEATURE
+from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.backup.restic.messages import BackupRecord, Repository, TrialReport
+from orchestr8.rpc.methods.volumes import ChangeSummary, CloneRequest, SnapshotInfo, SnapshotReference, SnapshotRequest
+from orchestr8.util.clock import Clock
+from orchestr8.worker.agent.host.volumes.base import FreeSpace, FrozenFiles
+from tests.fakes.volumes import FakeVolumes, NoDisks
+from tests.simulation.cluster.queries import view_of
+from tests.simulation.cluster.world import World
+
+_COPY_SECONDS = 1.5
+_DISK = FreeSpace(total_bytes=100 << 30, available_bytes=50 << 30)
+
+
+class _Snapshots(NoDisks):
+    def __init__(self, volumes: FakeVolumes, clock: Clock) -> None:
+        self._volumes, self._clock = volumes, clock
+        self.taken: dict[tuple[str, str], tuple[SnapshotInfo, bytes]] = {}
+
+    async def clone(self, request: CloneRequest) -> FileNotes:
+        data = (
+            self.taken[request.source, request.snapshot][1] if request.snapshot else self._volumes.data[request.source]
+        )
+        await trio.sleep(_COPY_SECONDS)
+        self._volumes.data.setdefault(request.name, data)
+        return FileNotes()
+
+    async def create_snapshot(self, request: SnapshotRequest) -> SnapshotInfo:
+        await trio.sleep(0.1)
+        info = SnapshotInfo(**msgspec.structs.asdict(request), created_at=self._clock.now())
+        return self.taken.setdefault((request.volume, request.id), (info, self._volumes.data[request.volume]))[0]
+
+    async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
+        await trio.lowlevel.checkpoint()
+        return [info for info, _ in self.taken.values() if volume in ("", info.volume)]
+
+    async def trim_automatic(self, volume: str) -> list[Any]:
+        await trio.lowlevel.checkpoint()
+        return []
+
+    async def delete_snapshot(self, snapshot: SnapshotReference) -> None:
+        await trio.lowlevel.checkpoint()
+        self.taken.pop((snapshot.volume, snapshot.id), None)
+
+    async def roll_back(self, snapshot: SnapshotReference) -> None:
+        await trio.sleep(0.1)
+        self._volumes.data[snapshot.volume] = self.taken[snapshot.volume, snapshot.id][1]
+
+    @asynccontextmanager
+    async def frozen(self, volume: str, snapshot_id: str = "") -> AsyncIterator[FrozenFiles]:
+        yield FrozenFiles(path=f"{self._volumes.root}/{volume}@{snapshot_id}", is_snapshot=True)
+
+
+class _Volumes(FakeVolumes):
+    def __init__(self, node: str, clock: Clock) -> None:
+        super().__init__()
+        self.root, self.disks = f"/fake/{node}", _Snapshots(self, clock)
+
+    async def features(self) -> tuple[str, ...]:
+        await trio.lowlevel.checkpoint()
+        return TRASH_FEATURE, RESTIC_FEATURE, DISK_FEATURE, BTRFS_FEATURE
+
+    async def read_image_file(self, image_root: str, path: str) -> str:
+        await trio.lowlevel.checkpoint()
+        return "nogroup:x:65534:\n" if path.endswith("group") else ""
+
+    async def free_space(self, names: Collection[str]) -> tuple[FreeSpace, dict[str, FreeSpace]]:
+        await trio.lowlevel.checkpoint()
+        return _DISK, {}
+
+
+class _Restic:
+    """One repository, as one node sees it."""
+
+    def __init__(self, backups: list[tuple[BackupRecord, bytes]], volumes: FakeVolumes, clock: Clock) -> None:
+        self._backups, self._volumes, self._clock = backups, volumes, clock
+
+    async def back_up(self, directory: Path, *, on_progress: object, **fields: Any) -> BackupRecord:
+        data = self._volumes.data[directory.name]
+        await trio.sleep(_COPY_SECONDS)
+        record = BackupRecord(id=f"{len(self._backups):08x}", at=self._clock.now(), size_bytes=len(data), **fields)
+        self._backups.append((record, data))
+        return record
+
+    async def list_backups(self) -> list[BackupRecord]:
+        await trio.lowlevel.checkpoint()
+        return [record for record, _ in self._backups]
+
+    async def restore(self, backup_id: str, directory: Path, *, on_progress: object) -> FileNotes:
+        await trio.sleep(_COPY_SECONDS)
+        (self._volumes.staged[str(directory)],) = (data for record, data in self._backups if record.id == backup_id)
+        return FileNotes()
+
+    async def check(self, *_: object, **__: object) -> None:
+        await trio.lowlevel.checkpoint()
+
+    prune = check
+
+
+class SimStorage:
+    """Create it before the world starts.
+
+    ``writes`` lists every line that a pod has written, and ``backups`` the records and data of each repository.
+    """
+
+    def __init__(self, world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.writes: list[str] = []
+        self.backups: dict[str, list[tuple[BackupRecord, bytes]]] = defaultdict(list)
+        self._world = world
+        self._volumes = {name: _Volumes(name, world.clock) for name in world.workers}
+        for name, worker in world.workers.items():
+            worker.host.volumes, worker.runtime.append_to_mount = self._volumes[name], self._append
+        package = "orchestr8.worker.agent.storage"
+        monkeypatch.setattr(f"{package}.backups.open_restic", self._open_restic)
+        monkeypatch.setattr(f"{package}.backups.try_restore", AsyncMock(return_value=TrialReport()))
+        monkeypatch.setattr(f"{package}.snapshots.summarize_changes", lambda *paths: ChangeSummary(modified=1))
+
+    def volume(self, claim: str, namespace: str = "default") -> PersistentVolume:
+        view = view_of(self._world)
+        return view.get(PersistentVolume, "", view.get(PersistentVolumeClaim, namespace, claim).spec.volume_name)
+
+    def lines(self, claim: str, namespace: str = "default") -> list[str]:
+        """Return the lines in a claim's volume, with their numbers."""
+        volume = self.volume(claim, namespace)
+        return self._volumes[storage.node_of(volume)].data[volume.metadata.name].decode().splitlines()
+
+    def read(self, claim: str, namespace: str = "default") -> list[str]:
+        """Return the lines in a claim's volume, as the pods wrote them."""
+        return [line.rpartition(" #")[0] for line in self.lines(claim, namespace)]
+
+    def last_restore_point(self, claim: str) -> list[str]:
+        """Return the lines in the newest snapshot of a claim's volume, as the pods wrote them."""
+        volume = self.volume(claim)
+        taken = self._volumes[storage.node_of(volume)].disks.taken.values()
+        *_, data = (data for info, data in taken if info.volume == volume.metadata.name)
+        return [line.rpartition(" #")[0] for line in data.decode().splitlines()]
+
+    def trashed_lines(self) -> set[str]:
+        entries = (data for volumes in self._volumes.values() for _, data in volumes.trash.kept.values())
+        return {line for data in entries for line in data.decode().splitlines()}
+
+    def _append(self, source: str, text: bytes) -> None:
+        self.writes.append(line := f"{text.decode().strip()} #{len(self.writes)}")
+        node, volume = Path(source).parts[-2:]
+        self._volumes[node].data[volume] += f"{line}\n".encode()
+
+    @asynccontextmanager
+    async def _open_restic(self, repository: Repository, work_directory: Path) -> AsyncIterator[_Restic]:
+        yield _Restic(self.backups[repository.path], self._volumes[work_directory.parent.name], self._world.clock)
