@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import json
+import shlex
 from contextlib import asynccontextmanager
 from unittest.mock import AsyncMock
 
@@ -23,9 +24,8 @@ from orchestr8.rpc.service import RpcService
 from tests.support.apiserver.local_api import ADMIN
 from tests.support.problems.advice import fixes
 
-pytestmark = pytest.mark.slow
-
 NAMES = ["m1", "m2", "m3"]
+SERVER = "trap 'exit 0' TERM; serve"  # otherwise each eviction would simulate 30 idle seconds
 
 
 class Hosts:
@@ -103,7 +103,7 @@ def running(operating, monkeypatch):
     async def start(count=3):
         hosts = Hosts()
         async with operating(masters=count, workers=count, prepare=hosts.prepare) as operator:
-            await operator.run("create deployment web --image=web --replicas=1")
+            await operator.run(f"create deployment web --image=web --replicas=1 -- sh -c {shlex.quote(SERVER)}")
             await operator.run("rollout status deploy/web")
             yield operator, hosts
 

@@ -10,8 +10,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.simulation import parallel
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -28,7 +26,6 @@ def test_cluster_invariants_hold_under_random_faults() -> None:
     assert not figures["faults: gave up"], "some histories were too tangled to be judged"
 
 
-@pytest.mark.slow
 def test_cluster_simulation_is_deterministic_across_processes() -> None:
     """Different string hash seeds show that nothing depends on set iteration order."""
     assert _life(seed=3, hash_seed="1") == _life(seed=3, hash_seed="2")

@@ -14,8 +14,6 @@ from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_ENTRY
 from orchestr8.master.storage.snapshots.sources import CLONE_FROM
 from tests.support.volumes.operated import CLAIM, ROLLBACK, VOLUME, operated_app
 
-pytestmark = pytest.mark.slow
-
 OUTAGE_SECONDS = {"leader": 2, "leader and client": 40, "worker": 3, "worker for long": 200}
 SAMPLED = ("leader", "worker for long")  # at every third step; they differ from the others in the length of the outage
 

@@ -19,7 +19,6 @@ from tests.simulation.raft.stores import run
 SEEDS = int(os.environ.get("O8_STORE_SEEDS", "40"))
 
 
-@pytest.mark.slow
 def test_store_is_linearizable_under_random_faults() -> None:
     all_found = parallel.Found()
     for findings in parallel.run_many("store", range(SEEDS), parallel.cores()):
