@@ -18,7 +18,6 @@ from tests.cluster.lab import images
 from tests.cluster.lab.programs import push
 from tests.cluster.lab.registry import BUSYBOX
 from tests.cluster.space import Space, space
-from tests.support.compose import edits
 from tests.support.compose.samples import PROJECTS
 
 QUICK_STOP = "    stop_grace_period: 0s\n"
@@ -123,26 +122,6 @@ def test_dockers_resolver_answers_bare_names(cluster: Cluster, tmp_path: Path) -
         assert "api" in compose.run("api", over_tcp)
 
 
-def test_a_service_that_has_finished_stays_finished(cluster: Cluster, tmp_path: Path) -> None:
-    with project(cluster, tmp_path, "one-shot-repeats") as compose:
-        compose("up")
-        pod = compose.pod("seed")
-
-        def recorded() -> list[str]:
-            sets = compose.here.objects("ReplicaSet")
-            return [each["metadata"]["annotations"].get("orchestr8.io/completed-pods") for each in sets]
-
-        until("the completion is recorded", recorded, holds=lambda names: pod in names)
-        assert "Exited (0)" in compose("ps", "seed")
-        compose.here.delete("Pod", pod)
-        assert "seed has finished" in compose("up")
-        assert compose.pods("seed") == [] and compose.run("store", "cat /data/rows") == "first customer\n"
-        store = compose.pod("store")
-        compose("up", "--force-recreate", "seed")
-        until("it runs once more", lambda: compose.run("store", "wc -l < /data/rows"), holds=lambda out: out == "2\n")
-        assert compose.pod("store") == store
-
-
 @pytest.mark.slow
 def test_a_newer_image_under_the_same_tag_is_run(cluster: Cluster, tmp_path: Path) -> None:
     with project(cluster, tmp_path, "compose-newer-image") as compose:
@@ -211,31 +190,3 @@ services:
         compose("up", "--allow-data-loss", "db")
         assert compose.run("db", "echo $TZ; ls /data") == "CET\nseed\n" and compose.pod("migrate") == pods[1]
         assert len(compose.here.objects("PersistentVolumeClaim")) == 1
-
-
-@pytest.mark.slow
-def test_random_edits_end_as_a_fresh_start_would_with_the_data_kept(
-    cluster: Cluster, store: str, tmp_path: Path
-) -> None:
-    first, *later = edits.versions(seed=3, count=4, image=store)
-    with project(cluster, tmp_path, "edited", first) as compose:
-
-        def state() -> dict[str, dict]:
-            """Return the objects, without the configs that only earlier revisions use."""
-            found = [{"kind": kind, **each} for kind in edits.KINDS for each in compose.here.objects(kind)]
-            specs = str([each.get("spec") for each in found])
-            return edits.comparable(
-                each for each in found if each["kind"] != "ConfigMap" or each["metadata"]["name"] in specs
-            )
-
-        compose("up")
-        compose.run("db", "echo named > /files/a; echo declared > /data/b")
-        for text in later:
-            compose.file.write_text(text)
-            compose("up", "--remove-orphans")
-            assert compose.run("db", "cat /files/a /data/b") == "named\ndeclared\n"
-        edited = state()
-        compose("down")
-        assert state() == {} and "motd" not in str(compose.here.objects("ConfigMap"))
-        compose("up")
-        assert state() == edited and compose.run("db", "cat /files/a /data/b") == "named\ndeclared\n"

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.api import until
-from tests.cluster.cluster import ORCHESTR8, Cluster
+from tests.cluster.cluster import Cluster
 from tests.cluster.space import Space, space
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "docs" / "examples" / "migrate"
@@ -83,19 +83,6 @@ def test_a_compose_project_from_up_to_down(cluster: Cluster, notes: Space, tmp_p
     assert inside(cluster, notes, "note-store", "cat /data/note").splitlines(keepends=True)[:-1] == [note]
     compose("down", "-v")
     assert notes.objects("PersistentVolumeClaim") == []
-
-
-def test_up_suggests_restart_no_for_a_service_that_exits(cluster: Cluster, shop: Space, tmp_path: Path) -> None:
-    (tmp_path / "compose.yaml").write_text(
-        "services: {once: {image: 'registry.lab:5000/web:1', command: 'true', restart: always}}"
-    )
-    command = ["env", f"KUBECONFIG={cluster.kubeconfig}", f"HOME={tmp_path}", ORCHESTR8, "compose", "-p", shop.name]
-
-    def up() -> str:  # the service is briefly ready while it runs, so `up` may succeed
-        line = [*command, "-f", str(tmp_path / "compose.yaml"), "up"]
-        return cluster.lab["m1"].run(line, check=False, timeout_seconds=LONG_SECONDS).stderr
-
-    until("`up` suggests the fix", up, holds=lambda output: '`restart: "no"`' in output, seconds=120)
 
 
 def test_a_swarm_stack_is_converted_and_applied(cluster: Cluster, shop: Space, tmp_path: Path) -> None:

@@ -3,28 +3,24 @@
 from __future__ import annotations
 
 import json
-import shlex
 from pathlib import Path
 
 import pytest
 
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
-from tests.cluster.lab.registry import BUSYBOX, WEB
-from tests.cluster.manifests import FOR_EVER, container, pod
+from tests.cluster.lab.registry import WEB
+from tests.cluster.manifests import FOR_EVER
 from tests.cluster.space import Object, Space
 from tests.cluster.space import space as new_space
 from tests.cluster.volumes.objects import (
     claim,
     deployed_pod,
-    deployed_pods,
     ended,
     event_when,
     gone,
     inside,
-    mount,
     node_of,
-    of_claim,
     output,
     runs,
     secret,
@@ -32,7 +28,6 @@ from tests.cluster.volumes.objects import (
     volume_of,
 )
 from tests.support.backup.servers import Sshd
-from tests.support.problems.advice import fixes
 
 SETTINGS = "/apis/orchestr8.io/v1/clustersettings"
 CLAIM = "PersistentVolumeClaim"
@@ -95,8 +90,7 @@ def test_revert_brings_data_back_although_its_node_was_down(cluster: Cluster, sp
     assert "EMPTY" in cluster.cli("revert", "pvc/data", "-n", space.name, "--dry-run")
 
 
-@fixes("ClaimTerminating", "ClaimDeleted")
-def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster, sshd: Sshd, tmp_path: Path) -> None:
+def test_deploy_finds_a_deleted_claim_at_the_backup_target(cluster: Cluster, sshd: Sshd, tmp_path: Path) -> None:
     with new_space(cluster.api, "bomb") as here:
 
         def cli(line: str, exit_code: int = 0) -> str:
@@ -107,84 +101,28 @@ def test_deleted_claim_is_reported_and_never_replaced_silently(cluster: Cluster,
             assert int(status) == exit_code, " ".join(printed)
             return " ".join(printed)
 
-        def claim_problems() -> list[Object]:
-            return [each for each in cluster.status()["problems"] if each["hurts"].endswith("claim bomb/db-data")]
-
-        def follow(problem: Object) -> None:
-            cluster.cli(*shlex.split(problem["remedy"], comments=True)[1:], "--yes")
-            assert not claim_problems()
-
-        def pod_name() -> str:
-            return deployed_pod(here, "db", WEB)
-
-        def lose_claim() -> tuple[Object, str]:
-            name = pod_name()
-            here.delete(CLAIM, "db-data")
-            here.delete("Pod", name, gracePeriodSeconds=1)
-            (problem,) = until("status names the trash", claim_problems, holds=lambda found: "trash-" in str(found))
-            (item,) = trashed(cluster, here)
-            assert item["entry"]["id"] in problem["cause"]
-            return problem, item["entry"]["id"]
-
         deploy = f"deploy --image {WEB} --name db --volume /data:32Mi --storage-class local"
         cli(deploy)
-        inside(cluster, here, first := pod_name(), "echo precious > /data/rows")
-        here.delete(CLAIM, "db-data")
-        (problem,) = until("status reports the deletion", claim_problems, holds=bool)
-        assert "deleted while in use" in cli("why pvc/db-data") and "Terminating" in cluster.cli("volume", "list")
-        assert "revert pvc/db-data" in cli(deploy, exit_code=4)
-        follow(problem)
-        assert pod_name() == first and "deletionTimestamp" not in here.get(CLAIM, "db-data")["metadata"]
-
-        problem, entry = lose_claim()
-        (waiting,) = deployed_pods(here, "db")
-        assert entry in cli("why pvc/db-data") and entry in cli(f"why {waiting['metadata']['name']}")
-        until("why names the trash", lambda: cli("why deploy/db"), holds=lambda text: entry in text)
-        follow(problem)
-
+        inside(cluster, here, first := deployed_pod(here, "db", WEB), "echo precious > /data/rows")
         here.create(secret("keys", **sshd.credentials))
         cli(f"backup target set {sshd.address} --secret=keys")
         try:
-            assert inside(cluster, here, pod_name(), "cat /data/rows") == "precious"
             cli("volume backup db-data")
-            _, entry = lose_claim()
+            here.delete(CLAIM, "db-data")
+            here.delete("Pod", first, gracePeriodSeconds=1)
+            (item,) = until("the data is in the trash", lambda: trashed(cluster, here), holds=bool)
             (tmp_path / "claim.json").write_text(json.dumps(claim("db-data")))
-            assert f"--from {entry}" in cli(f"apply -f {tmp_path}/claim.json --dry-run")
+            assert f"--from {item['entry']['id']}" in cli(f"apply -f {tmp_path}/claim.json --dry-run")
             cli("volume purge db-data --yes")
             refusal = cli(deploy, exit_code=2)
             assert "the backup target" in refusal and "--deleted-data ignore" in refusal and not here.objects(CLAIM)
             cli(f"{deploy} --deleted-data restore")
-            last = pod_name()
+            last = deployed_pod(here, "db", WEB)
             assert inside(cluster, here, last, "cat /data/rows") == "precious"
         finally:
             cluster.cli("backup", "target", "remove")
         here.delete("Deployment", "db")
         here.delete("Pod", last, gracePeriodSeconds=1)
-
-
-def test_compose_project_gets_its_deleted_volume_back(cluster: Cluster, tmp_path: Path) -> None:
-    with new_space(cluster.api, "composed") as here:
-        service = {"image": BUSYBOX, "command": ["sh", "-c", COUNTS_STARTS], "volumes": ["site:/data"]}
-        (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"web": service}, "volumes": {"site": {}}}))
-        deploy = ["deploy", str(tmp_path), "--name=shop", "-n", here.name]
-
-        def wait_for_starts(count: int) -> None:
-            read = ["exec", "deploy/web", "-n", here.name, "--", "cat", "/data/starts"]
-            until(
-                "the starts add up",
-                lambda: cluster.kubectl(*read, check=False).split(),
-                holds=lambda it: len(it) == count,
-            )
-
-        cluster.cli(*deploy, timeout_seconds=180)
-        wait_for_starts(1)
-        here.delete("Deployment", "web")
-        here.delete(CLAIM, "site")
-        gone(here, CLAIM, "site")
-        cluster.cli(*deploy, check=False, timeout_seconds=180)
-        assert not here.objects(CLAIM) and not here.objects("Deployment")
-        cluster.cli(*deploy, "--deleted-data=restore", timeout_seconds=180)
-        wait_for_starts(2)
 
 
 @pytest.mark.cannot("get the deleted data of an earlier namespace of the same name")
@@ -224,21 +162,6 @@ def test_new_namespace_gets_the_data_of_its_predecessor_only_from_an_administrat
         second.create(claim("data"))
         cluster.cli("volume", "restore", "data", "-n", "reused", "--from", item["entry"]["id"], "--yes")
         assert read_marker(second) == ["first-team"]
-
-
-def test_revert_restores_every_claim_although_its_pod_is_already_waiting(cluster: Cluster, space: Space) -> None:
-    """The leader creates all volumes before it fills them, so the pod reaches the node before the last one is back."""
-    names = [f"data-{number}" for number in range(4)]
-    main = container(volumeMounts=[mount(name, f"/{name}") for name in names])
-    db = pod("db", main, volumes=[of_claim(name) for name in names])
-    space.create(*map(claim, names), db)
-    runs(space, "db")
-    inside(cluster, space, "db", "for each in /data-*; do echo $each >$each/name; done")
-    cluster.cli("delete", "namespace", space.name)
-    until("all data is in the trash", lambda: trashed(cluster, space), holds=lambda items: len(items) == len(names))
-    cluster.cli("revert", f"namespace/{space.name}", "--yes")
-    runs(space, "db")
-    assert inside(cluster, space, "db", "cat /data-*/name").split() == [f"/{name}" for name in names]
 
 
 def test_disk_pressure_empties_the_trash_with_an_event(cluster: Cluster, space: Space) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 
 Object = dict[str, Any]
 KINDS = ("Deployment", "DaemonSet", "Job", "Service", "NetworkPolicy", "ConfigMap", "Secret")
-SERVER = "trap exit TERM; sleep 86400 & wait"
+SERVER = "trap 'exit 0' TERM; sleep 86400"
 # The values of each key, where None removes it. ``db`` always keeps its named volume.
 _ANY_SERVICE: dict[str, list[Any]] = {
     "environment": [None, {"A": "1"}, {"A": "2", "B": "3"}],
