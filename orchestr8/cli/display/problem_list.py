@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from orchestr8.cli.deps import command_deps
 from orchestr8.cli.display.wrapping import echo, terminal_width
 from orchestr8.util.terminal_text import sanitized, styled
 
@@ -28,7 +29,7 @@ def print_reported_problems(response: Mapping[str, Any]) -> None:
 
         from orchestr8.problems import Problem, shown
 
-        print_problems(shown(msgspec.convert(response["problems"], list[Problem])), dt.datetime.now(dt.UTC))
+        print_problems(shown(msgspec.convert(response["problems"], list[Problem])), command_deps().clock.now())
         return
     for text in (*(response.get("alarms") or ()), *(response.get("warnings") or ())):
         print_problem("warning", text)

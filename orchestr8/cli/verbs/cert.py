@@ -222,7 +222,11 @@ def _wait_for_rotation(cluster: Cluster, started_at: float, wait_seconds: float)
 
     Return None if this kubeconfig becomes invalid first. Raises Failure after ``wait_seconds``.
     """
-    deadline, line, hint = time.monotonic() + wait_seconds, "the rotation has started", "orchestr8 certificate status"
+    deadline, line, hint = (
+        cluster.clock.monotonic_seconds() + wait_seconds,
+        "the rotation has started",
+        "orchestr8 certificate status",
+    )
     with output.ProgressLine() as progress:
 
         def renewed() -> bool:
@@ -230,7 +234,7 @@ def _wait_for_rotation(cluster: Cluster, started_at: float, wait_seconds: float)
                 progress.print_line(f"{path} now has a certificate from the new CA")
             return path is not None
 
-        while time.monotonic() <= deadline:
+        while cluster.clock.monotonic_seconds() <= deadline:
             try:
                 report = _request(cluster, "GET")
             except (Unavailable, OutcomeUnknown) as error:
@@ -249,7 +253,7 @@ def _wait_for_rotation(cluster: Cluster, started_at: float, wait_seconds: float)
                     if (without := _shut_out_line(rotation)) not in ("", hint):
                         progress.print_line(hint := without, err=True)
             progress.update(line)
-            time.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)
     raise Failure(f"{line}; the rotation continues in the background", hint, TIMED_OUT)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -74,10 +73,10 @@ def wait_rotated(cluster: Cluster, wait_seconds: float, remaining: Callable[[dic
     ``remaining`` takes the cluster status and describes the pending hosts, or returns "" if there are none. ``hint`` is
     a command that shows more detail.
     """
-    deadline = time.monotonic() + wait_seconds
+    deadline = cluster.clock.monotonic_seconds() + wait_seconds
     with output.ProgressLine() as progress:
         while behind := remaining(cluster.api.get("/orchestr8/v1/status")):
             progress.update(behind)
-            if time.monotonic() > deadline:
+            if cluster.clock.monotonic_seconds() > deadline:
                 raise Failure(f"{behind}; the rotation continues in the background", hint, TIMED_OUT)
-            time.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)

@@ -6,7 +6,6 @@ The command uploads the binary to one master and then only watches. The leader d
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -242,15 +241,15 @@ def _watch(cluster: Cluster, record: _Json) -> _Json:
     if not _is_busy(record):
         return record
     echo(_title(record) + ("" if record["rollback"] else f"; backup {record['backup']}"))
-    shown, last_response_at = set(_names(record, "Done")), time.monotonic()
+    shown, last_response_at = set(_names(record, "Done")), cluster.clock.monotonic_seconds()
     with output.ProgressLine() as progress:
         while _is_busy(record):
             progress.update(record["line"].partition(": ")[2])
-            time.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(_POLL_SECONDS)
             try:
-                record, last_response_at = cluster.api.get(PATH)["upgrade"], time.monotonic()
+                record, last_response_at = cluster.api.get(PATH)["upgrade"], cluster.clock.monotonic_seconds()
             except (Unavailable, DeadlineExceeded, OutcomeUnknown, TooManyRequests) as error:
-                if time.monotonic() - last_response_at > _UNREACHABLE_SECONDS:
+                if cluster.clock.monotonic_seconds() - last_response_at > _UNREACHABLE_SECONDS:
                     raise Failure(
                         error.message, "the upgrade continues in the background: orchestr8 status", UNREACHABLE
                     ) from error

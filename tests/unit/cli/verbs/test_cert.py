@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orchestr8.cli.verbs import cert
+from orchestr8.cli import deps
 from tests.support.cli.api_server import status
 
 PATH = "/orchestr8/v1/certificates"
@@ -43,7 +43,7 @@ def test_status_shows_all_certificates_and_pending_actions(cli):
 
 def test_finish_blocked_by_a_host_suggests_shut_out(cli, api, monkeypatch):
     pauses = []  # time passes only between polls, so the first poll is always within the timeout
-    monkeypatch.setattr(cert, "time", SimpleNamespace(monotonic=lambda: sum(pauses), sleep=pauses.append))
+    monkeypatch.setattr(deps, "time", SimpleNamespace(monotonic=lambda: sum(pauses), sleep=pauses.append))
     result = cli("cert rotate-ca --finish --shut-out w3,w4 --timeout 0.1s")
     assert result.exit_code == 7 and "next:  " in result.stderr and "rotate-ca --shut-out w2" in result.stderr
     assert api.requests[1][2] == {"overlapSeconds": None, "finish": True, "shutOut": ["w3", "w4"]}
