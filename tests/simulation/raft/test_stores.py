@@ -20,7 +20,6 @@ from tests.support.seeds import seeds
 SEEDS = int(os.environ.get("O8_STORE_SEEDS", "40"))
 
 
-@pytest.mark.slow
 def test_store_is_linearizable_under_random_faults() -> None:
     all_found = parallel.Found()
     for findings in parallel.run_many("store", seeds(SEEDS), parallel.cores()):
