@@ -104,7 +104,8 @@ def test_updates_and_rollback_lose_no_request_and_a_crash_is_explained(lab: Lab)
         assert ask(shell.host.ip, host, trust=trust) == (200, "v2 $$red$(HOME)")
         shell("orchestr8 rollback deploy/my-blog -n blog --to-revision 1 --wait")
         shell.wait_for_old_pods("blog")
-    assert load.count > 20 and not load.failures
+        load.wait_for_responses(20)
+    assert not load.failures
     assert ask(shell.host.ip, host, trust=trust) == (200, "v1 $$red$(HOME)")
     assert failed.returncode == 1 and "the license has expired" in failed.stderr and "https://" not in failed.stdout
     rows = re.sub(r"\x1b\[[0-9;]*[mK]", "", re.sub(r"\x1b\[1?G", "\r", on_terminal)).splitlines()
@@ -126,7 +127,8 @@ def test_compose_project_is_served_and_updated_without_a_failed_request(lab: Lab
         shell.write_application("v2")
         assert shell("orchestr8 deploy .").endswith(f"\nhttps://{host}\n")
         shell.wait_for_old_pods("wiki")
-    assert load.count > 20 and not load.failures
+        load.wait_for_responses(20)
+    assert not load.failures
     assert ask(shell.host.ip, host, trust=trust) == (200, "v2 blue")
 
     (shell.directory / "Dockerfile").write_text(f"{DOCKERFILE}HEALTHCHECK --interval=1s --retries=1 CMD false\n")

@@ -123,8 +123,9 @@ def test_version_that_fails_its_healthcheck_gets_no_request(host: Host) -> None:
     host("orchestr8 deploy store --host store.test -e DATABASE=db")
     assert "probe" not in host("orchestr8 timeline deploy/store --warnings")
     with Asking(host.lab["h1"].ip, "store.test", trust=host.authority("store.test")) as load:
+        load.wait_for_responses(1)
         failed = host.run("orchestr8 deploy store -e DATABASE=typo")
-    assert load.count and not load.failures
+    assert not load.failures
     assert failed.returncode == 1 and "500" in failed.stderr and "https://" not in failed.stdout, failed.stderr
     assert host.page("store.test") == "welcome"
 
