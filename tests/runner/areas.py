@@ -48,7 +48,7 @@ AREAS = {
         "master/drain master/nodes master/hosts worker/*.py worker/agent/masters worker/agent/node cli/verbs/drain.py",
         "simulation/advice simulation/cluster integration/worker/*.py integration/cli/verbs/test_drain.py "
         "integration/worker/agent/node integration/master/test_reboot_check.py "
-        "cluster/test_drains.py cluster/test_hosts.py cluster/test_worker*.py",
+        "simulation/procedures/test_drain.py cluster/test_drains.py cluster/test_hosts.py cluster/test_worker*.py",
         "main_job power slow_host",
     ),
     "agent": Area(
@@ -77,8 +77,9 @@ AREAS = {
     "releases": Area(
         "master/app_releases master/operations cli/deployment cli/app_releases.py cli/release_source.py "
         "cli/verbs/deploy.py cli/verbs/rollback.py manifests/*.py",
-        "simulation/operations integration/cli/test_app_releases.py integration/manifests "
-        "integration/cli/verbs/test_deploy*.py cluster/test_*deploy*.py cluster/test_app_releases.py",
+        "simulation/operations simulation/procedures integration/cli/test_app_releases.py "
+        "integration/manifests integration/cli/verbs/test_deploy*.py cluster/test_*deploy*.py "
+        "cluster/test_app_releases.py",
     ),
     "images": Area(
         "api/images cli/builds cli/verbs/image.py master/builds worker/agent/images",
@@ -92,14 +93,14 @@ AREAS = {
     "compose": Area(
         "compose cli/from_docker cli/verbs/compose.py",
         "integration/compose integration/cli/from_docker kubernetes/test_compose.py "
-        "cluster/test_compose.py cluster/data/test_from_docker.py",
+        "simulation/procedures/test_compose.py cluster/test_compose.py cluster/data/test_from_docker.py",
     ),
     "volumes": Area(
         "api/storage master/storage master/volume_rules master/operations cli/volumes worker/agent/storage "
         "worker/agent/volumes worker/agent/host/volumes",
         "simulation/operations simulation/replication integration/master/storage integration/worker/agent/volumes "
         "integration/cli/verbs/test_volume_*.py cluster/volumes cluster/data/test_[rst]*.py "
-        "cluster/data/test_confinement.py",
+        "cluster/data/test_confinement.py simulation/procedures",
         "storage nfs replicated",
     ),
     "backups": Area(
@@ -111,7 +112,7 @@ AREAS = {
         "master/clones master/databases manifests/databases cli/databases cli/verbs/clone.py cli/verbs/database.py",
         "simulation/operations integration/master/clones integration/cli/verbs/test_database.py cluster/test_clones.py "
         "cluster/data/test_clone.py cluster/data/test_databases.py cluster/data/test_upgrade.py "
-        "cluster/ingress/test_database_upgrade.py",
+        "cluster/ingress/test_database_upgrade.py simulation/procedures/test_volumes.py",
     ),
     "plugins": Area(
         "api/devices worker/grpc worker/agent/plugins",

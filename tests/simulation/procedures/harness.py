@@ -36,6 +36,7 @@ from tests.simulation.cluster import queries
 from tests.simulation.cluster.world import SimMaster, World
 from tests.simulation.procedures.storage import SimStorage
 from tests.support.problems.operator import Operator
+from tests.support.seeds import FIRST_SEED
 
 SERVER = "trap 'exit 0' TERM; serve"
 _WAIT_SECONDS = 120
@@ -153,7 +154,7 @@ class SimulatedCluster(Operator):
 
 
 @asynccontextmanager
-async def simulated_cluster(home: Path, seed: int = 1) -> AsyncIterator[SimulatedCluster]:
+async def simulated_cluster(home: Path, seed: int = FIRST_SEED + 1) -> AsyncIterator[SimulatedCluster]:
     """Run a cluster for the duration of the block. ``home`` receives the files of the command line."""
     with pytest.MonkeyPatch.context() as monkeypatch:
         async with trio.open_nursery() as nursery:
