@@ -61,21 +61,21 @@ async def delete_copy(deps: ApiDeps, name: str, uid: str, *, purge: bool) -> boo
     if not exists():
         return True
     client = ObjectClient.acting_as(deps, SYSTEM_USER)
-    volumes = list(_volumes_with_data(deps.store.view(), name))
+    claims = list(_claims_with_data(deps.store.view(), name))
     await client.request("DELETE", client.target("v1", "Namespace", "", name), {"preconditions": {"uid": uid}})
     with trio.move_on_after(_DELETE_SECONDS):
         while exists():  # noqa: ASYNC110 - the store has no event for this
             await trio.sleep(scratch.POLL_SECONDS)
     if purge and not exists():
-        await scratch.purge_volumes(deps, volumes)
+        await scratch.purge_claims(deps, claims)
     return not exists()
 
 
-def _volumes_with_data(view: View, namespace: str) -> Iterator[str]:
+def _claims_with_data(view: View, namespace: str) -> Iterator[PersistentVolumeClaim]:
     for claim in view.list(PersistentVolumeClaim, namespace):
         volume = volume_of_claim(view, namespace, claim.metadata.name)
         if not isinstance(volume, str) and DIRECTORY_CREATED in volume.metadata.annotations:
-            yield volume.metadata.name
+            yield claim
 
 
 async def _remove(deps: ApiDeps, name: str, job: StartedJob) -> None:

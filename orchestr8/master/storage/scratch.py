@@ -84,17 +84,23 @@ async def delete_object(client: ObjectClient, kind: str, namespace: str, name: s
 async def discard_claim(deps: FeatureDeps, client: ObjectClient, claim: PersistentVolumeClaim) -> None:
     """Delete a claim that holds only a copy, and purge it from the trash, where it would pass for lost data."""
     await delete_object(client, claim.kind, claim.metadata.namespace, claim.metadata.name)
-    await purge_volumes(deps, [claim.spec.volume_name])
+    await purge_claims(deps, [claim])
 
 
-async def purge_volumes(deps: FeatureDeps, names: Iterable[str | None]) -> None:
-    """Wait a while for the data of deleted volumes to arrive in the trash, and purge it."""
-    remaining = set(filter(None, names))
+async def purge_claims(deps: FeatureDeps, claims: Iterable[PersistentVolumeClaim]) -> None:
+    """Wait a while for the data of deleted claims to arrive in the trash, and purge it.
+
+    A user can name any volume in a claim, so only the entries that record the claim's UID are its own.
+    """
+    bound = [each for each in claims if each.status.phase == "Bound"]
+    uids = {each.metadata.uid for each in bound}
+    remaining = {each.spec.volume_name for each in bound if each.spec.volume_name}
     request = TrashListRequest(volumes=frozenset(remaining))
     with trio.move_on_after(_PURGE_SECONDS), suppress(Orchestr8Error):  # otherwise the entries expire
         while remaining:
-            items = (await survey_trash(deps.store.view(), deps.sessions, request)).items
-            for each in (each for each in items if request.selects(each.entry)):
+            listed = (await survey_trash(deps.store.view(), deps.sessions, request)).items
+            items = [each for each in listed if request.selects(each.entry) and each.entry.origin.claim_uid in uids]
+            for each in items:
                 purge = TrashPurgeRequest(entry=each.entry.id, export=each.export)
                 await call_node(deps.sessions, each.node, TRASH_PURGE, purge)
             remaining -= {each.entry.origin.volume for each in items if each.entry.origin.reason == DELETED}

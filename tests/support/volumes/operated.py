@@ -135,6 +135,8 @@ class ModelNodes:
             case "trash.list":
                 entries = [entry for on, entry, _ in self.trash.values() if on == name]
                 return {"items": [{"node": name, "entry": each, "remainingSeconds": 9} for each in entries]}
+            case "trash.purge":
+                del self.trash[params["entry"]]
             case "backup.list":
                 return {"result": [record for record, _ in repository]}
             case "backup.create":
