@@ -42,6 +42,13 @@ def test_patterns_follow_dockers_rules(patterns: str, excluded: str, included: s
     assert list(filter(IgnoreRules(patterns).excludes, f"{excluded} {included}".split())) == excluded.split()
 
 
+@pytest.mark.parametrize(("piece", "path"), [("*a", "a" * 200), ("**/a/", "a/" * 200), ("*[a-z]?", "a" * 200)])
+def test_a_pattern_with_many_wildcards_does_not_backtrack(piece: str, path: str) -> None:
+    """A regular expression would need years to reject the first path."""
+    rules = IgnoreRules(f"{piece * 40}B")
+    assert not rules.excludes(f"{path}C") and rules.excludes(f"{path}B")
+
+
 def test_an_invalid_pattern_names_its_line() -> None:
     with pytest.raises(BadRequest, match="ignore line 2"):
         IgnoreRules("a\n[b", "ignore")
