@@ -89,8 +89,10 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
             raise NotFound(NO_SUCH_RESOURCE)
     await deps.store.read_barrier()
     operation = find_operation(deps.store.view(), namespace, name)
-    if operation is None or operation.status.requester.user != call.identity.user:
-        call.require(operation_permission(verb, namespace, name))
+    is_own = operation is not None and operation.status.requester.user == call.identity.user
+    needed = None if is_own else operation_permission(verb, namespace, name)
+    if needed is not None:
+        call.require(needed)
     if operation is None:
         raise NotFound(f'operations "{name}" not found in namespace "{namespace}"')
 
@@ -99,7 +101,7 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
             await propose_steps(deps, partial(cancel_step, operation))
         return operation, False
 
-    return call.stream(StreamResponse(partial(_respond, deps, prepare)), None)
+    return call.stream(StreamResponse(partial(_respond, deps, prepare)), needed)
 
 
 async def _create(deps: FeatureDeps, identity: Identity, namespace: str, spec: OperationSpec) -> Operation:

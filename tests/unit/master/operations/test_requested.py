@@ -282,6 +282,24 @@ async def test_permission_to_create_operations_is_enough_to_back_up_restore_and_
     assert (await world.call("POST", "/orchestr8/v1/volumes/other/data/restore", LATEST, who=BOB)).status == 403
 
 
+async def test_following_ends_within_30_seconds_of_losing_the_permission(world, autojump_clock, nursery):
+    async def follow():
+        await world.call("GET", "/orchestr8/v1/operations/default/mine", who=BOB)
+        ended.set()
+
+    ended, world.nodes.copy_seconds = trio.Event(), 600
+    await world.grant("bob", "view", "default")
+    await world.request("POST", OPERATIONS, manifest("Backup"))
+    nursery.start_soon(world.handler.run)
+    nursery.start_soon(follow)
+    await trio.sleep(60)
+    assert not ended.is_set()
+    await world.request("DELETE", f"{RBAC}/default/rolebindings/bob-view")
+    with trio.fail_after(30):
+        await ended.wait()
+    assert not world.operations[0].is_finished
+
+
 @pytest.mark.parametrize(
     "case", ["earlier backup", "foreign trash", "earlier trash", "node", "move", "rollback", "backup command"]
 )
