@@ -38,6 +38,7 @@ from orchestr8.master.apiserver.transport.client_stream import ClientStream
 from orchestr8.master.apiserver.transport.headers import (
     HeaderCache,
     build_request,
+    describe_protocol_error,
     encode_head,
     has_body,
     parse_headers,
@@ -248,7 +249,8 @@ class HttpConnection:
                 with trio.fail_at(deadline):
                     self._http.receive_data(await self._client.receive())
         except h11.RemoteProtocolError as error:
-            raise HttpError(error.error_status_hint, "BadRequest", f"invalid HTTP/1.1 request: {error}") from error
+            message = f"invalid HTTP/1.1 request: {describe_protocol_error(error)}"
+            raise HttpError(error.error_status_hint, "BadRequest", message) from error
         except trio.TooSlowError as error:
             raise HttpError(408, "Timeout", "the request did not arrive in time") from error
         return event

@@ -24,6 +24,7 @@ _LENGTH = re.compile(rb"\r\ncontent-length: ?([0-9]{1,7})(?=\r\n[^ \t])", re.IGN
 _AMBIGUOUS = re.compile(rb"(?<!\r)\n|\ncontent-length:", re.IGNORECASE)
 # the only WebSocket header that a browser script can set is the protocol list
 _SESSION_KEY = re.compile(r"session\.orchestr8\.([\w-]+)")
+_QUOTED_INPUT = re.compile(r"""(?:bytearray\(|\bb['"]).*""", re.DOTALL)
 _NEVER_CACHED = frozenset({"connection", "expect", "transfer-encoding", "upgrade"})
 _MAX_CACHED = 8  # most clients use two or three
 _MAX_HEADER_BYTES = 8 * 1024
@@ -154,3 +155,8 @@ def build_request(
         upgrade=upgrade == "websocket",
         spdy=upgrade == "spdy/3.1",
     )
+
+
+def describe_protocol_error(error: Exception) -> str:
+    """Return the reason of h11 or h2 without the input that it quotes, which may be a credential."""
+    return _QUOTED_INPUT.sub("", str(error)).rstrip(": ")

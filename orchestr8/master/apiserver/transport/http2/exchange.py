@@ -34,21 +34,21 @@ from orchestr8.master.apiserver.messages import (
 )
 from orchestr8.master.apiserver.statuses import error_response
 from orchestr8.master.apiserver.transport.connection import ConnectionServer, check_body_size, has_credentials
-from orchestr8.master.apiserver.transport.headers import build_request, parse_headers
+from orchestr8.master.apiserver.transport.headers import build_request, describe_protocol_error, parse_headers
 from orchestr8.master.apiserver.transport.http2.writer import FrameWriter
 
 # Requests are relayed to pods and aggregated servers over HTTP/1.1, so they must be valid there too.
 _TOKEN, _TARGET = re.compile(r"[-!#$%&'*+.^_`|~0-9a-zA-Z]+"), re.compile(r"[!-~]+")
 _AS_REQUEST = HeaderValidationFlags(is_client=False, is_trailer=False, is_response_header=False, is_push_promise=False)
-_REASON_CHARS = 200
 
 
 def parse_request(fields: Iterable[tuple[bytes, bytes]], certificate: ClientCertificate | None, remote: str) -> Request:
     """Return the request of a HEADERS frame, without its body. Raises BadRequest."""
+    trimmed = ((name, value.strip(b" \t")) for name, value in fields)  # as over HTTP/1.1
     try:
-        headers = parse_headers(validate_headers(fields, _AS_REQUEST))
+        headers = parse_headers(validate_headers(trimmed, _AS_REQUEST))
     except ProtocolError as error:
-        raise BadRequest(f"invalid HTTP/2 request: {str(error)[:_REASON_CHARS]}") from error
+        raise BadRequest(f"invalid HTTP/2 request: {describe_protocol_error(error)}") from error
     method, target = headers.pop(":method", ""), headers.pop(":path", "")
     headers.pop(":scheme", None)
     if ":authority" in headers:

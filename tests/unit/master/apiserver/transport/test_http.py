@@ -422,6 +422,14 @@ async def test_conflicting_lengths_are_rejected_after_a_request_with_equal_ones(
         assert (await whole_answer(client.stream)).startswith(b"HTTP/1.1 400 ")
 
 
+@pytest.mark.parametrize("line", [b"Authorization: Bearer hunter2\0", b"Authorization : Bearer 'hunter2'"])
+async def test_error_does_not_quote_a_header_value(line: bytes) -> None:
+    async with connected(Server()) as client:
+        await client.send(b"GET / HTTP/1.1\r\nHost: m1\r\n%s\r\n\r\n" % line)
+        response = await whole_answer(client.stream)
+    assert response.startswith(b"HTTP/1.1 400 ") and b"illegal header line" in response and b"hunter2" not in response
+
+
 async def test_request_behind_a_head_with_bare_line_feeds_is_always_served() -> None:
     server = Server()
     async with connected(server) as client:

@@ -72,7 +72,6 @@ async def test_unusual_request_affects_only_its_own_stream(method, path, status,
 @pytest.mark.parametrize(
     ("header", "status", "end"),
     [
-        (("x-a", "trailing "), 400, "complete"),
         (("x-a", "a\r\nx-b: c"), 400, "complete"),
         (("X-Upper", "a"), 400, "complete"),
         (("", "a"), 400, "complete"),
@@ -98,6 +97,19 @@ async def test_malformed_header_fails_only_its_stream(header, status, end):
         assert (await client.finish(client.start("/", ("x-shared", "1")))).status == 200
         assert [each.path for each in routes.requests] == ["/watch", "/"]
         assert routes.requests[-1].headers["x-shared"] == "1" and not routes.watch_ended.is_set()
+
+
+async def test_whitespace_around_a_header_value_is_trimmed():
+    async with connected() as (routes, client):
+        assert (await client.finish(client.start("/", ("authorization", "\tBearer hunter2 ")))).status == 200
+        assert routes.requests[-1].headers["authorization"] == "Bearer hunter2"
+
+
+@pytest.mark.parametrize("header", [("authorization", "Bearer hunter2\n"), ("te", "hunter2"), ("host", "hunter2")])
+async def test_error_does_not_quote_a_header_value(header):
+    async with connected() as (_, client):
+        response = await client.finish(client.start("/", header))
+        assert response.status == 400 and b"header" in response.body and b"hunter2" not in response.body
 
 
 @pytest.mark.parametrize("end", [False, True])
