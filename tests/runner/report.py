@@ -10,7 +10,8 @@ from tests.runner.execution import Outcome
 from tests.runner.parts import Part
 from tests.support.run_summary import OMITTED, REPEAT
 
-_ERROR_LINE = re.compile(r"(\d\| )?(_+ .* _+$|E |>|make: \*\*\*)")
+_LANE = r"(?:\d\| )?"  # the prefix of the VM tests' output
+_ERROR_LINE = re.compile(rf"{_LANE}(_+ .* _+$|E |>|make: \*\*\*)")
 _ERROR_LINES_MAX = 40
 
 
@@ -27,7 +28,7 @@ def describe_failure(outcome: Outcome, command: str) -> str:
     """Repeat a failure's errors, because the end of a long log is all that some CI services keep."""
     lines = outcome.log.splitlines()
     errors = [line[:300] for line in lines if _ERROR_LINE.match(line)][:_ERROR_LINES_MAX]
-    commands = [line.partition(REPEAT)[2] for line in lines if REPEAT in line]
+    commands = re.findall(rf"^{_LANE}{REPEAT}(.+)", outcome.log, re.MULTILINE)
     repeats = [*(f"Repeat the failed tests: {each}" for each in commands), f"Repeat the part: {command}"]
     return "\n".join(["", f"{outcome.part.name} FAILED", *errors, *repeats])
 
