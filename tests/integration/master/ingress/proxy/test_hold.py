@@ -21,6 +21,7 @@ from tests.cluster.api import until
 from tests.support.haproxy import Http2Stream, running_proxy
 from tests.support.haproxy_releases import selected_haproxy
 from tests.support.ingress.proxy.routes import HTTP, HTTPS, certificate, listener
+from tests.support.ports import free_port
 
 # Each site's cluster IP and namespace
 SITES = {"shop": ("127.97.0.1", "a"), "blog": ("127.97.0.2", "a"), "wiki": ("127.97.0.3", "b")}
@@ -301,6 +302,7 @@ def test_another_connection_from_the_same_port_does_not_pass_for_a_client_that_h
     leaving, other = sites.keep(socket.socket()), sites.keep(socket.socket())
     for each in (leaving, other):
         each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    leaving.bind(("127.0.0.1", free_port()))  # the port that connect() chooses may be shared with other sockets
     leaving.connect((sites.proxy.address, HTTP))
     other.bind(leaving.getsockname())
     other.connect(sites.servers["mail"].getsockname())
