@@ -42,7 +42,7 @@ BENCH_PACKAGES := wrk etcd-server
 .PHONY: dist demo demo-down test test-unit test-changed test-all test-system test-vm test-podman test-debian check bench bench-api bench-node bench-peers bench-release bench-replicated bench-store bench-ui screenshots kubernetes-server database-servers simulate fuzz conformance lock packages check-packages test-packages install-packages previous-root newest-libraries podman-packages debian-packages vm-images vm-packages replicated-packages bench-packages store-bench-packages venv clean
 
 demo: venv packages
-	$(BIN)/python -m tests.demo up $(if $(KEEP),--keep)
+	$(BIN)/python -m tests.demo up $(if $(filter-out 0,$(KEEP)),--keep)
 
 demo-down: venv
 	$(BIN)/python -m tests.demo down
@@ -61,13 +61,14 @@ test: venv packages
 RUNNER := exec $(BIN)/python -m tests.runner
 override DRY_RUN := $(if $(filter-out 0,$(DRY_RUN)),--dry-run)
 test-changed: venv
+	$(if $(ONLY),$(error test-changed selects the parts itself: use `make test-system ONLY=$(ONLY)`))
 	@$(RUNNER) changed --since='$(SINCE)' $(DRY_RUN)
 
 test-all: venv
-	@$(RUNNER) all --only='$(ONLY)' $(if $(SEED),--seed='$(SEED)') $(DRY_RUN)
+	@$(RUNNER) all --only='$(ONLY)' --seed='$(SEED)' $(DRY_RUN)
 
 test-system: venv
-	@$(RUNNER) system --only='$(ONLY)' $(if $(QUICK),--quick)
+	@$(RUNNER) system --only='$(ONLY)' $(if $(QUICK),--quick) $(DRY_RUN)
 
 test-debian: debian-packages
 	$(BIN)/python -m tests.install.fresh_clone $(RELEASE)
@@ -183,7 +184,7 @@ packages:
 
 test-packages: venv database-servers .tmp/axe.min.js .tmp/k9s .tmp/traefik .tmp/kubernetes-client .tmp/kubernetes-server .tmp/prometheus .tmp/promtool .tmp/docker-compose .tmp/docker-engine .tmp/rsyslog .tmp/sudo .tmp/restic .tmp/garage .tmp/ntfy .tmp/age .tmp/go-sops .tmp/oauth2-proxy .tmp/sshd .tmp/oidc-provider .tmp/argocd-cli .tmp/opentofu .tmp/terraform-provider-kubernetes
 	@.ci/packages $(TEST_PACKAGES)
-	@$(BIN)/python -m tests.downloads programs
+	@$(BIN)/python -m tests.downloads programs && touch .tmp/test-packages.done
 
 # Debian 12 and 13 with systemd, and everything that goes into the binary.
 install-packages: debian-packages

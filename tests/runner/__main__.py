@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import secrets
 import sys
 import time
@@ -22,16 +23,18 @@ _OTHER_VERSIONS = f"other versions of Podman, and minimal hosts: {join_names((*p
 _FRESH_SEEDS = "fresh seeds; `make test-all` runs these and everything above"
 
 
-def run_system(only: str, quick: bool) -> bool:
+def run_system(only: str, quick: bool, dry_run: bool) -> bool:
     chosen = _choose(only, parts.SYSTEM) if only else parts.SYSTEM
-    outcomes = Execution(_LOGS, _announce, _print_end).run([part.quick() if quick else part for part in chosen])
+    outcomes = _execute(
+        Execution(_LOGS, _announce, _print_end), [it.quick() if quick else it for it in chosen], dry_run
+    )
     not_run = _describe_unfinished(chosen, outcomes)
     if omitted := report.count_omitted(outcomes):
         not_run.append(f"{omitted} tests that are marked as slow")
     if others := [part for part in parts.SYSTEM if part not in chosen]:
         not_run.append(f"other parts: {join_names(others)}")
     print(report.describe_not_run([*not_run, _OTHER_VERSIONS, "the VM tests", _FRESH_SEEDS]))
-    return _conclude(chosen, outcomes, lambda part: f"make test-system ONLY={part.name}" + " QUICK=1" * quick)
+    return dry_run or _conclude(chosen, outcomes, lambda it: f"make test-system ONLY={it.name}" + " QUICK=1" * quick)
 
 
 def run_changed(since: str, dry_run: bool) -> bool:
@@ -43,11 +46,11 @@ def run_changed(since: str, dry_run: bool) -> bool:
     selected = selection.select(changed, files)
     system = selected.narrow((parts.DEMO, *parts.SYSTEM))
     print(f"Files changed since {base}: {len(changed)}. Areas: {', '.join(selected.areas) or 'only tests'}.")
-    print("Running the checks, all unit tests, and " + ("these system tests:" if system else "no system tests."))
+    print("Selected the checks, all unit tests, and " + ("these system tests:" if system else "no system tests."))
     for part in system:
         print(f"  {part.name}: " + (" ".join(part.tests) if dry_run else f"{len(part.tests)} files"))
     chosen = [parts.CHECK, parts.UNIT, *system]
-    outcomes = [] if dry_run else Execution(_LOGS, _announce, _print_end, stop_on_failure=True).run(chosen)
+    outcomes = _execute(Execution(_LOGS, _announce, _print_end, stop_on_failure=True), chosen, dry_run)
     not_run = _describe_unfinished(chosen, outcomes)
     others = {file for file in filter(selection.is_test, files) if any(each.contains(file) for each in parts.SYSTEM)}
     if others := others - set(selected.files):
@@ -86,7 +89,7 @@ def run_all(only: str, seed: int | None, dry_run: bool) -> bool:
         _print_end(outcome)
 
     print(f"Parts to run, the stalest first: {join_names(chosen)}", flush=True)
-    outcomes = [] if dry_run else Execution(_LOGS, start, end).run(chosen)
+    outcomes = _execute(Execution(_LOGS, start, end), chosen, dry_run)
     results, commit = history.load(_HISTORY), repository.current_commit()
     print(f"\n{history.format_table(parts.ALL, results)}")
     finished = {outcome.part.name for outcome in outcomes}
@@ -96,8 +99,23 @@ def run_all(only: str, seed: int | None, dry_run: bool) -> bool:
     return dry_run or _conclude(chosen, outcomes, lambda it: f"make test-all ONLY={it.name} SEED={seeds[it.name]}")
 
 
+def _execute(execution: Execution, chosen: Sequence[Part], dry_run: bool) -> list[Outcome]:
+    if dry_run:
+        print("This is a dry run, so nothing is started.")
+        return []
+    if os.geteuid() != 0 and any(part.name not in (parts.CHECK.name, parts.UNIT.name) for part in chosen):
+        raise SystemExit("The system tests need root. Run this with sudo, or run `make check test-unit`.")
+    return execution.run(chosen)
+
+
+def _parse_seed(text: str) -> int | None:
+    if text and not (text.isascii() and text.isdigit()):
+        raise SystemExit(f"SEED: {text!r} is not a whole number; copy it from the table, or omit it for a fresh one")
+    return int(text) if text else None
+
+
 def _choose(only: str, known: Sequence[Part]) -> list[Part]:
-    names = only.split(",")
+    names = only.replace(",", " ").split() or [only]
     if unknown := [name for name in names if name not in {part.name for part in known}]:
         raise SystemExit(f"ONLY: there is no part {unknown[0]!r}; choose from {join_names(known)}")
     return [part for part in known if part.name in names]
@@ -113,7 +131,7 @@ def _print_end(outcome: Outcome) -> None:
 
 def _describe_unfinished(chosen: Sequence[Part], outcomes: Sequence[Outcome]) -> list[str]:
     unfinished = [part for part in chosen if part.name not in {outcome.part.name for outcome in outcomes}]
-    return [f"selected parts that did not finish: {join_names(unfinished)}"] if unfinished else []
+    return [f"selected parts that were not started or were interrupted: {join_names(unfinished)}"] if unfinished else []
 
 
 def _conclude(chosen: Sequence[Part], outcomes: Sequence[Outcome], repeat: Callable[[Part], str]) -> bool:
@@ -121,7 +139,8 @@ def _conclude(chosen: Sequence[Part], outcomes: Sequence[Outcome], repeat: Calla
     for outcome in failures:
         print(report.describe_failure(outcome, repeat(outcome.part)))
     failed = f"; failed: {join_names(outcome.part for outcome in failures)}" if failures else ""
-    print(f"\n{len(outcomes) - len(failures)} of {len(chosen)} selected parts passed{failed}")
+    unfinished = f"; {len(chosen) - len(outcomes)} did not finish" if len(outcomes) < len(chosen) else ""
+    print(f"\n{len(outcomes) - len(failures)} of {len(chosen)} selected parts passed{failed}{unfinished}")
     return not failures and len(outcomes) == len(chosen)
 
 
@@ -131,13 +150,12 @@ def main() -> bool:
     system, changed, everything = (commands.add_parser(name) for name in ("system", "changed", "all"))
     for command, function in ((system, run_system), (changed, run_changed), (everything, run_all)):
         command.set_defaults(function=function)
+        command.add_argument("--dry-run", action="store_true", help="only print what would run")
     for command in (system, everything):
         command.add_argument("--only", default="", metavar="PART,...")
-    for command in (changed, everything):
-        command.add_argument("--dry-run", action="store_true", help="only print what would run")
     system.add_argument("--quick", action="store_true", help="omit the slow tests, and simulate fewer seeds")
     changed.add_argument("--since", default="", metavar="COMMIT")
-    everything.add_argument("--seed", type=int, help="use this seed instead of a fresh one")
+    everything.add_argument("--seed", type=_parse_seed, help="use this seed instead of a fresh one")
     arguments = vars(parser.parse_args())
     return arguments.pop("function")(**arguments)
 

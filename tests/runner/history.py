@@ -54,7 +54,7 @@ def format_table(parts: Sequence[Part], results: Mapping[str, Result]) -> str:
     rows = [("PART", "RESULT", "COMMIT", "SEED", "MINUTES", "FINISHED")]
     for part in parts:
         if result := results.get(part.name):
-            outcome = "green" if result.has_passed else "FAILED"
+            outcome = "green" if result.is_green_on(result.commit) else "passed" if result.has_passed else "FAILED"
             finished = time.strftime("%Y-%m-%d %H:%M", time.localtime(result.finished_at))
             rows.append((part.name, outcome, result.commit, str(result.seed), f"{result.seconds / 60:.1f}", finished))
         else:

@@ -24,10 +24,8 @@ def list_changes(since: str) -> list[str]:
 def find_base(since: str) -> str:
     """Return the commit at which this branch left ``since``, which is by default the upstream branch or else HEAD."""
     for name in [since] if since else ["@{upstream}", "origin/main", "HEAD"]:
-        try:
-            return _git("merge-base", "--end-of-options", name, "HEAD")[:8]
-        except subprocess.CalledProcessError:
-            continue
+        if base := _git("merge-base", "--end-of-options", name, "HEAD", check=name == "HEAD"):
+            return base[:8]
     raise SystemExit(f"SINCE: {since!r} is not a commit of this repository; give a commit, a tag or a branch")
 
 
@@ -35,5 +33,8 @@ def current_commit() -> str:
     return _git("rev-parse", "HEAD")[:8] + (UNCOMMITTED if _git("status", "--porcelain") else "")
 
 
-def _git(*arguments: str) -> str:
-    return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+def _git(*arguments: str, check: bool = True) -> str:
+    done = subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=False)
+    if check and done.returncode != 0:
+        raise SystemExit(f"`git {arguments[0]}` failed: {done.stderr.strip()}")
+    return done.stdout

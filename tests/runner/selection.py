@@ -15,7 +15,7 @@ from tests.runner.areas import AREAS, Area
 from tests.runner.parts import Part
 from tests.vm import parts as vm
 
-_TEST_FILE = re.compile(r"tests/(.+/)?test_\w+\.py")
+_TEST_FILE = re.compile(r"tests/(.+/)?test_[^/]*\.py")
 
 
 @dataclass(frozen=True)
@@ -97,7 +97,11 @@ def _direct_users(
 
 def _read_imports(module: str) -> Iterator[str]:
     """Yield the paths that the module's imports may refer to."""
-    for node in ast.walk(ast.parse((ROOT / module).read_text(), module)):
+    try:
+        tree = ast.parse((ROOT / module).read_bytes(), module)
+    except SyntaxError:
+        return  # `make check` reports it
+    for node in ast.walk(tree):
         if isinstance(node, ast.ImportFrom):
             names = [node.module or "", *(f"{node.module}.{alias.name}" for alias in node.names)]
         elif isinstance(node, ast.Import):

@@ -7,11 +7,14 @@ import shlex
 
 import pytest
 
+from tests import ROOT
 from tests.support.seeds import FIRST_SEED
 
 OMITTED = "slow tests not run: "
 REPEAT = "repeat with: "
 _REPEATED_TESTS_MAX = 10
+_WITHOUT_PACKAGES = ("tests/unit/", "tests/demo/", "tests/simulation/", "tests/vm/")
+_PACKAGES_INSTALLED = ROOT / ".tmp/test-packages.done"
 _OMITTED_COUNT = pytest.StashKey[int]()
 
 
@@ -36,9 +39,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         variables = {name: value for name, value in os.environ.items() if name.startswith("O8_")}
         variables["O8_SEED"] = str(FIRST_SEED)
         assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in sorted(variables.items()))
-        terminalreporter.write_line(
-            f"{REPEAT}{assignments} .venv/bin/pytest {shlex.join(failed[:_REPEATED_TESTS_MAX])}"
-        )
+        tests = shlex.join(failed[:_REPEATED_TESTS_MAX])
+        terminalreporter.write_line(f"{REPEAT}{assignments} .venv/bin/pytest {tests}")
+        if not _PACKAGES_INSTALLED.exists() and not all(each.nodeid.startswith(_WITHOUT_PACKAGES) for each in reports):
+            terminalreporter.write_line("The programs of the system tests are not installed: run `make test-packages`.")
 
 
 def _from_working_directory(nodeid: str, config: pytest.Config) -> str:

@@ -39,4 +39,4 @@ def test_results_are_read_back_and_listed(tmp_path):
     assert history.load(tmp_path / "results") == RESULTS
     rows = [line.split()[:5] for line in history.format_table(PARTS, RESULTS).splitlines()]
     assert rows[1:3] == [["recent", "green", "bbbb", "7", "1.5"], ["failed", "FAILED", "bbbb", "8", "1.0"]]
-    assert rows[-1] == ["new", "not", "run"]
+    assert rows[-2:] == [["edited", "passed", "bbbb+changes", "7", "1.0"], ["new", "not", "run"]]
