@@ -8,7 +8,6 @@ import secrets
 import sys
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 
 from tests import ROOT
 from tests.runner import history, parts, report, repository, selection
@@ -49,7 +48,7 @@ def run_changed(since: str, dry_run: bool) -> bool:
     print("Selected the checks, all unit tests, and " + ("these system tests:" if system else "no system tests."))
     for part in system:
         print(f"  {part.name}: " + (" ".join(part.tests) if dry_run else f"{len(part.tests)} files"))
-    chosen = [parts.CHECK, parts.UNIT, *system]
+    chosen = [part.with_environment(PYTEST_ADDOPTS="--exitfirst") for part in (parts.CHECK, parts.UNIT, *system)]
     outcomes = _execute(Execution(_LOGS, _announce, _print_end, stop_on_failure=True), chosen, dry_run)
     not_run = _describe_unfinished(chosen, outcomes)
     others = {file for file in filter(selection.is_test, files) if any(each.contains(file) for each in parts.SYSTEM)}
@@ -69,7 +68,7 @@ def run_all(only: str, seed: int | None, dry_run: bool) -> bool:
         part.name: history.next_seed(results.get(part.name), fresh) if seed is None else seed for part in parts.ALL
     }
     chosen = [
-        replace(part, environment={**part.environment, "O8_SEED": str(seeds[part.name])})
+        part.with_environment(O8_SEED=str(seeds[part.name]))
         for part in history.stalest_first(due or parts.ALL, results)
     ]
     commits: dict[str, str] = {}

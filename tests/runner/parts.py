@@ -52,9 +52,12 @@ class Part:
     def contains(self, file: str) -> bool:
         return is_below(file, self.tests) and not is_below(file, self.ignored)
 
+    def with_environment(self, **variables: str) -> Part:
+        return replace(self, environment={**self.environment, **variables})
+
     def quick(self) -> Part:
         """Return the part without its slow tests, and with fewer seeds."""
-        return replace(self, options=("--omit-slow",), environment={**self.environment, **_FEW_SEEDS}, slow_setup=())
+        return replace(self.with_environment(**_FEW_SEEDS), options=("--omit-slow",), slow_setup=())
 
 
 def is_below(file: str, paths: tuple[str, ...]) -> bool:
