@@ -65,7 +65,7 @@ class Command:
     async def run(self) -> None:
         deadline = trio.current_time() + _PATIENCE_SECONDS
         async with trio.open_nursery() as self.nursery:
-            call = self._take_turn(threading.Thread(target=self._call_function).start)
+            call = self._take_turn(threading.Thread(target=self._call_function, daemon=True).start)
             try:
                 while call is not None:
                     call = self._take_turn(await self._perform(*call, deadline))
