@@ -135,6 +135,17 @@ async def test_a_failing_post_start_hook_stops_the_container(autojump_clock: Moc
         assert "FailedPostStartHook" in [reason for reason, _ in w.cluster.events]
 
 
+async def test_container_gets_its_grace_period_after_a_failed_post_start_hook(autojump_clock: MockClock) -> None:
+    async with world() as w:
+        hook = Lifecycle(post_start=LifecycleHandler(exec=ExecAction(command=("false",))))
+        slow = container(script="trap '' TERM; serve", lifecycle=hook)
+        w.cluster.put(pod(containers=(slow,), termination_grace_period_seconds=7))
+        await w.cluster.until(lambda: "FailedPostStartHook" in [reason for reason, _ in w.cluster.events])
+        failed_at = trio.current_time()
+        await w.cluster.until(lambda: w.cluster.waiting("uid-web") == "CrashLoopBackOff")
+        assert trio.current_time() - failed_at > 6
+
+
 async def test_hanging_post_start_hook_does_not_block_deletion(autojump_clock: MockClock) -> None:
     async with world() as w:
         lifecycle = Lifecycle(
