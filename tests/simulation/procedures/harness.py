@@ -13,11 +13,13 @@ from __future__ import annotations
 
 import hashlib
 import itertools
+import re
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import click.testing
 import msgspec
 import pytest
 import trio
@@ -26,6 +28,7 @@ from orchestr8.api.images.builds import ImageHealthCheck
 from orchestr8.api.pods.pod import Pod
 from orchestr8.backup import key_sync, recovery_keys
 from orchestr8.errors import Unavailable
+from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.operations.writes import FencedStore
 from orchestr8.master.volume_rules.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
 from orchestr8.store.command import Result, Txn
@@ -76,6 +79,19 @@ class SimulatedCluster(Operator):
         """Return the first true result of ``find``."""
         await queries.until(self.world, _WAIT_SECONDS, what, lambda _: find())
         return find()
+
+    async def attempt(self, line: str, stdin: str = "") -> click.testing.Result:
+        """Run a command. If its master dies before naming the operation, follow that if it exists, or else retry."""
+        known, kills = {each.name for each in operations_in(self.view)}, self.kills
+        result = await super().attempt(line, stdin)
+        if self.kills == kills or not re.match(r"error: the connection to \S+ was lost", result.stderr):
+            return result
+        store = (await self.wait_for("another master leads", self._find_leader)).deps.store
+        await store.read_barrier()
+        for each in operations_in(store.view()):
+            if each.name not in known and not each.is_automatic:
+                line = f"rollout follow {each.name} -n {each.namespace}"
+        return await super().attempt(line, stdin)
 
     async def fail(self, line: str, exit_code: int = 1) -> str:
         """Run a command that must fail, and return its output and errors on one line."""
