@@ -38,7 +38,7 @@ class Outcome:
 
 
 class Execution:
-    """One run of several parts, which start in the given order as soon as the machine has room for them.
+    """One run of several parts, which start in the given order as soon as the machine has capacity for them.
 
     ``on_start`` and ``on_end`` are called for each part. A part that a signal interrupts has no outcome.
     """

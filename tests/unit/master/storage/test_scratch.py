@@ -1,4 +1,4 @@
-"""Tests that discarding a temporary claim purges its own data, and nobody else's."""
+"""Tests that discarding a temporary claim purges only its own data."""
 
 from __future__ import annotations
 
