@@ -156,7 +156,7 @@ def controllers(
         ),
         _controller("node-ipam-controller", node_ipam, "Node", "ClusterSettings", cluster_cidr=settings.cluster_cidr),
         _controller("overlay-controller", overlay_mode, "Node", "ClusterSettings"),
-        _controller("node-controller", node_lifecycle, "Node", "Pod", detector=detector),
+        _controller("node-controller", node_lifecycle, "Node", "Pod", "ClusterSettings", detector=detector),
         _controller("isolation-controller", node_isolation, "NetworkPolicy", "Node", "Pod"),
         _controller("reboot-controller", reboot, "Node"),
         _controller("extended-resource-controller", extended_resources, "Node"),

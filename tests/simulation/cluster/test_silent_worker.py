@@ -10,6 +10,8 @@ from trio.testing import MockClock
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.apiserver.object_client import ObjectClient
 from tests.simulation.cluster import checks
 from tests.simulation.cluster.client import Client, deployment, service
 from tests.simulation.cluster.queries import live_on, readiness, until, view_of, whole
@@ -26,6 +28,14 @@ async def _call(step: Callable[[], Awaitable[None] | None]) -> None:
     waits = step()
     if waits is not None:
         await waits
+
+
+async def set_lease(world: World, duration: str | None) -> None:
+    client = ObjectClient.acting_as(world.api()[0], Identity("admin", ("system:masters",)))
+    settings = {"apiVersion": "orchestr8.io/v1", "kind": "ClusterSettings", "metadata": {"name": "cluster"}}
+    target = client.target("orchestr8.io/v1", "ClusterSettings", "", "cluster")
+    spec = {"nodes": {"leaseDuration": duration} if duration else {}}
+    await client.apply(target, settings | {"spec": spec}, "test", force=True)
 
 
 async def test_starved_or_killed_worker_keeps_its_pods_until_power_loss(
@@ -62,6 +72,16 @@ async def test_starved_or_killed_worker_keeps_its_pods_until_power_loss(
             "its pods run elsewhere",
             lambda view: sum(len(live_on(view, "web", on)) for on in elsewhere) == 3,
         )
+
+
+async def test_shortened_lease_applies_before_the_previous_one_expires(autojump_clock: MockClock) -> None:
+    async with world_of(7, workers=3) as world:
+        await whole(world)
+        await set_lease(world, "5m")
+        await trio.sleep(10)  # every node is checked with the long lease
+        await set_lease(world, None)
+        await world.workers["w1"].lose_power()
+        await until(world, 6, "NotReady within the default lease", lambda view: readiness(view, "w1") == "Unknown")
 
 
 async def test_nodes_stay_ready_while_workers_and_masters_stall(autojump_clock: MockClock) -> None:

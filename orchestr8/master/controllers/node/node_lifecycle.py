@@ -99,9 +99,14 @@ def decide(view: View, key: Key, now: Moment, detector: FailureDetector) -> Plan
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield a changed node, or a changed pod's node if that is missing, not ready or tainted NoExecute."""
+    """Yield a changed node, or a changed pod's node if that is missing, not ready or tainted NoExecute.
+
+    New settings affect every node, because a healthy node is otherwise not checked until its previous lease expires.
+    """
     if change.key.kind == "Node":
         yield change.key
+    elif change.key.kind == "ClusterSettings":
+        yield from (Key("Node", "", node.metadata.name) for node in view.list(Node))
     elif change.after is not None and isinstance(change.after.obj, Pod) and change.after.obj.spec.node_name:
         name = change.after.obj.spec.node_name
         node = view.get(Node, "", name)
