@@ -16,6 +16,7 @@ from typing import Annotated, Any
 import msgspec
 import trio
 
+from orchestr8 import limits
 from orchestr8.api import kinds
 from orchestr8.errors import BadRequest, Conflict, CorruptState, Forbidden, NotFound, Unavailable
 from orchestr8.logs import get_logger
@@ -45,6 +46,7 @@ from orchestr8.util.names import NameGenerator
 _NODE_SECONDS = 3.0
 # The report and new kubeconfigs must work without a quorum, because they may be needed to restore it.
 _QUORUM_SECONDS = 2.0
+_LEVEL_POLL_SECONDS = 0.1
 _ATTEMPTS = 5
 _LONGEST_OVERLAP_SECONDS = 60 * 86_400  # masters renew their certificates after this long
 _IRREVOCABLE_PREFIXES = {
@@ -224,7 +226,10 @@ class CertificateOperations:
 
     async def _check_masters(self, failure: str) -> None:
         """Raise Conflict while a master runs an older version, or could still be rolled back to one."""
-        if self._keeper.store.view().level >= kinds.LEVEL:
+        store = self._keeper.store
+        with trio.move_on_after(limits.LEVEL_WAIT_SECONDS):  # a new cluster raises its level within a second
+            while store.view().level < kinds.LEVEL:  # noqa: ASYNC110 - raising the level changes no object to watch
+                await trio.sleep(_LEVEL_POLL_SECONDS)
             return
         answered = await self._keeper.ask_all(PROGRESS)
         older = [each.name for each in self._keeper.hosts() if each.role == MASTER and each.name not in answered]

@@ -27,6 +27,7 @@ from orchestr8.store.command import RaiseLevel
 
 _RESPONSE_TIMEOUT_SECONDS = 3.0
 _CHECK_SECONDS = 5.0
+_FOUNDING_CHECK_SECONDS = 1.0  # a new cluster is used as soon as its last master has joined
 
 _log = structlog.get_logger("orchestr8.raft")
 
@@ -56,6 +57,10 @@ class FeatureLevel:
             )
         return "the masters' versions are not confirmed yet: try again in a few seconds"
 
+    @property
+    def _is_founding(self) -> bool:
+        return self._driver.replica.state.claim <= 1
+
     def request_raise(self) -> None:
         """Raise the level as soon as possible, because a user needs one of its kinds."""
         self._is_needed = True
@@ -67,7 +72,7 @@ class FeatureLevel:
             while replica.leads_with_full_state and replica.state.level < kinds.LEVEL:
                 self._requested = trio.Event()  # reset before the check, so that a request during it is not lost
                 await self._raise_if_supported()
-                with trio.move_on_after(_CHECK_SECONDS):
+                with trio.move_on_after(_FOUNDING_CHECK_SECONDS if self._is_founding else _CHECK_SECONDS):
                     await self._requested.wait()
             self._all_ready_since, self._is_needed = None, False
             await self._driver.changed.wait()
@@ -87,8 +92,8 @@ class FeatureLevel:
         elif self._all_ready_since is None:
             self._all_ready_since = now
         since = self._all_ready_since
-        founding = replica.state.claim <= 1
-        settled = founding or self._is_needed or (since is not None and now - since >= limits.LEVEL_SETTLE_SECONDS)
+        has_waited = since is not None and now - since >= limits.LEVEL_SETTLE_SECONDS
+        settled = self._is_founding or self._is_needed or has_waited
         if replica.leads_with_full_state and settled and not self._unready:
             with contextlib.suppress(NotLeader, OutcomeUnknown):  # the next leader checks again
                 await self._commit(RaiseLevel(f"level-{kinds.LEVEL}", kinds.LEVEL))
