@@ -64,6 +64,11 @@ def cpu_limit(host: Host, container: Container) -> float:
     return int(_control(host, container, "cpu", "cpu.cfs_quota_us", "cpu.max").split()[0]) / 100_000
 
 
+def cpu_weight(host: Host, container: Container) -> int:
+    """Return the container's shares or weight, which can only be compared with another container's."""
+    return int(_control(host, container, "cpu", "cpu.shares", "cpu.weight"))
+
+
 def _control(host: Host, container: Container, v1_controller: str, v1_name: str, v2_name: str) -> str:
     for line in host.run(["cat", f"/proc/{container.pid}/cgroup"]).stdout.splitlines():
         number, controllers, path = line.split(":", 2)

@@ -5,7 +5,8 @@ worker, to exclude the scheduler and other nodes. The baseline is plain Podman o
 network setup), starts (pods per second), memory (a worker with 0, 50 and 110 pods), rules (time to apply a Service
 change), requests (through a Service and directly to the pod), moves (load balancer address failover), names (cluster
 DNS queries from a pod), policies (time to apply a network policy change), records (a day of usage history, and log
-search), proxy (requests through the ingress proxy), hosts (an Ingress change among 1,000 hosts).
+search), proxy (requests through the ingress proxy), hosts (an Ingress change among 1,000 hosts), busy
+(the proxy and DNS beside pods that use all CPUs).
 """
 
 from __future__ import annotations
@@ -17,13 +18,14 @@ from pathlib import Path
 from tests.bench import machine, pods
 from tests.bench.client import Way
 from tests.bench.figures import Figure
-from tests.bench.node import links, many_hosts, memory, names, policies, proxy, records, services, starts
+from tests.bench.node import busy_pods, links, many_hosts, memory, names, policies, proxy, records, services, starts
 from tests.bench.run import Run, parts_of
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
 from tests.cluster.lab.inside import Inside
 
-_PARTS = ("links", "rules", "requests", "names", "policies", "records", "proxy", "moves", "starts", "memory", "hosts")
+_ONE_WORKER = ("starts", "memory", "busy", "hosts")
+_PARTS = ("links", "rules", "requests", "names", "policies", "records", "proxy", "moves", *_ONE_WORKER)
 
 
 def with_one_worker(run: Run, repetitions: int) -> list[str]:
@@ -37,6 +39,7 @@ def with_one_worker(run: Run, repetitions: int) -> list[str]:
         way = Way(inside, cluster.kubeconfig)
         run.part("starts", lambda: starts.measure(cluster, way, repetitions))
         run.part("memory", lambda: memory.measure(cluster, way))
+        run.part("busy", lambda: busy_pods.measure(cluster, repetitions))
         run.part("hosts", lambda: many_hosts.measure(cluster, way, repetitions))
     return traces(lab.id)
 
@@ -71,7 +74,7 @@ def main() -> int:
     run.part("proxy", lambda: proxy.measure(2 * repetitions, 2))
     if run.wants("moves"):
         run.cluster("a cluster that moves an address", lambda: with_addresses(run, repetitions))
-    if run.wants("starts", "memory", "hosts"):
+    if run.wants(*_ONE_WORKER):
         run.cluster("a cluster of one worker", lambda: with_one_worker(run, repetitions))
     return run.finish(options.output)
 

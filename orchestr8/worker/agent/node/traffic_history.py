@@ -16,10 +16,8 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.network import site_traffic
 from orchestr8.api.network.site_traffic import BOUNDS_SECONDS, COLUMNS, SITE_PATTERN, add_rows
-from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import CorruptState
 from orchestr8.logs import get_logger
 from orchestr8.rpc.methods import ReplyStream
@@ -31,6 +29,7 @@ from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
+from orchestr8.worker.agent.pods.container_spec import is_proxy
 
 FILE = "traffic-history"
 SITES_MAX = 1_000
@@ -166,7 +165,7 @@ class TrafficHistory:
     async def _collect(self) -> None:
         minute = int(self._clock.now().timestamp() // 60)
         self._counts.expire(minute)
-        for uid in [uid for uid, pod in self._assignments().pods().items() if _is_proxy(pod)]:
+        for uid in [uid for uid, pod in self._assignments().pods().items() if is_proxy(pod, pod.spec.containers[0])]:
             volume, name = site_traffic.PROXY_VOLUME, site_traffic.PROXY_FILE
             if text := await self._host.volumes.take_file(uid, volume, name, _TAKE_BYTES_MAX):
                 self._counts.add_lines(text, minute)
@@ -190,8 +189,3 @@ class TrafficHistory:
 
 def _namespace(site: str) -> str:
     return site.partition("/")[0]
-
-
-def _is_proxy(pod: Pod) -> bool:
-    """Anyone can give a pod the proxy's label or image, but only administrators can create one in kube-system."""
-    return pod.metadata.namespace == "kube-system" and pod.spec.containers[0].image == HAPROXY_IMAGE

@@ -11,6 +11,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.cluster.priority import NODE_CRITICAL_PRIORITY
 from orchestr8.api.machinery import quantity
@@ -27,6 +28,8 @@ from orchestr8.worker.runtime.isolation import ResourceLimits, cpu_shares
 _LOG_FILE = "10Mi"
 _NANOS_PER_MILLI = 1_000_000
 _CPU_MILLIS_MIN = 10  # the kernel's minimum quota is 1 ms per 100 ms
+# The ingress proxy is weighted as if it requested this much. A real request would reserve the CPU on every node.
+_PROXY_CPU_MILLIS = 8000
 _OOM_SCORE_GUARANTEED = -997
 _OOM_SCORE_BEST_EFFORT = 1000
 _NO_RESOURCES = ResourceRequirements()
@@ -105,7 +108,12 @@ def container_limits(pod: Pod, container: Container) -> ResourceLimits:
     limits |= {name: min(limits[name], text, key=_ceiling) for name, text in shared.limits.items()}
     cpu_request = own.requests.get("cpu") or own.limits.get("cpu")
     millis = quantity.cpu_millis(cpu_request) if cpu_request else _share(pod, container, "cpu")
-    return _kernel_limits(limits, millis)
+    return _kernel_limits(limits, _PROXY_CPU_MILLIS if is_proxy(pod, container) else millis)
+
+
+def is_proxy(pod: Pod, container: Container) -> bool:
+    """Anyone can give a pod the proxy's label or image, but only administrators can create one in kube-system."""
+    return pod.metadata.namespace == "kube-system" and container.image == HAPROXY_IMAGE
 
 
 def pod_limits(pod: Pod) -> ResourceLimits | None:

@@ -9,10 +9,10 @@ import posixpath
 
 import trio
 
-from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.distributions.table import DEBIAN
 from orchestr8.worker.agent.host.base import Host
+from orchestr8.worker.agent.pods.container_spec import is_proxy
 from orchestr8.worker.runtime.base import Mount
 
 _PROGRAMS = Mount(source="/usr", target="/usr", read_only=True)
@@ -23,7 +23,7 @@ async def proxy_mounts(host: Host, authorities: str, pod: Pod, container: Contai
 
     ``authorities`` is the host's CA bundle. The proxy's supervisor looks for it at Debian's path.
     """
-    if container.image != HAPROXY_IMAGE or pod.metadata.namespace != "kube-system":
+    if not is_proxy(pod, container):
         return []
     if authorities == DEBIAN.authorities:
         directory = posixpath.dirname(authorities)

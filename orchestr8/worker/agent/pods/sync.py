@@ -21,7 +21,7 @@ from orchestr8.api.pods.pod import Container, Pod
 from orchestr8.api.pods.volume_claims import is_mount_pod
 from orchestr8.worker.agent.pods import allocation, container_order
 from orchestr8.worker.agent.pods.backoff import ERROR_SHOWN_SECONDS, restart_at
-from orchestr8.worker.agent.pods.container_spec import requested_devices
+from orchestr8.worker.agent.pods.container_spec import is_proxy, requested_devices
 from orchestr8.worker.agent.pods.decision import (
     AttachNetwork,
     CreateContainer,
@@ -170,7 +170,7 @@ def _resize_step(
     applied = observed.applied.get(state.id)
     if applied is None:  # an adopted container, whose actual limits are known only to its cgroup
         requested = (container.resources, pod.spec.resources)
-        due = any(each is not None and (each.requests or each.limits) for each in requested)
+        due = is_proxy(pod, container) or any(each and (each.requests or each.limits) for each in requested)
     else:
         due = allocation.is_outdated(pod, container, applied, observed.applied_to_pod[state.id])
     if not due or _is_backing_off(observed.resize_problems.get(container.name), now):

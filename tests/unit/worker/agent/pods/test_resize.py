@@ -9,6 +9,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import (
     ContainerResizePolicy,
     ContainerStatus,
@@ -178,6 +180,23 @@ async def test_pod_level_resize_propagates_to_containers(autojump_clock: MockClo
         w.cluster.put(too_much)
         await w.cluster.until(lambda: condition(w, "PodResizePending") is not None)
         assert w.cluster.statuses["uid-web"].allocated_resources["cpu"] == "2"
+
+
+@pytest.mark.parametrize(("namespace", "shares"), [("kube-system", 8192), ("default", 2)])
+async def test_proxy_from_an_earlier_release_gets_its_weight_without_a_restart(
+    autojump_clock: MockClock, namespace: str, shares: int
+) -> None:
+    async with world() as w:
+        proxy = pod(containers=(msgspec.structs.replace(container(), image=HAPROXY_IMAGE),))
+        w.cluster.put(with_metadata(proxy, namespace=namespace))
+        await w.cluster.until(lambda: w.cluster.ready("uid-web"))
+        (running,) = await w.running("uid-web")
+        await w.kill_agent()
+        await w.runtime.update_container(running.id, ResourceLimits(cpu_shares=2))
+        await w.start_agent()
+        await trio.sleep(10)
+        assert [each.id for each in await w.running("uid-web")] == [running.id]
+        assert w.runtime.limits(running.id) == ResourceLimits(cpu_shares=shares)
 
 
 async def test_resize_policy_restarts_the_container(autojump_clock: MockClock) -> None:
