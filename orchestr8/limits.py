@@ -178,6 +178,7 @@ VOLUME_COPY_SECONDS = 48 * 3_600  # one run of restic, tar or cp
 
 # -- image builds ---------------------------------------------------------------------------------------
 DOCKERFILE_BYTES = 128 * KIB  # also the limit of an ignore file
+BUILD_FILES_CPU_SECONDS = 30  # for a child process of a daemon to interpret a Dockerfile and its ignore file
 BUILD_CONTEXT_BYTES = 1_024 * MIB  # before compression; a larger directory usually lacks an ignore file
 BUILD_CONTEXT_FILES = 200_000
 BUILD_CONTEXT_DEPTH = 200

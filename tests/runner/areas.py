@@ -59,7 +59,8 @@ AREAS = {
     ),
     "runtime": Area(
         "worker/runtime worker/agent/eviction worker/agent/host",
-        "integration/worker/agent/host cluster/runtime cluster/pressure cluster/test_pods.py cluster/streams",
+        "integration/worker/agent/host integration/worker/runtime cluster/runtime cluster/pressure "
+        "cluster/test_pods.py cluster/streams",
         "main_job confinement resources slow_host",
     ),
     "network": Area(

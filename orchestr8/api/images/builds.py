@@ -68,6 +68,13 @@ class ImageDetails(msgspec.Struct, frozen=True, kw_only=True):
     volumes: tuple[str, ...] = ()
     health_check: ImageHealthCheck | None = None
 
+    def completed_by(self, declared: ImageDetails) -> ImageDetails:
+        """Add the start interval of the Dockerfile's health check, which Podman 4 cannot store in the image."""
+        if not (self.health_check and (own := declared.health_check)):
+            return self
+        check = msgspec.structs.replace(self.health_check, start_interval_seconds=own.start_interval_seconds)
+        return msgspec.structs.replace(self, health_check=check)
+
 
 class BuildResult(msgspec.Struct, frozen=True, kw_only=True):
     blobs: tuple[ImageBlob, ...]

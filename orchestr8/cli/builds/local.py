@@ -13,7 +13,7 @@ import click
 
 from orchestr8.api.images.builds import BuildResult, ImageDetails, read_details
 from orchestr8.api.images.dockerfile import Dockerfile, local_name
-from orchestr8.api.images.dockerfile.build_log import BuildLog
+from orchestr8.api.images.dockerfile.build_log import BuildLog, logged_steps
 from orchestr8.api.images.dockerfile.context_files import ContextFiles
 from orchestr8.api.images.dockerfile.workspace import BuildWorkspace
 from orchestr8.api.images.loaded_image import ImageBlob
@@ -73,7 +73,7 @@ def build_archive(
         )
         with Archive(directory / "image.tar") as archive:
             image = archive.images()[0]
-            yield archive, image, dockerfile.complete(read_details(_read_configuration(archive, image)))
+            yield archive, image, read_details(_read_configuration(archive, image)).completed_by(dockerfile.details())
 
 
 def _build_with_docker(request: BuildRequest, context: BuildContext, directory: Path, options: list[str]) -> None:
@@ -99,7 +99,7 @@ def _build_with_podman(request: BuildRequest, dockerfile: Dockerfile, directory:
     *pulls, build = workspace.write(plan, request.secrets, runtime)
     for pull in pulls:
         run_program(["podman", *pull], seconds=math.inf).check()
-    log = BuildLog(plan, request.secrets.values())
+    log = BuildLog(logged_steps(plan), request.secrets.values())
     result = run_program(
         ["podman", *build, *options], seconds=math.inf, on_stdout=lambda data: _show(log.feed(data)), stderr=STDOUT
     )

@@ -25,15 +25,15 @@ from orchestr8 import limits
 from orchestr8.distributions.host import install_command, own_system
 from orchestr8.distributions.table import OLDEST_GIT
 from orchestr8.master.policy.address_guard import AddressGuard
-from orchestr8.master.sources import processes
-from orchestr8.master.sources.processes import ChildLimits, DiskLimitExceeded
 from orchestr8.master.sources.proxy_relay import checked_addresses, relay_to
 from orchestr8.master.sources.record import ADD_AGAIN, SourceFailure, SourceSpec
 from orchestr8.master.sources.render.messages import RenderContext, Rendered
 from orchestr8.master.sources.rendering import render
 from orchestr8.outbound.connections import proxy_for
 from orchestr8.outbound.proxies import ProxyError
+from orchestr8.util import limited_programs
 from orchestr8.util.async_programs import run_program
+from orchestr8.util.limited_programs import ChildLimits, DiskLimitExceeded
 from orchestr8.util.trees import remove_tree
 
 MEMORY_BYTES = 192 * limits.MIB  # for each of git's processes; a server can list references without end
@@ -134,7 +134,7 @@ async def fetched_commit(
 async def _workspace(spec: SourceSpec, guard: AddressGuard | None) -> AsyncIterator[Path]:
     """Check the host's programs, and yield a private directory. Errors of the host become SourceFailure."""
     for program, package in (("git", "git"), *((("ssh", "openssh-client"),) if spec.is_ssh else ())):
-        if shutil.which(program, path=processes.SEARCH_PATH) is None:
+        if shutil.which(program, path=limited_programs.SEARCH_PATH) is None:
             raise SourceFailure(
                 f"{program} is not installed on the leader", f"{install_command(package)}  # on every master"
             )
@@ -153,7 +153,7 @@ async def _workspace(spec: SourceSpec, guard: AddressGuard | None) -> AsyncItera
 async def _require_current_git() -> None:
     """Raise SourceFailure if git would resolve the server's name itself, and so could reach any address."""
     done = await run_program(
-        ("git", "version"), seconds=limits.SOURCE_FETCH_SECONDS, env={"PATH": processes.SEARCH_PATH}
+        ("git", "version"), seconds=limits.SOURCE_FETCH_SECONDS, env={"PATH": limited_programs.SEARCH_PATH}
     )
     if tuple(map(int, re.findall(r"\d+", done.text)[:2])) < OLDEST_GIT:
         raise SourceFailure(
@@ -271,7 +271,7 @@ def _environment(directory: Path, spec: SourceSpec, secret: Mapping[str, bytes],
         *(f"Port={port}", f"HostKeyAlias={host if port == 22 else f'[{host}]:{port}'}"),
     )
     environment = {
-        "PATH": processes.SEARCH_PATH,
+        "PATH": limited_programs.SEARCH_PATH,
         "HOME": str(directory),
         "LC_ALL": "C",
         "GIT_DIR": str(directory / "repository"),
@@ -299,7 +299,9 @@ class _Git:
         """Run git and return its output. Raises SourceFailure."""
         budget = ChildLimits(MEMORY_BYTES, self._most.size_bytes, _REFERENCE_BYTES, self._most.seconds)
         try:
-            finished = await processes.run_limited(("git", *arguments), self._directory, self._environment, budget)
+            finished = await limited_programs.run_limited(
+                ("git", *arguments), self._directory, self._environment, budget
+            )
         except DiskLimitExceeded as error:
             if arguments[0] == "ls-remote":
                 raise SourceFailure("too many of the server's references match the branch or tag", ADD_AGAIN) from error

@@ -17,13 +17,13 @@ from orchestr8 import limits
 from orchestr8.logs import get_logger
 from orchestr8.manifests.git_release import GitBuild
 from orchestr8.master.policy.address_guard import AddressGuard
-from orchestr8.master.sources import processes
-from orchestr8.master.sources.processes import ChildLimits, ChildResult, DiskLimitExceeded
 from orchestr8.master.sources.proxy_relay import connect_checked, relay
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.master.sources.render.build_context import ContextRequest, ContextResult, PackedContext
 from orchestr8.master.sources.render.messages import DownloadProxy, RenderContext, Rendered, RenderRequest, RenderResult
 from orchestr8.release import tree
+from orchestr8.util import limited_programs
+from orchestr8.util.limited_programs import ChildLimits, ChildResult, DiskLimitExceeded
 from orchestr8.util.programs import ProgramTimeout
 
 MEMORY_BYTES = 512 * limits.MIB  # Helm needs several hundred MiB to read the index of a large chart repository
@@ -71,21 +71,20 @@ async def pack_commit(directory: Path, commit: str, path: str, build: GitBuild, 
         target=build.target or "",
         architecture=architecture,
         secret_ids=tuple(build.secrets or ()),
+        cpu_seconds=limits.BUILD_FILES_CPU_SECONDS,
     )
     command = (*_PYTHON_MODULE, "orchestr8.master.sources.render.build_context")
     budget = ChildLimits(MEMORY_BYTES, _DISK_BYTES, 2 * limits.MIB, limits.SOURCE_RENDER_SECONDS)
-    too_large = SourceFailure(
-        f"the files of commit {commit[:7]} are too large or too many to be packed on the leader",
-        "add what the build does not need to .dockerignore, or deploy a checkout with `orchestr8 deploy DIR`",
-    )
     try:
         async with _SLOTS:
             stdin = msgspec.msgpack.encode(request)
-            finished = await processes.run_limited(command, directory, _environment(directory), budget, stdin)
-    except (DiskLimitExceeded, ProgramTimeout) as error:
-        raise too_large from error
+            finished = await limited_programs.run_limited(command, directory, _environment(directory), budget, stdin)
+    except DiskLimitExceeded as error:
+        raise _too_large_to_pack(commit, f"{_DISK_BYTES // limits.MIB} MiB of disk space") from error
+    except ProgramTimeout as error:
+        raise _too_large_to_pack(commit, f"{budget.seconds} s") from error
     if finished.status == -signal.SIGKILL or "MemoryError" in finished.errors:
-        raise too_large
+        raise _too_large_to_pack(commit, f"{MEMORY_BYTES // limits.MIB} MiB of memory")
     if finished.status:
         get_logger().error("packing a commit failed", status=finished.status, errors=finished.errors)
         raise SourceFailure("packing failed with an internal error", "journalctl -u orchestr8-master  # on the leader")
@@ -95,9 +94,16 @@ async def pack_commit(directory: Path, commit: str, path: str, build: GitBuild, 
     return result.packed
 
 
+def _too_large_to_pack(commit: str, limit: str) -> SourceFailure:
+    return SourceFailure(
+        f"reading the Dockerfile and packing the files of commit {commit[:7]} exceeded the leader's limit of {limit}",
+        "add what the build does not need to .dockerignore, or deploy a checkout with `orchestr8 deploy DIR`",
+    )
+
+
 def _environment(directory: Path) -> dict[str, str]:
     return {
-        "PATH": processes.SEARCH_PATH,
+        "PATH": limited_programs.SEARCH_PATH,
         **dict.fromkeys(("HOME", "TMPDIR"), str(directory)),
         "PYTHONPATH": str(Path(orchestr8.__file__).parents[1]),
         **dict.fromkeys(("GIT_ATTR_NOSYSTEM", "GIT_CONFIG_NOSYSTEM"), "1"),
@@ -110,7 +116,9 @@ async def _run(directory: Path, request: RenderRequest) -> ChildResult:
     output_bytes = 2 * limits.SOURCE_TEXT_BYTES + 2 * limits.MIB
     budget = ChildLimits(MEMORY_BYTES, _DISK_BYTES, output_bytes, limits.SOURCE_RENDER_SECONDS)
     try:
-        return await processes.run_limited(command, directory, environment, budget, msgspec.msgpack.encode(request))
+        return await limited_programs.run_limited(
+            command, directory, environment, budget, msgspec.msgpack.encode(request)
+        )
     except DiskLimitExceeded as error:
         raise SourceFailure(f"rendering exceeded {_DISK_BYTES // limits.MIB} MiB of disk space", _SPLIT) from error
     except ProgramTimeout as error:
@@ -135,4 +143,6 @@ def _find_program(name: str) -> str | None:
     """Prefer the release's own copy. Otherwise use the master's PATH, as for restic."""
     release = tree.running_tree()
     bundled = str((release / tree.HELM).parent) if release else ""
-    return shutil.which(name, path=os.pathsep.join(filter(None, (bundled, os.getenv("PATH"), processes.SEARCH_PATH))))
+    return shutil.which(
+        name, path=os.pathsep.join(filter(None, (bundled, os.getenv("PATH"), limited_programs.SEARCH_PATH)))
+    )

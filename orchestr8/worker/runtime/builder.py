@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import json
 import os
 import shlex
 import tarfile
@@ -19,7 +18,6 @@ from typing import Any
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.images.dockerfile import Dockerfile
 from orchestr8.api.images.dockerfile.build_log import BuildLog
 from orchestr8.api.images.dockerfile.workspace import BuildWorkspace
 from orchestr8.distributions.host import own_system
@@ -37,6 +35,8 @@ from orchestr8.worker.runtime.base import (
     Sandbox,
 )
 from orchestr8.worker.runtime.client import PodmanClient, open_podman_response
+from orchestr8.worker.runtime.dockerfile_child import PlanInputs, WrittenPlan
+from orchestr8.worker.runtime.dockerfile_process import OutlinedDockerfile, write_plan
 from orchestr8.worker.runtime.isolation import ContainerSecurity, ProcessLimits, ResourceLimits
 from orchestr8.worker.runtime.pod_cgroups import PodGroups
 from orchestr8.worker.runtime.podman_layers import (
@@ -99,7 +99,7 @@ class BuildJob:
     layers: Path
     cache: Path
     node_store: Path
-    dockerfile: Dockerfile
+    dockerfile: OutlinedDockerfile
     bases: Mapping[str, str]
     secrets: Mapping[str, bytes] = dataclasses.field(repr=False)
     no_cache: bool
@@ -153,7 +153,14 @@ class PodmanBuilder:
             except (UnknownLayout, OSError) as error:
                 get_logger().info("exporting a base image instead of copying it", image=image_id[:12], why=str(error))
                 await self._export_image(image_id, job.workspace / f"{image_id}.tar")
-        log = await trio.to_thread.run_sync(_prepare_workspace, job, copied, self._process)
+        bases = {
+            name: copied[image_id] if image_id in copied else await trio.to_thread.run_sync(_read_base, job, image_id)
+            for name, image_id in job.bases.items()
+        }
+        inputs = PlanInputs(bases=bases, copied=copied, podman_version=job.podman_version)
+        plan = await write_plan(job.dockerfile, inputs, job.workspace)
+        await trio.to_thread.run_sync(_prepare_workspace, job, plan, self._process)
+        log = BuildLog(plan.steps, job.secrets.values())
         body = self._container_body(job) | translate.in_group(await self._groups.parent(None), of_one_pod=False)
         # A named pipe applies backpressure to a noisy build, which would otherwise fill a log file.
         async with trio.lowlevel.FdStream(os.open(job.workspace / "output", os.O_RDONLY | os.O_NONBLOCK)) as output:
@@ -164,7 +171,8 @@ class PodmanBuilder:
                 with trio.move_on_after(limits.IMAGE_UNPACK_SECONDS):
                     await trio.lowlevel.wait_readable(output.fileno())  # a read returns EOF until the writer opens it
                 async for data in output:
-                    if shown := log.feed(bytes(data)):
+                    # Masking thousands of lines of secrets can take seconds.
+                    if shown := await trio.to_thread.run_sync(log.feed, bytes(data)):
                         await on_output(shown)
             finally:
                 with trio.CancelScope(shield=True):
@@ -174,7 +182,7 @@ class PodmanBuilder:
                         get_logger().warning("the builder will be removed with its pod", why=error.message)
         status = (await trio.to_thread.run_sync(read_regular_file, job.workspace, "status", 10)).strip()
         code = int(status) if status.isdigit() else KILLED
-        rest, failure = log.finish(has_failed=code != 0)
+        rest, failure = await trio.to_thread.run_sync(lambda: log.finish(has_failed=code != 0))
         if rest:
             await on_output(rest)
         if failure and code != KILLED:
@@ -223,25 +231,19 @@ class PodmanBuilder:
         return translate.container_body(job.sandbox, spec, self._process) | own
 
 
-def _prepare_workspace(job: BuildJob, copied: dict[str, bytes], process: ProcessLimits) -> BuildLog:
-    """``copied`` holds the configurations of the base images of which the cache has only the layers so far."""
+def _prepare_workspace(job: BuildJob, plan: WrittenPlan, process: ProcessLimits) -> None:
     _create_root(job.root, job.first_user_id)
     os.mkfifo(job.workspace / "output")
     (job.workspace / "status").touch()
-    workspace = BuildWorkspace(job.workspace, Path("/work"))
-    bases = {name: copied.get(image_id) or _read_base(job, image_id) for name, image_id in job.bases.items()}
-    plan = job.dockerfile.rewrite(workspace.list_context(), bases, job.podman_version)
-    plan.bases |= copied
-    configurations = plan.bases | {job.bases[name]: each for name, each in bases.items()}
-    if configuration := configurations.get(plan.stages[-1].image):
-        _export_base_layers(job, configuration)
+    _export_base_layers(job, plan.base_layers)
     (offered := job.workspace / "image/blobs/sha256").mkdir(parents=True)
     for layer in job.layers.iterdir():  # Podman does not export a layer if it finds a file of that name
         with (offered / layer.name).open("xb") as placeholder:
             placeholder.truncate(layer.stat().st_size)
-    script = _build_script(job, process, workspace.write(plan, job.secrets, "crun"))
+    *pulls, build = plan.commands
+    secrets = BuildWorkspace(job.workspace, Path("/work")).write_secrets(job.secrets)
+    script = _build_script(job, process, [*pulls, [*build, *secrets]])
     (job.workspace / "build.sh").write_text(script, encoding="utf-8")
-    return BuildLog(plan, job.secrets.values())
 
 
 def _create_root(root: Path, owner: int) -> None:
@@ -255,13 +257,13 @@ def _create_root(root: Path, owner: int) -> None:
         os.lchown(path, owner, owner)
 
 
-def _export_base_layers(job: BuildJob, configuration: bytes) -> None:
+def _export_base_layers(job: BuildJob, digests: list[str]) -> None:
     """Export the layers of the result's base image. Podman exports any that are still missing.
 
     A registry may have written any digest into the configuration, including that of another namespace's layer.
     """
     real = {each for image_id in job.bases.values() for each in image_layer_digests(job.node_store, image_id)}
-    for digest in real.intersection(json.loads(configuration).get("rootfs", {}).get("diff_ids") or ()):
+    for digest in real.intersection(digests):
         try:
             export_layer(job.node_store, digest, job.layers)
         except (UnknownLayout, OSError) as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import dataclasses
 import re
 from collections.abc import Iterable
 
@@ -20,10 +21,10 @@ _SHOWN_CHARS = 100
 
 
 class BuildLog:
-    """Filters the output of one build."""
+    """Filters the output of one build. ``stages`` is the result of ``logged_steps``."""
 
-    def __init__(self, plan: BuildPlan, secrets: Iterable[bytes]) -> None:
-        self._stages = plan.stages
+    def __init__(self, stages: list[list[PlanStep]], secrets: Iterable[bytes]) -> None:
+        self._stages = stages
         lines = {line.strip() for each in secrets for line in each.decode(errors="replace").splitlines()}
         self._secrets = sorted((each for each in lines if len(each) >= _SECRET_CHARS_MIN), key=len, reverse=True)
         self._decode = codecs.getincrementaldecoder("utf-8")("replace").decode
@@ -53,17 +54,17 @@ class BuildLog:
         end = "}: " if "resolving step" in self._error else f'{last_word}": '
         cause = self._error.rpartition(end)[2] if last_word or end == "}: " else self._error.split(end, 1)[-1]
         cause = " ".join(cause.replace("while running runtime: ", "").removeprefix("Error: ").split())
-        return rest, origin.error(f"`{_summarize(origin)}` failed: {cause[-1000:]}").message
+        return rest, origin.error(f"`{origin.text}` failed: {cause[-1000:]}").message
 
     def _translate(self, line: str) -> str:
         if (found := _STEP.search(line)) and (step := self._find_step(found, line)):
             before, self._error, self._step = self._error + line[: found.start()], "", step
             before += "\n" if before[-1:] not in "\n" else ""
-            is_helper = self._stages[int(found[1] or 1) - 1].steps[0].origin.keyword != "FROM"
+            is_helper = self._stages[int(found[1] or 1) - 1][0].origin.keyword != "FROM"
             if is_helper or step.origin in self._shown:
                 return before
             self._shown.add(step.origin)
-            return f"{before}STEP {len(self._shown)} (line {step.origin.line}): {_summarize(step.origin)}\n"
+            return f"{before}STEP {len(self._shown)} (line {step.origin.line}): {step.origin.text}\n"
         if self._error:
             self._error = (self._error + line)[-_PENDING_CHARS:]
         elif found := _ERROR.search(line):
@@ -74,12 +75,18 @@ class BuildLog:
     def _find_step(self, found: re.Match[str], line: str) -> PlanStep | None:
         """Return the step that a line announces, unless the line is the output of a RUN."""
         try:
-            step = self._stages[int(found[1] or 1) - 1].steps[int(found[2]) - 1]
+            step = self._stages[int(found[1] or 1) - 1][int(found[2]) - 1]
         except IndexError:
             return None
         return step if line[found.end() :].startswith(step.text[:10]) else None
 
 
-def _summarize(instruction: Instruction) -> str:
+def logged_steps(plan: BuildPlan) -> list[list[PlanStep]]:
+    """Return the steps of each stage, with only as much of their instructions as the log shows."""
+    return [[PlanStep(step.text, _summarize(step.origin)) for step in stage.steps] for stage in plan.stages]
+
+
+def _summarize(instruction: Instruction) -> Instruction:
     text = " ".join(instruction.text.split())
-    return text if len(text) <= _SHOWN_CHARS else f"{text[:_SHOWN_CHARS]}..."
+    text = text if len(text) <= _SHOWN_CHARS else f"{text[:_SHOWN_CHARS]}..."
+    return dataclasses.replace(instruction, text=text, options=(), rest="", heredocs=())

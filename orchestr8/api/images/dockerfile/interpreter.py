@@ -92,17 +92,13 @@ class DockerfileInterpreter:
         except RecursionError:
             raise instruction.error("its stages or variables are nested too deeply") from None
 
-    def _lookup(self, name: str) -> str | None:
-        self.plan.check_time()
-        return self._globals.get(name)
-
     def _read_global_args(self, instruction: Instruction) -> None:
         with self._explained(instruction):
             for name, equals, default in (each.partition("=") for each in instruction.words()):
                 if name in self._source.args:
                     self._globals[name] = self._source.args[name]
                 elif equals:
-                    self._globals[name] = self.plan.count_value(expand(default, self._lookup, instruction.escape))
+                    self._globals[name] = self.plan.count_value(expand(default, self._globals.get, instruction.escape))
 
     def _read_stage(self, index: int) -> StageWriter:
         if index in self._finished:
@@ -125,7 +121,7 @@ class DockerfileInterpreter:
         return writer
 
     def _start_stage(self, index: int, start: Instruction) -> StageWriter:
-        name = expand(start.rest.split()[0], self._lookup, start.escape)
+        name = expand(start.rest.split()[0], self._globals.get, start.escape)
         if not name:
             raise ValueError("the name of the image is empty: declare its ARG before the first FROM, with a value")
         base: str | PlanStage
@@ -144,7 +140,7 @@ class DockerfileInterpreter:
 
     def _check_platform(self, writer: StageWriter) -> None:
         _check_options(writer.instruction)
-        platform = expand(writer.instruction.option("platform"), self._lookup, writer.instruction.escape)
+        platform = expand(writer.instruction.option("platform"), self._globals.get, writer.instruction.escape)
         wanted, own = platform.lower().removeprefix("linux").strip("/").partition("/")[0], self._source.architecture
         if wanted and _ARCHITECTURES.get(wanted, wanted) != own:
             raise UnsupportedSyntax(f"the build is for linux/{own} and cannot emulate {platform}: remove --platform")
@@ -153,7 +149,7 @@ class DockerfileInterpreter:
         return next((each for each in reversed(range(before)) if self._source.names[each] == name.lower()), None)
 
     def _find_source(self, index: int, written: str) -> str | PlanStage:
-        name = expand(written, self._lookup)
+        name = expand(written, self._globals.get)
         found = int(name) if name.isdecimal() else self._find_stage(name, index)
         if found is None and name.lower() not in self._source.names[index + 1 :]:
             if name != "scratch":
@@ -186,7 +182,6 @@ class DockerfileInterpreter:
         return hashlib.sha256(configuration).hexdigest(), state
 
     def _read_instruction(self, writer: StageWriter) -> None:
-        self.plan.check_time()
         instruction, writer.has_guessed = writer.instruction, False
         if instruction.keyword != "ARG" and instruction.keyword not in _REWRITES:
             raise UnsupportedSyntax(f"{instruction.keyword} is not a standard instruction: remove it")

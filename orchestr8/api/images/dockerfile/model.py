@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping
-
-import msgspec
+from collections.abc import Collection, Mapping
 
 from orchestr8.api.images.builds import LOCAL_DOCKER_HINT, ImageDetails, tcp_ports
 from orchestr8.api.images.dockerfile.context_files import ContextFiles
@@ -15,26 +13,18 @@ from orchestr8.api.images.dockerfile.syntax import OPTIONS, Instruction, read_di
 from orchestr8.api.images.names import Reference
 from orchestr8.errors import BadRequest
 
-_CPU_SECONDS = 60
 _STANDARD_SYNTAX = re.compile(r"(?:\S*/)?docker/dockerfile(?:-upstream)?(?:[:@].*)?")
 
 
 class Dockerfile:
     """Raises BadRequest for a mistake that Docker also rejects. ``secrets`` are the IDs of the build's secrets.
 
-    ``cpu_seconds`` is the calling thread's clock. A worker needs it, because it works outside the limits of the build.
+    Nothing here limits the CPU time, so a daemon must use this class only in a limited child process.
     """
 
     def __init__(
-        self,
-        text: str,
-        args: Mapping[str, str],
-        target: str,
-        architecture: str,
-        secrets: Collection[str] = (),
-        cpu_seconds: Callable[[], float] = lambda: 0.0,
+        self, text: str, args: Mapping[str, str], target: str, architecture: str, secrets: Collection[str] = ()
     ) -> None:
-        self._cpu_seconds = cpu_seconds
         directives = read_directives(text := text.removeprefix("\ufeff"))
         if (escape := directives.get("escape", "\\")) not in ("\\", "`"):
             raise BadRequest(f"Dockerfile line {[*directives].index('escape') + 1}: the escape must be \\ or `")
@@ -58,7 +48,7 @@ class Dockerfile:
             secrets=secrets,
             architecture=architecture,
         )
-        self._estimate = DockerfileInterpreter(self._source, self._new_plan((), None), None)
+        self._estimate = DockerfileInterpreter(self._source, BuildPlan((), None), None)
 
     def base_images(self) -> list[Reference]:
         """Return the images that the target stage needs."""
@@ -74,34 +64,18 @@ class Dockerfile:
             health_check=state.health.resolve(state.shell),
         )
 
-    def complete(self, built: ImageDetails) -> ImageDetails:
-        """Add the health check's start interval, which Podman 4 cannot store, to the details of the built image."""
-        if not (built.health_check and (own := self.details().health_check)):
-            return built
-        check = msgspec.structs.replace(built.health_check, start_interval_seconds=own.start_interval_seconds)
-        return msgspec.structs.replace(built, health_check=check)
-
     def required_rewrite(self) -> str:
         """Name a construct that Podman builds correctly only after the rewrite, or return the empty string."""
         return next(iter(self._estimate.plan.rewrites), "")
 
     def check(self, context: ContextFiles) -> None:
         """Raise BadRequest if a source is missing, or if Podman cannot give Docker's result."""
-        self._interpret(self._new_plan((), context), None)
+        self._interpret(BuildPlan((), context), None)
 
     def rewrite(self, context: ContextFiles, bases: Mapping[str, bytes], podman_version: str) -> BuildPlan:
         """``bases`` maps the ``local_name`` of each base image to its configuration. Raises BadRequest."""
         version = tuple(int(each) for each in re.findall(r"\d+", podman_version)[:2])
-        return self._interpret(self._new_plan(version, context), bases)
-
-    def _new_plan(self, podman: tuple[int, ...], context: ContextFiles | None) -> BuildPlan:
-        deadline = self._cpu_seconds() + _CPU_SECONDS
-
-        def check_time() -> None:
-            if self._cpu_seconds() > deadline:
-                raise ValueError(f"reading the Dockerfile takes more than {_CPU_SECONDS} s: simplify its patterns")
-
-        return BuildPlan(podman, context, check_time)
+        return self._interpret(BuildPlan(version, context), bases)
 
     def _interpret(self, plan: BuildPlan, bases: Mapping[str, bytes] | None) -> BuildPlan:
         if self._syntax_refusal:

@@ -6,7 +6,6 @@ import dataclasses
 import hashlib
 import json
 import re
-from collections.abc import Callable
 
 from orchestr8 import limits
 from orchestr8.api.images.dockerfile.context_files import ContextFiles
@@ -59,12 +58,11 @@ class BuildPlan:
     """The input of `podman build`. Without a ``context``, it only shows whether the Dockerfile can be built.
 
     ``bases`` holds the configurations of base images to create from existing layers, by ID. ``rewrites`` names what
-    Podman alone gets wrong. ``check_time`` raises ValueError once planning has taken too long.
+    Podman alone gets wrong.
     """
 
     podman: tuple[int, ...]
     context: ContextFiles | None
-    check_time: Callable[[], None] = dataclasses.field(default=lambda: None, compare=False)
     stages: list[PlanStage] = dataclasses.field(default_factory=list)
     files: dict[str, GeneratedFile] = dataclasses.field(default_factory=dict)
     bases: dict[str, bytes] = dataclasses.field(default_factory=dict)
@@ -96,7 +94,6 @@ class BuildPlan:
         return source.name
 
     def add_step(self, stage: PlanStage, text: str, origin: Instruction) -> None:
-        self.check_time()
         if f"${{{_NEWLINE}}}" in text:
             stage.steps.append(PlanStep(f"ARG {_NEWLINE}", origin))
         size = len(text.encode())

@@ -51,7 +51,6 @@ class StageWriter:
         return self.plan.count_value(expand(word, self.lookup, self.instruction.escape))
 
     def lookup(self, name: str) -> str | None:
-        self.plan.check_time()
         state = self.state
         self.has_guessed |= name in state.guessed or (state.is_estimate and name not in state.variables)
         return state.variables.get(name)

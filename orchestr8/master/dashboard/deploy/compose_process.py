@@ -19,7 +19,7 @@ from orchestr8 import limits
 from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.fairness.budget import account_of
 from orchestr8.master.dashboard.deploy.messages import ComposeRequest, DeployPlan
-from orchestr8.master.sources.processes import ChildLimits, DiskLimitExceeded, run_limited
+from orchestr8.util.limited_programs import ChildLimits, DiskLimitExceeded, run_limited
 from orchestr8.util.trees import temporary_directory
 
 CPU_SECONDS = 3.0

@@ -28,6 +28,7 @@ from orchestr8.errors import BadRequest
 from orchestr8.master.sources.render.messages import PUSH_A_FIX, RenderError
 from orchestr8.master.sources.render.tree import Tree
 from orchestr8.util import text_files
+from orchestr8.util.cpu_budget import CpuBudget
 
 ARCHIVE = "context.tar.gz"
 CONTEXT_BYTES, FILE_BYTES = 512 * limits.MIB, 64 * limits.MIB
@@ -48,6 +49,7 @@ class ContextRequest(msgspec.Struct, frozen=True, kw_only=True):
     target: str
     architecture: str
     secret_ids: tuple[str, ...]
+    cpu_seconds: float
 
 
 class PackedContext(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,11 +78,14 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext:
     dockerfile_path = _find_dockerfile(tree, prefix, request.dockerfile)
     candidates = (f"{start}{each}" for start in (dockerfile_path, prefix) for each in IGNORE_FILE_NAMES)
     ignore_file = next(filter(tree.entries.__contains__, candidates), "")
-    rules = IgnoreRules(_read_text(tree, ignore_file), ignore_file) if ignore_file else IgnoreRules()
-    paths = [each for each in tree.entries if each.startswith(prefix) and not rules.excludes(each[len(prefix) :])]
+    budget = CpuBudget(request.cpu_seconds)
+    with budget.interpreting(ignore_file or "the list of files"):
+        rules = IgnoreRules(_read_text(tree, ignore_file), ignore_file) if ignore_file else IgnoreRules()
+        paths = [each for each in tree.entries if each.startswith(prefix) and not rules.excludes(each[len(prefix) :])]
     _check_files(tree, paths)
     text = _read_text(tree, dockerfile_path)
-    dockerfile = Dockerfile(text, request.args, request.target, request.architecture, request.secret_ids)
+    with budget.interpreting(dockerfile_path):
+        dockerfile = Dockerfile(text, request.args, request.target, request.architecture, request.secret_ids)
     # The name makes each archive unique, so that two builds never share a blob on the node.
     with (
         archive.open("wb") as file,
@@ -89,7 +94,8 @@ def pack_context(request: ContextRequest, archive: Path) -> PackedContext:
     ):
         for entry, content in _members(tree, paths, prefix):
             tar.addfile(entry, io.BytesIO(content))
-        dockerfile.check(ContextFiles(tar.getmembers()))
+        with budget.interpreting(dockerfile_path):
+            dockerfile.check(ContextFiles(tar.getmembers()))
     with archive.open("rb") as written:
         digest = hashlib.file_digest(written, "sha256").hexdigest()
     listing = [(each[len(prefix) :], tree.entries[each].mode, tree.entries[each].blob) for each in paths]

@@ -6,6 +6,7 @@ import tarfile
 
 import pytest
 
+from orchestr8 import limits
 from orchestr8.manifests.git_release import GitBuild
 from orchestr8.master.sources import git
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
@@ -64,6 +65,18 @@ async def test_commit_that_cannot_be_built_is_refused(repository, files, path, m
     repository.commit({"Dockerfile": DOCKERFILE} | files)
     with pytest.raises(SourceFailure, match=f"cannot build commit .*{message}"):
         await pack(repository, path)
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [(".dockerignore", b"**/*a*a*b\n" * 12_000), ("Dockerfile", b"FROM scratch\n" + b"COPY *a*b /\n" * 10_000)],
+    ids=["ignore file", "Dockerfile"],
+)
+async def test_expensive_file_is_named_with_the_limit(repository, monkeypatch, name, text):
+    monkeypatch.setattr(limits, "BUILD_FILES_CPU_SECONDS", 0.5)
+    repository.commit({f"{'a' * 40}{number}": b"" for number in range(1_000)} | {"Dockerfile": DOCKERFILE, name: text})
+    with pytest.raises(SourceFailure, match=f"interpreting {name} exceeded the limit of 0.5 s of CPU time"):
+        await pack(repository)
 
 
 async def test_submodule_is_refused_unless_it_is_ignored(repository):

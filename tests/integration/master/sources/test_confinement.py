@@ -20,12 +20,12 @@ import trio
 from orchestr8 import limits
 from orchestr8.manifests import yaml_values
 from orchestr8.master.policy.address_guard import AddressGuard
-from orchestr8.master.sources import processes
 from orchestr8.master.sources.git import read_commit
 from orchestr8.master.sources.record import SourceFailure, SourceSpec
 from orchestr8.master.sources.render import sandbox
 from orchestr8.master.sources.render.messages import DownloadProxy, RenderContext, RenderError, RenderRequest
 from orchestr8.master.sources.render.programs import Programs
+from orchestr8.util import limited_programs
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
 from tests.support.sources import bundled_programs, chart
@@ -48,14 +48,14 @@ GUARD = AllowsOneAddress()
 
 
 def render_under(unit, monkeypatch, *prefix):
-    run_limited = processes.run_limited
+    run_limited = limited_programs.run_limited
 
     async def run(command, *arguments):
         if command[0] == sys.executable:
             command = (*as_private_user(), *prefix, *restricted(unit), *command)
         return await run_limited(command, *arguments)
 
-    monkeypatch.setattr(processes, "run_limited", run)
+    monkeypatch.setattr(limited_programs, "run_limited", run)
 
 
 @pytest.fixture(scope="module")

@@ -11,8 +11,9 @@ import trio
 from orchestr8 import limits
 from orchestr8.errors import BadRequest
 from orchestr8.master.policy.address_guard import AddressGuard
-from orchestr8.master.sources import git, processes
+from orchestr8.master.sources import git
 from orchestr8.master.sources.record import SourceFailure, SourceSpec, checked
+from orchestr8.util import limited_programs
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
 from tests.support.volumes.deep_trees import nest_directories
@@ -191,7 +192,7 @@ async def test_directory_is_removed_whatever_rendering_left_in_it(repository, mo
 
 
 async def test_a_missing_git_has_a_remedy(repository, monkeypatch, tmp_path):
-    monkeypatch.setattr(processes, "SEARCH_PATH", str(tmp_path))
+    monkeypatch.setattr(limited_programs, "SEARCH_PATH", str(tmp_path))
     assert await failure_of(repository) == "git is not installed on the leader. apt install git  # on every master"
 
 
@@ -199,7 +200,7 @@ async def test_guarded_source_does_not_use_a_git_that_ignores_the_checked_addres
     (git_program := tmp_path / "old/git").parent.mkdir()
     git_program.write_text("#!/bin/sh\necho git version 2.34.1\n")
     git_program.chmod(0o755)
-    monkeypatch.setattr(processes, "SEARCH_PATH", str(git_program.parent))
+    monkeypatch.setattr(limited_programs, "SEARCH_PATH", str(git_program.parent))
     with pytest.raises(SourceFailure, match=r"git is older than 2\.37"):
         await git.read_commit(SourceSpec(url=repository.url), {}, None, AddressGuard())
 

@@ -8,7 +8,7 @@ import yaml
 from orchestr8.api.core.configuration import Secret
 from orchestr8.master.apiserver.discovery import version_info
 from orchestr8.master.apiserver.messages import ClientCertificate
-from orchestr8.master.sources import processes
+from orchestr8.util import limited_programs
 from tests.support.apiserver.object_paths import collection_of, role_binding
 from tests.support.apiserver.samples import config_map
 from tests.support.cli.kubectl_comparison import both
@@ -292,7 +292,7 @@ async def test_ciphertext_is_never_applied_and_a_new_key_takes_effect_without_a_
 
 
 async def test_missing_helm_has_a_remedy(leader, monkeypatch, tmp_path):
-    monkeypatch.setattr(processes, "SEARCH_PATH", str(tmp_path / "bin"))
+    monkeypatch.setattr(limited_programs, "SEARCH_PATH", str(tmp_path / "bin"))
     monkeypatch.setenv("PATH", "")
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/git").symlink_to("/usr/bin/git")

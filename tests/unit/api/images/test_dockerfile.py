@@ -9,7 +9,7 @@ import pytest
 
 from orchestr8.api.images.builds import ImageDetails, ImageHealthCheck, read_details
 from orchestr8.api.images.dockerfile import Dockerfile
-from orchestr8.api.images.dockerfile.build_log import BuildLog
+from orchestr8.api.images.dockerfile.build_log import BuildLog, logged_steps
 from orchestr8.api.images.dockerfile.context_files import ContextFiles
 from orchestr8.api.images.dockerfile.plan import BuildPlan
 from orchestr8.api.images.dockerfile.words import expand
@@ -168,14 +168,12 @@ def test_output_has_the_users_lines_and_no_secret_however_it_is_split() -> None:
     plan = rewritten("FROM scratch\n\nRUN <<END\nexit 3\nEND")
     output = f"STEP 2/2: {plan.stages[0].steps[1].text}\na hunter2 b"
     output += 'Error: building at STEP "RUN /bin/sh -c exit 3\n": while running runtime: exit status 3\n'
-    log = BuildLog(plan, [b"hunter2\n"])
+    log = BuildLog(logged_steps(plan), [b"hunter2\n"])
     assert b"".join(log.feed(each.encode()) for each in output) == b"STEP 1 (line 3): RUN <<END\na **** b\n"
     assert log.finish(has_failed=True) == (b"", "Dockerfile line 3: `RUN <<END` failed: exit status 3")
 
 
-def test_memory_and_time_of_reading_are_bounded() -> None:
+def test_expanded_text_is_bounded() -> None:
     doubling = "ARG A=12345678\n" + "ARG A=$A$A\n" * 13
     with pytest.raises(BadRequest, match="expands to more than 4 MiB"):
         Dockerfile(doubling + "ARG B=x$A\n" * 100 + "FROM scratch\n", {}, "", "amd64")
-    with pytest.raises(BadRequest, match="takes more than"):
-        Dockerfile("FROM scratch\n", {}, "", "amd64", cpu_seconds=iter((0.0, 61.0)).__next__)

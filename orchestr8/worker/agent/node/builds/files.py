@@ -62,7 +62,8 @@ class BuildFiles:
         blobs, configuration = read_image(job.workspace, job.cache, self.layers, max_bytes)
         for blob in blobs:
             self.blobs.adopt(blob.digest, self.layers / self.blobs.path(blob.digest).name)
-        return BuildResult(blobs=blobs, details=job.dockerfile.complete(read_details(configuration)))
+        details = read_details(configuration).completed_by(job.dockerfile.outline.details)
+        return BuildResult(blobs=blobs, details=details)
 
     def remove_workspace(self) -> None:
         remove_tree(self.workspace)

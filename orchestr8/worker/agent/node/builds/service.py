@@ -7,7 +7,6 @@ import contextlib
 import dataclasses
 import itertools
 import sys
-import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -16,7 +15,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.images.builds import BUILD_LABEL, LOCAL_HINT, BuildEvent, BuildParams, BuildResult
-from orchestr8.api.images.dockerfile import Dockerfile, local_name
+from orchestr8.api.images.dockerfile import local_name
 from orchestr8.api.machinery import quantity
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, Orchestr8Error, Unavailable
@@ -34,6 +33,7 @@ from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.pods.sandbox_spec import HOSTS, RESOLV_CONF, first_user_id
 from orchestr8.worker.runtime.base import Mount
 from orchestr8.worker.runtime.builder import KILLED, BuildJob, PodmanBuilder
+from orchestr8.worker.runtime.dockerfile_process import read_dockerfile
 from orchestr8.worker.runtime.podman_layers import image_layer_digests
 
 _POLL_SECONDS = 0.02
@@ -168,18 +168,10 @@ class BuildService:
 
     async def _build(self, request: BuildParams, task: PodTask, stream: ReplyStream[BuildEvent]) -> BuildResult:
         pod, architecture = task.pod, self._context.facts.architecture
-        dockerfile = await trio.to_thread.run_sync(
-            Dockerfile,
-            request.dockerfile,
-            request.args,
-            request.target,
-            architecture,
-            request.secrets.keys(),
-            time.thread_time,
-        )
+        dockerfile = await read_dockerfile(request, architecture)
         bases = {
             local_name(each): await self._ensure_base(each.exact, pod, request.no_cache, stream)
-            for each in dockerfile.base_images()
+            for each in dockerfile.outline.base_images
         }
         await self._builder.remove_container()
         namespace, assignments = pod.metadata.namespace, self._context.assignments()

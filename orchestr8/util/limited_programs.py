@@ -1,4 +1,4 @@
-"""Run the child processes of a sync with limits on memory and disk space, since they share the master's cgroup."""
+"""Run a child process with limits on memory, disk space and time, since it shares the daemon's cgroup."""
 
 from __future__ import annotations
 
