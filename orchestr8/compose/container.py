@@ -20,7 +20,7 @@ _PULL_POLICIES = {"always": "Always", "never": "Never"}
 _PULLS_IF_MISSING = ("", "missing", "if_not_present", "build")
 _PULLS_AT_UP = re.compile(r"always|refresh|daily|weekly|every_\w+")
 _ROOT_OR_NUMBER = re.compile(r"|root|[0-9]{1,9}")
-_ACCOUNT_NAME = re.compile(r"[A-Za-z0-9_.@$-]*[A-Za-z_][A-Za-z0-9_.@$-]*")
+_ACCOUNT_NAME = re.compile(r"[0-9.@$-]*[A-Za-z_][A-Za-z0-9_.@$-]*")
 _GPU_RESOURCES = {"": "nvidia.com/gpu", "nvidia": "nvidia.com/gpu", "amd": "amd.com/gpu"}
 _UNCONFINED = {"seccomp": "seccompProfile", "apparmor": "appArmorProfile"}
 

@@ -22,7 +22,7 @@ from orchestr8.manifests.application import (
 )
 
 DEPLOYED_FROM = "orchestr8.io/deployed-from"  # on a workload: its ApplicationOrigin as JSON
-_REMOTE = re.compile(r"(?:[a-z+]+://(?:[^/]*@)?([^/:]*)(?::\d*)?/|(?:[^/]*@)?([^/:]+):/?)(.*)")
+_REMOTE = re.compile(r"(?:[a-z+]+://(?:[^/]*@)?([^/:@]*)(?::\d*)?/|(?:[^/]*@)?([^/:@]+):/?)(.*)", re.DOTALL)
 
 
 def repository_name(remote: str, path: str) -> str:

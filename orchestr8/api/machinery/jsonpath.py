@@ -19,12 +19,12 @@ from orchestr8.errors import BadRequest
 _FIELD = re.compile(r"\.((?:[^.\[\]\\'\"?()*\s]|\\.)+)")
 _KEY = re.compile(r"\[\s*(?:'((?:[^'\\]|\\.)*)'|\"((?:[^\"\\]|\\.)*)\")\s*\]")
 _INDEX = re.compile(r"\[\s*(-?[0-9]{1,9})\s*\]")
-_SLICE = re.compile(r"\[\s*(-?[0-9]{1,9})?\s*:\s*(-?[0-9]{1,9})?\s*(?::\s*([1-9][0-9]{0,8})\s*)?\]")
+_SLICE = re.compile(r"\[\s*+(-?[0-9]{1,9})?\s*+:\s*+(-?[0-9]{1,9})?\s*+(?::\s*([1-9][0-9]{0,8})\s*)?\]")
 _PART = r"(?:'(?:[^'\\]|\\.)*'|\"(?:[^\"\\]|\\.)*\"|-?[0-9]{1,9})"
 _UNION = re.compile(rf"\[\s*({_PART}(?:\s*,\s*{_PART})+)\s*\]")
 _DEEP = re.compile(r"\.(?=\.[^\[])|\.\.(?=\[)")  # before a field, the second dot belongs to the field
 _ALL = re.compile(r"\.\*|\[\s*\*\s*\]")
-_FILTER = re.compile(r"\[\?\(\s*@((?:[^'\"=!<>)\[\]]|\[[^]]*\])*?)\s*(?:(==|!=|<=|>=|<|>)\s*([^)]+?))?\s*\)\]")
+_FILTER = re.compile(r"\[\?\(\s*@((?:[^'\"=!<>)\[\]]|\[[^]]*\])*+)(?:(==|!=|<=|>=|<|>)\s*+([^)]++))?\)\]")
 _COMPARE: dict[str, Callable[[Any, Any], Any]] = {
     "==": operator.eq,
     "!=": operator.ne,
@@ -140,7 +140,7 @@ def _all(match: re.Match[str]) -> Step:
 
 def _filter(match: re.Match[str]) -> Step:
     path, sign, text = parse(match[1]), match[2], match[3]
-    operand = _literal(text) if sign else None
+    operand = _literal(text.rstrip()) if sign else None
 
     def matches(item: Any) -> bool:
         values = path.find(item)

@@ -89,7 +89,7 @@ def format_object(selector: LabelSelector | None) -> str:
     return str(from_object(selector)) if selector is not None else ""
 
 
-_TOKEN = re.compile(r"\s*(==|!=|=|!|,|\(|\)|<|>|[^\s=!,()<>]+)")
+_TOKEN = re.compile(r"==|!=|=|!|,|\(|\)|<|>|[^\s=!,()<>]+")
 _KEY = re.compile(r"(?:[a-z0-9](?:[-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9](?:[-A-Za-z0-9_.]*[A-Za-z0-9])?")
 _VALUE = re.compile(r"(?:[A-Za-z0-9](?:[-A-Za-z0-9_.]*[A-Za-z0-9])?)?")
 
@@ -113,7 +113,7 @@ def parse_labels(text: str) -> Selector:
 class _Tokens:
     def __init__(self, text: str) -> None:
         self._text = text
-        self._tokens = [match.group(1) for match in _TOKEN.finditer(text)]
+        self._tokens: list[str] = _TOKEN.findall(text)
         self._position = 0
 
     def peek(self) -> str | None:

@@ -18,7 +18,7 @@ from orchestr8.errors import Cause
 
 T = TypeVar("T", bound=Object)
 
-_PATH_STEP = re.compile(r"\[([^\]]*)\]|([^.\[]+)")
+_PATH_STEP = re.compile(r"\[([^\]]*)\]?|([^.\[]+)")
 _REASONS_THAT_QUOTE_THE_VALUE = ("FieldValueInvalid", "FieldValueNotSupported", "FieldValueDuplicate")
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import fnmatch
 import re
 import shlex
 import shutil
@@ -35,6 +34,7 @@ from orchestr8.util import limited_programs
 from orchestr8.util.async_programs import run_program
 from orchestr8.util.limited_programs import ChildLimits, DiskLimitExceeded
 from orchestr8.util.trees import remove_tree
+from orchestr8.util.wildcards import matches_wildcard
 
 MEMORY_BYTES = 192 * limits.MIB  # for each of git's processes; a server can list references without end
 _REFERENCE_BYTES = limits.MIB  # the references that match the branch or tag
@@ -115,7 +115,7 @@ async def matching_branches(
     return {
         name: commit
         for commit, name in heads
-        if len(name) <= _NAME_CHARS and name not in followed and fnmatch.fnmatchcase(name, pattern)
+        if len(name) <= _NAME_CHARS and name not in followed and matches_wildcard(name, pattern)
     }
 
 

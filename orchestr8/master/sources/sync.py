@@ -280,7 +280,7 @@ class _Sync:
     def _remedy(self) -> str:
         if not self._errors:
             return _INSTALL_KIND
-        if re.search(r'User ".*" cannot ', self._errors[0]):
+        if '" cannot ' in self._errors[0].partition('User "')[2]:
             return self._reader.permissions_remedy
         if missing := re.search(r'namespaces "([a-z0-9-]+)" not found', self._errors[0]):
             return f"orchestr8 create namespace {missing[1]}  # or add the Namespace to git"

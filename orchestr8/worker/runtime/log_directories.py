@@ -9,6 +9,7 @@ directories from those of a kubelet on the same host. Source: Kubernetes, "Loggi
 from __future__ import annotations
 
 import contextlib
+import glob
 import os
 from collections.abc import Collection, Iterator
 from pathlib import Path
@@ -61,7 +62,7 @@ class LogDirectories:
         """Remove a container's symlink, log and rotated files, ignoring errors."""
         for link, log in self._find_links(end=f"-{container_id}.log"):
             with contextlib.suppress(OSError):
-                for file in (*log.parent.glob(f"{log.name}*"), link):
+                for file in (*log.parent.glob(f"{glob.escape(log.name)}*"), link):
                     file.unlink(missing_ok=True)
 
     def remove_pods(self, uids: Collection[str]) -> None:

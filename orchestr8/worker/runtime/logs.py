@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime as dt
+import glob
 import os
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
@@ -65,7 +66,9 @@ def rotate_log(log: Path, files: int) -> bool:
 
 def log_file_chain(log: Path) -> list[Path]:
     """Return the log's existing files, oldest first."""
-    rotated = sorted(log.parent.glob(f"{log.name}.[0-9]*"), key=lambda file: -int(file.name.rpartition(".")[2]))
+    rotated = sorted(
+        log.parent.glob(f"{glob.escape(log.name)}.[0-9]*"), key=lambda file: -int(file.name.rpartition(".")[2])
+    )
     held = [_held_path(log)] if inode(_held_path(log)) not in (None, inode(log)) else []
     return [*rotated, *held, log]
 

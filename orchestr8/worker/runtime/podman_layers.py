@@ -13,6 +13,7 @@ import contextlib
 import dataclasses
 import errno
 import functools
+import glob
 import gzip
 import hashlib
 import os
@@ -85,7 +86,7 @@ def manifest_digests(store: Path, image_id: str) -> set[str]:
     The text is searched, because a manifest with duplicate keys would mean something else to another JSON parser.
     """
     digests: set[str] = set()
-    for path in store.glob(f"*-images/{image_id}/*"):
+    for path in store.glob(f"*-images/{glob.escape(image_id)}/*"):
         if not path.name.startswith(_CONFIGURATION_PREFIX):
             text = re.sub(r"\\u([0-9a-fA-F]{4})", lambda match: chr(int(match[1], 16)), path.read_text("latin-1"))
             digests.update(re.findall("sha256:[0-9a-f]{64}", text))
@@ -101,7 +102,7 @@ def image_layer_digests(store: Path, image_id: str) -> list[str]:
 
 def read_configuration(store: Path, image_id: str) -> bytes:
     """Return an image's configuration as it was built or pulled. Blocking. Raises OSError."""
-    for path in store.glob(f"*-images/{image_id}/{configuration_name(image_id)}"):
+    for path in store.glob(f"*-images/{glob.escape(image_id)}/{glob.escape(configuration_name(image_id))}"):
         return path.read_bytes()
     raise FileNotFoundError(errno.ENOENT, f"podman did not store the configuration of image {image_id[:12]}")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 from collections.abc import Iterable
 from pathlib import Path
@@ -87,7 +88,7 @@ class PodmanStats:
 
 def _storage(paths: _ContainerPaths) -> ContainerStorage:
     log = Path(paths.log)
-    logs = (entry for entry in log.parent.glob(f"{log.name}*")) if paths.log else ()
+    logs = (entry for entry in log.parent.glob(f"{glob.escape(log.name)}*")) if paths.log else ()
     inodes = {(stat.st_dev, stat.st_ino): stat.st_blocks * BLOCK_BYTES for stat in _stats(logs)}
     return ContainerStorage(
         writable_bytes=disk_bytes(paths.layer) if paths.layer else 0,

@@ -25,7 +25,8 @@ from orchestr8.store.view import Change, View
 _ALL_IMAGES = Key("LoadedImage", "", "")
 _WORKLOADS = ("Pod", "PodTemplate", "Deployment", "StatefulSet", "DaemonSet", "ReplicationController", "Job", "CronJob")
 _REVISIONS = ("ReplicaSet", "ControllerRevision")
-_IMAGE_NAME = re.compile(rb"localhost/[\w./-]+:[\w.-]+")
+# If the tag were required, a long text without one would be scanned again from each "localhost/" in it.
+_IMAGE_NAME = re.compile(rb"localhost/[\w./-]+(?::[\w.-]+)?")
 _CHECK_INTERVAL = timedelta(minutes=10)
 
 

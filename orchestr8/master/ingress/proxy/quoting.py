@@ -33,7 +33,7 @@ _PASSWORD_HASH = re.compile(
 _ESCAPE = r"\\[dDwWsS -/:-@\[-`{-~]"
 # The regex constructs that HAProxy's PCRE2 is known to accept wherever Python's ``re`` does.
 _REGEX_PART = re.compile(
-    rf"{_ESCAPE}|\\[bB]|\[(?!([:.=])(?:\\.|[^\]])*\1\])\^?+(?:{_ESCAPE}|[^\\\[\]])+\]"
+    rf"{_ESCAPE}|\\[bB]|\[(?!([:.=])(?:[^\]]|(?<=\\)\])*\1\])\^?+(?:{_ESCAPE}|[^\\\[\]])+\]"
     r"|\(\?(?:[:=!]|i[:)]|P<[A-Za-z]\w{0,30}>)|\((?!\?)|\{(?P<least>\d{1,4})(?:,(?P<most>\d{0,4}))?\}|[^\\\[({]"
 )
 _GROUPS_MAX = 50

@@ -33,7 +33,7 @@ WRITE_FAILURE_REASONS = ("QuotaRefuses", "FailedCreate", "FailedDelete", "Failed
 _FAILURE_EXPIRES_AFTER = dt.timedelta(seconds=2.5 * events.FAILED_RECONCILE_INTERVAL_SECONDS)
 _SERVING_KINDS = (Deployment, ReplicaSet, ReplicationController, StatefulSet, DaemonSet)
 _EXCEEDED_QUOTA = re.compile(r"exceeded quota: ([a-z0-9][a-z0-9.-]*), requested: (\S+), used:")
-_POLICY = re.compile(r"(\w+AdmissionPolicy) '([a-z0-9][a-z0-9.-]*)'")
+_POLICY = re.compile(r"\b(\w+AdmissionPolicy) '([a-z0-9][a-z0-9.-]*)'")
 _WEBHOOK = re.compile(r'(admission|calling) webhook "')
 _LONG_AGO = dt.datetime.min.replace(tzinfo=dt.UTC)
 

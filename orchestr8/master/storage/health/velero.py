@@ -35,6 +35,7 @@ _BACKUP, _FILE_BACKUP, _UPLOAD = "Backup.velero.io", "PodVolumeBackup.velero.io"
 _KINDS = frozenset({_BACKUP, _FILE_BACKUP, _UPLOAD, "PersistentVolumeClaim", "PersistentVolume", "Pod"})
 _EXCLUDED = "velero.io/exclude-from-backup"
 _RESTORED_FROM = "velero.io/backup-name"
+_PATTERN_CHARS = 253  # fnmatch takes quadratic time to compile a pattern
 _CLAIM_RESOURCE = ("persistentvolumeclaims", "persistentvolumeclaim", "pvc")
 _VOLUME_RESOURCE = ("persistentvolumes", "persistentvolume", "pv")
 
@@ -194,7 +195,7 @@ def _patterns(spec: Any, name: str) -> list[str]:
 
 
 def _matches(names: Iterable[str], patterns: Sequence[str]) -> bool:
-    return any(fnmatchcase(name, pattern) for name in names for pattern in patterns)
+    return any(fnmatchcase(name, each) for name in names for each in patterns if len(each) <= _PATTERN_CHARS)
 
 
 def _field(value: Any, *path: str) -> Any:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import base64
 import binascii
-import fnmatch
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
@@ -22,6 +21,7 @@ from orchestr8.api.cluster.image_settings import RegistrySettings
 from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.names import Reference, normalize
 from orchestr8.api.well_known import BASIC_AUTH_SECRET, DOCKER_CFG_SECRET, DOCKER_CONFIG_JSON_SECRET
+from orchestr8.util.wildcards import matches_wildcard
 from orchestr8.worker.runtime.image_store import PullCredentials, RegistryTrust
 
 SECRETS_NAMESPACE = "kube-system"
@@ -188,5 +188,5 @@ def _matches(registry: str, name: str) -> bool:
     host, _, port = host.partition(":")
     image_host, _, image_port = image_host.partition(":")
     parts, image_parts = host.split("."), image_host.split(".")
-    same = len(parts) == len(image_parts) and all(map(fnmatch.fnmatchcase, image_parts, parts))
+    same = len(parts) == len(image_parts) and all(map(matches_wildcard, image_parts, parts))
     return same and port == image_port

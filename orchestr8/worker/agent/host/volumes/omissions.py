@@ -22,14 +22,14 @@ _OMISSIONS = tuple(
         (rb"tar: (.*): socket ignored", "socket"),
         (rb"tar: (.*): Cannot mknod: Operation not permitted", _DEVICE),
         (rb"cp: cannot create special file (.*): Operation not permitted", _DEVICE),
-        (rb"tar: \w+: Cannot set '.*' extended attribute for file '(.*)': [\w ]+", "extended attribute"),
+        (rb"tar: \w+: Cannot set '(?>.*?' extended attribute for file ')(.*)': [\w ]+", "extended attribute"),
         (rb"tar: \w+: Cannot set POSIX ACLs for file '(.*)': [\w ]+", "ACL"),
-        (rb"cp: setting attributes? .*?for (.*): [\w ]+", "extended attribute"),
+        (rb"cp: setting attributes? (?>.*?for )(.*): [\w ]+", "extended attribute"),
     )
 )
 # If the link's target is missing for another reason than being a device, that reason fails the copy.
 _BROKEN_LINK = re.compile(
-    rb"(?:tar: (.*): Cannot hard link|cp: cannot create hard link (.*)) to .*: No such file or directory"
+    rb"(?>(?:tar: (.*): Cannot hard link|cp: cannot create hard link (.*)) to ).*: No such file or directory"
 )
 _ESCAPE = re.compile(rb"\\([0-3][0-7]{2}|[abfnrtv:\\])")
 _SHELL_PART = re.compile(rb"""\$'([^']*)'|'([^']*)'|"([^"]*)"|\\(')""")
