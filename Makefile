@@ -103,6 +103,7 @@ check: check-packages
 	cd orchestr8/dashboard && $(CURDIR)/.tmp/biome/biome ci --error-on-warnings .
 	.tmp/typescript/lib/tsc -p orchestr8/dashboard
 	$(BIN)/python -m tests.tools.dead_names
+	$(BIN)/python -m tests.tools.variable_patterns
 
 dist: venv
 	@.ci/packages zstd
