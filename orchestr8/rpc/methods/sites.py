@@ -16,10 +16,16 @@ _Counts = Annotated[list[Annotated[int, msgspec.Meta(ge=0)]], msgspec.Meta(min_l
 
 
 class SitesParams(msgspec.Struct, frozen=True):
-    namespaces: dict[str, int]  # the minute in which each was created, so that it does not see a predecessor's figures
+    """A namespace must not see the figures of an earlier one with its name, so ``namespace_uids`` must match.
+
+    Earlier releases keep or request figures without a UID. Those count from the namespace's minute in ``namespaces``.
+    """
+
+    namespaces: dict[str, int]
     start_minute: int  # since the epoch; the master chooses it, so that the points of all nodes line up
     points: _Minutes
     step_minutes: _Minutes
+    namespace_uids: dict[str, str] = {}
 
 
 class SiteRows(msgspec.Struct, frozen=True):

@@ -1,5 +1,6 @@
 -- Appends each site's new requests to a file, which the worker takes. A line has the form
 --   SECONDS SITE REQUESTS ERRORS BUCKET...
+-- It follows a line "# UID" with the UID of the site's namespace, which workers of earlier releases skip.
 -- Lines hold increments, so the processes before and after a reload can share the file.
 -- counting.py defines FILE, TABLE and COLUMNS.
 
@@ -11,12 +12,16 @@ local run = os.getenv("RUN") -- without signals, the supervisor gives each proce
 local path = run:gsub("/process%-%d+$", "") .. "/" .. FILE
 
 -- Lua has no access to a backend's description, except in the configuration file.
-local sites, section, backend_count = {}, nil, 0
+local sites, uid_lines, section, backend_count = {}, {}, nil, 0
 for line in io.lines("haproxy.cfg") do
     section = line:match("^backend (%S+)") or section
     local site = line:match("^  description (%S+)$")
     if site then
         sites[section], backend_count = site, backend_count + 1
+    end
+    local namespace, uid = line:match("^# namespace (%S+) (%S+)$")
+    if namespace then
+        uid_lines[namespace] = "# " .. uid .. "\n"
     end
 end
 local report_seconds = 2 + backend_count // 200 -- a report reads every backend, so many make it rarer
@@ -55,7 +60,8 @@ local function report()
         for column = 1, COLUMNS do
             row[column] = row[column] or 0
         end
-        lines[#lines + 1] = ("%d %s %s\n"):format(os.time(), site, table.concat(row, " "))
+        local uid_line = uid_lines[site:match("^[^/]*")] or ""
+        lines[#lines + 1] = ("%s%d %s %s\n"):format(uid_line, os.time(), site, table.concat(row, " "))
     end
     local file = #lines > 0 and io.open(path, "a")
     if file then

@@ -7,13 +7,22 @@ table by backend and bucket. A busy backend times only a sample of its requests,
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from orchestr8.api.network.site_traffic import ANY_HOST, BOUNDS_SECONDS, COLUMNS, PROXY_FILE, CountedSite, parse_site
+from orchestr8.api.network.site_traffic import (
+    ANY_HOST,
+    BOUNDS_SECONDS,
+    COLUMNS,
+    PROXY_FILE,
+    UID_PATTERN,
+    CountedSite,
+    parse_site,
+)
 from orchestr8.master.ingress.proxy.files import Files, section_text
 from orchestr8.master.ingress.proxy.filters import REQUEST
-from orchestr8.master.ingress.routes.model import Rule
+from orchestr8.master.ingress.routes.model import Pairs, Rule
 
 TIMED_PER_SECOND = 50  # of each backend
 SAMPLE_WEIGHT = 32  # beyond that, one of this many requests is timed
@@ -27,6 +36,11 @@ def global_lines(files: Files) -> list[str]:
     """Return the lines that load the script once, instead of once for each thread."""
     constants = f'local FILE, TABLE, COLUMNS = "{PROXY_FILE}", "{_TABLE}", {COLUMNS}'
     return [f"lua-load {files.file('lua', [constants, _SCRIPT])}"]
+
+
+def namespace_lines(uids: Pairs) -> Iterator[str]:
+    """Yield the comments from which the script learns the UID of each namespace."""
+    return (f"# namespace {name} {uid}\n" for name, uid in uids if re.fullmatch(UID_PATTERN, uid))
 
 
 def frontend_lines(files: Files) -> Iterator[str]:

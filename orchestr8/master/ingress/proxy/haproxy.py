@@ -88,6 +88,7 @@ def configuration(routes: Routes) -> dict[str, str]:
         *([forward_auth.RELAY] if has_auth else ()),
         section_text(f"backend {matches.UNMATCHED}", (_QUIET, filters.answer(404))),
         section_text(f"backend {filters.RATES}", [rates]),
+        *counting.namespace_lines(routes.namespace_uids),
         counting.TABLE,
         hold.TABLE,
         *files.sections.values(),

@@ -43,8 +43,13 @@ def routes_of(view: View, listeners: Iterable[Listener]) -> Routes:
     for text in _cluster_hosts(view):
         with contextlib.suppress(ValueError):  # a hostname
             own.add(str(parse_address(text)))
+    listeners = tuple(listeners)
+    hosts = (host for listener in listeners for host in listener.virtual_hosts)
+    served = sorted({rule.namespace for host in hosts for rule in (*host.rules, host.default) if rule is not None})
+    namespaces = (each.obj.metadata for name in served if (each := view.stored("Namespace", "", name)) is not None)
     return Routes(
-        listeners=tuple(listeners),
+        listeners=listeners,
+        namespace_uids=tuple((each.name, each.uid) for each in namespaces),
         challenges=tuple(sorted(challenges.data.items())) if challenges is not None else (),
         forbidden=(*_LOCAL_AND_SPECIAL_CIDRS, *sorted(own)),
         trusted=TrustedProxies(networks=settings.trusted_proxies, proxy_protocol=bool(settings.proxy_protocol)),

@@ -311,7 +311,8 @@ class Routes(_Part, frozen=True, kw_only=True):
 
     ``challenges`` holds ACME tokens and their responses, served on every HTTP port before any rule. ``forbidden`` lists
     CIDRs that external names must not resolve to. The health check for load balancers fails at the node addresses in
-    ``stopping``, and does not exist if that is None. A new ``generation`` makes the proxy reload.
+    ``stopping``, and does not exist if that is None. A new ``generation`` makes the proxy reload. The proxy reports
+    the requests of a namespace with its entry in ``namespace_uids``.
     """
 
     listeners: tuple[Listener, ...] = ()
@@ -320,3 +321,4 @@ class Routes(_Part, frozen=True, kw_only=True):
     trusted: TrustedProxies = TrustedProxies()
     stopping: tuple[str, ...] | None = None
     generation: int = 0
+    namespace_uids: Pairs = ()

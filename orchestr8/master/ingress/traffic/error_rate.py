@@ -13,6 +13,7 @@ import trio
 from orchestr8.api.network.service import Service
 from orchestr8.api.network.site_traffic import ERRORS, REQUESTS
 from orchestr8.master.ingress.traffic.gathering import GatheredTraffic, gather_traffic, proxy_nodes, sites_params
+from orchestr8.master.policy.host_names.approvals import namespace_uid
 from orchestr8.problems import Problem, affected_object
 from orchestr8.rpc.methods import StreamOpener
 from orchestr8.store.view import View
@@ -80,9 +81,15 @@ class ErrorRateChecks:
     def __init__(self, sessions: StreamOpener) -> None:
         self._sessions = sessions
         self._problems: list[Problem] = []
+        self._namespace_uids: dict[str, str] = {}  # from when the problems were found
         self._next_read_at = self._complete_at = -float("inf")
 
     async def problems(self, view: View, now: dt.datetime) -> list[Problem]:
+        self._problems = [
+            each
+            for each in self._problems
+            if namespace_uid(view, each.subject.namespace) == self._namespace_uids.get(each.subject.namespace)
+        ]
         if not (nodes := proxy_nodes(view)):
             self._problems = []
         elif trio.current_time() >= self._next_read_at:
@@ -94,4 +101,5 @@ class ErrorRateChecks:
             # A late node must not make a problem look resolved.
             if not (traffic.missing and self._problems) or trio.current_time() > self._complete_at + _STALE_SECONDS:
                 self._problems = list(error_rate_problems(view, traffic, self._problems))
+                self._namespace_uids = params.namespace_uids
         return self._problems

@@ -20,13 +20,11 @@ from orchestr8.store.view import View
 
 def sites_params(view: View, namespace: str, now_seconds: float, points: int, step_minutes: int) -> SitesParams:
     """Return the request for one namespace, or for all. The last point includes the current minute."""
-    namespaces = {
-        each.metadata.name: int(each.metadata.created_seconds // 60)
-        for each in view.list(Namespace)
-        if namespace in ("", each.metadata.name)
-    }
+    wanted = [each.metadata for each in view.list(Namespace) if namespace in ("", each.metadata.name)]
+    # The minute of its creation may also have the requests of a predecessor.
+    first_minutes = {each.name: int(each.created_seconds // 60) + 1 for each in wanted}
     start_minute = (int(now_seconds // 60) // step_minutes + 1 - points) * step_minutes
-    return SitesParams(namespaces, start_minute, points, step_minutes)
+    return SitesParams(first_minutes, start_minute, points, step_minutes, {each.name: each.uid for each in wanted})
 
 
 class GatheredTraffic:

@@ -18,7 +18,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.network import site_traffic
-from orchestr8.api.network.site_traffic import BOUNDS_SECONDS, COLUMNS, SITE_PATTERN, add_rows
+from orchestr8.api.network.site_traffic import BOUNDS_SECONDS, COLUMNS, SITE_PATTERN, UID_PATTERN, add_rows
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import CorruptState
 from orchestr8.logs import get_logger
@@ -37,7 +37,9 @@ SITES_MAX = 1_000
 _ROW = struct.Struct(f"<{1 + COLUMNS}I")  # the minute since the epoch, and its counts
 _ROWS_MAX = limits.USAGE_HISTORY_MINUTES + 60  # during a reload, two processes can alternate between two minutes
 _COUNT_MAX = 2**32 - 1
-_LINE = re.compile(rf"(?m)^(\d{{1,10}}) ({SITE_PATTERN})((?: \d{{1,12}}){{{COLUMNS}}})\n".encode())
+_LINE = re.compile(
+    rf"(?m)^(?:# ({UID_PATTERN})\n)?(\d{{1,10}}) ({SITE_PATTERN})((?: \d{{1,12}}){{{COLUMNS}}})\n".encode()
+)
 _TAKE_BYTES_MAX = 2 * limits.MIB
 _TAKE_SECONDS = 5.0
 _SAVE_SECONDS = 300.0
@@ -46,7 +48,10 @@ _EDGES_SECONDS = (0.0, *BOUNDS_SECONDS, BOUNDS_SECONDS[-1])
 
 
 class SiteCounts:
-    """The rows of each site, oldest first, and its totals since the agent started. Pure."""
+    """The rows of each site, oldest first, and its totals since the agent started. Pure.
+
+    The key of the rows is the site, followed by a space and its namespace's UID if the proxy has reported one.
+    """
 
     def __init__(self, rows: dict[str, bytearray]) -> None:
         self.rows = rows
@@ -55,8 +60,8 @@ class SiteCounts:
 
     def add_lines(self, text: bytes, now_minute: int) -> None:
         """Add the valid lines of a proxy's file, whose format is described in counting.lua."""
-        for seconds, key, counts in _LINE.findall(text):
-            minute, site = min(int(seconds) // 60, now_minute), key.decode()
+        for uid, seconds, key, counts in _LINE.findall(text):
+            minute, site = min(int(seconds) // 60, now_minute), (key + b" " + uid).decode().rstrip()
             if minute > now_minute - limits.USAGE_HISTORY_MINUTES and (site in self.rows or self._admit(site)):
                 self._add(site, minute, [int(each) for each in counts.split()])
 
@@ -73,14 +78,16 @@ class SiteCounts:
 
     def _remove(self, site: str) -> None:
         del self.rows[site]
-        self._totals.pop(site, None)
+        if all(_without_uid(each) != _without_uid(site) for each in self.rows):
+            self._totals.pop(_without_uid(site), None)
         self._per_namespace -= Counter([_namespace(site)])
 
     def _last_minute(self, site: str) -> int:
         return int(_ROW.unpack_from(self.rows[site], -_ROW.size)[0])
 
     def _add(self, site: str, minute: int, counts: Sequence[int]) -> None:
-        self._totals[site] = add_rows([counts, self._totals.get(site, [0] * COLUMNS)])
+        name = _without_uid(site)
+        self._totals[name] = add_rows([counts, self._totals.get(name, [0] * COLUMNS)])
         rows = self.rows[site]
         if rows and self._last_minute(site) == minute:
             counts = add_rows([counts, _ROW.unpack_from(rows, -_ROW.size)[1:]])
@@ -99,6 +106,10 @@ class SiteCounts:
         """Return the number and the counts of each point that has any."""
         if (since := request.namespaces.get(_namespace(site))) is None:
             return []
+        if (uid := site.partition(" ")[2]) and (wanted_uid := request.namespace_uids.get(_namespace(site))):
+            if uid != wanted_uid:
+                return []
+            since = 0
         rows, first = self.rows.get(site, b""), max(since, request.start_minute)
         points: dict[int, list[list[int]]] = {}
         for offset in range(len(rows) - _ROW.size, -1, -_ROW.size):
@@ -185,11 +196,15 @@ class TrafficHistory:
     async def _serve(self, request: SitesParams, stream: ReplyStream[SiteRows]) -> None:
         for site in list(self._counts.rows):
             if points := self._counts.read(site, request):
-                await stream.send(SiteRows(site, points))
+                await stream.send(SiteRows(_without_uid(site), points))
 
 
 def _namespace(site: str) -> str:
     return site.partition("/")[0]
+
+
+def _without_uid(site: str) -> str:
+    return site.partition(" ")[0]
 
 
 def _is_proxy(pod: Pod) -> bool:

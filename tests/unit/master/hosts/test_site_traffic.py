@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from orchestr8.api.access.rbac import PolicyRule
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
+from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.network.service import Service
 from orchestr8.api.well_known import PROXY_LABEL
@@ -80,6 +81,28 @@ async def test_a_user_sees_only_the_sites_of_their_namespace(autojump_clock):
             assert (await s.api.call("GET", f"{TRAFFIC}{path}", who=member)).status == status
 
 
+@pytest.mark.parametrize("has_uid", [True, False], ids=["uid", "proxy of an earlier release"])
+async def test_a_recreated_namespace_does_not_see_its_predecessors_sites(autojump_clock, has_uid):
+    async def report(uid: str, host: str) -> list[str]:
+        minute = int(s.clock.now().timestamp() // 60)
+        text = f"# {uid}\n".encode() * has_uid + line(f"shop/{host}/web", minute, counts(1))
+        s.worlds["w1"].host.volumes.appended["proxy-w1"] = text
+        await trio.sleep(10)
+        return [each["host"] for each in (await s.api.request("GET", f"{TRAFFIC}/shop"))["items"]]
+
+    def create(uid: str) -> None:
+        s.api.store.put(Namespace(metadata=ObjectMeta(name="shop", uid=uid, creation_timestamp=s.clock.now())))
+
+    async with _proxies() as s:
+        create("first")
+        await trio.sleep(60 - s.clock.now().second)
+        assert await report("first", "old.lab") == ["old.lab"]
+        create("second")
+        assert await report("second", "new.lab") == ["new.lab"] * has_uid
+        await trio.sleep(60)
+        assert await report("second", "new.lab") == ["new.lab"]
+
+
 async def test_a_pod_that_poses_as_a_proxy_is_ignored(autojump_clock):
     async with _proxies("default") as s:
         await _report(s, "w1", counts(1))
@@ -106,6 +129,18 @@ async def test_a_high_error_rate_is_a_problem_until_the_errors_stop(autojump_clo
         assert await after_a_minute(0) == [problem]
         s.silent.clear()
         assert [await after_a_minute(0) for _ in range(5)][-1] == []
+
+
+async def test_a_recreated_namespace_does_not_inherit_a_cached_problem(autojump_clock):
+    async with _proxies() as s:
+        s.api.store.put(Service(metadata=ObjectMeta(name="web", namespace="default")))
+        checks = ErrorRateChecks(s.api.deps.sessions)
+        for _ in range(4):
+            await trio.sleep(50)
+            await _report(s, "w1", counts(50, 20))
+        assert await checks.problems(s.api.store.view(), s.clock.now())
+        s.api.store.put(Namespace(metadata=ObjectMeta(name="default", uid="successor")))
+        assert await checks.problems(s.api.store.view(), s.clock.now()) == []
 
 
 @pytest.mark.parametrize(

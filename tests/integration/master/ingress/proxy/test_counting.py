@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import csv
 import http.client
+import time
 import uuid
 
+import msgspec
 import pytest
 
 from orchestr8.api.network.site_traffic import ERRORS, FIRST_BUCKET, REQUESTS, add_rows, percentile_seconds
 from orchestr8.master.ingress.proxy.counting import SAMPLE_WEIGHT
 from orchestr8.master.ingress.routes.model import HostPattern, Listener, Routes, Rule, RuleBackend, VirtualHost
+from orchestr8.rpc.methods.sites import SitesParams
+from orchestr8.worker.agent.node.traffic_history import SiteCounts
 from tests.cluster.api import until
 from tests.support.haproxy import running_proxy
 from tests.support.ingress.proxy.routes import HTTP
@@ -62,6 +66,21 @@ def test_get_that_fails_on_a_reused_connection_and_on_every_retry_counts_as_an_e
     until("the connection to the server is idle", lambda: _count_idle_connections(proxy), holds=bool)
     assert proxy.ask(HTTP, "reused.lab", "/crash/reused").status == 502
     assert _wait_for(proxy, "reused.lab", 2)[ERRORS] == 1
+
+
+def test_requests_are_reported_with_the_uid_that_their_namespace_had(tmp_path, echoes):
+    def requests_by_uid() -> list[int]:
+        history, now = SiteCounts({}), int(time.time() // 60)
+        history.add_lines(proxy.traffic.read_bytes() if proxy.traffic.exists() else b"", now)
+        asked = (SitesParams({"shop": 0}, now - 9, 1, 10, {"shop": uid}) for uid in ("first", "second"))
+        return [sum(row[REQUESTS] for site in history.rows for _, row in history.read(site, each)) for each in asked]
+
+    with running_proxy(tmp_path) as proxy:
+        routes = _routes(echoes.start("web"), host="reborn.lab")
+        for uid, count in (("first", 1), ("second", 2)):
+            proxy.serve(msgspec.structs.replace(routes, namespace_uids=(("shop", uid),)))
+            assert [proxy.ask(HTTP, "reborn.lab").status for _ in range(count)] == [200] * count
+        assert until("all are reported", requests_by_uid, holds=lambda found: sum(found) >= 3) == [1, 2]
 
 
 def test_latency_is_counted_in_buckets(proxy, echoes):

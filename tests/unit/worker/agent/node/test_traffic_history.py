@@ -30,6 +30,23 @@ def test_lines_are_added_up_by_minute_and_expire_after_a_day():
     assert (history.rows, history.metrics()) == ({}, b"")
 
 
+def test_namespaces_of_one_name_have_their_own_rows_and_share_a_metric():
+    history = SiteCounts({})
+    history.add_lines(b"# old\n" + line(SITE, NOW - 1, counts(5)) + b"# new\n" + line(SITE, NOW, counts(2)), NOW)
+
+    def read(**uids):
+        return [
+            point
+            for site in history.rows
+            for point in history.read(site, SitesParams({"shop": NOW}, NOW - 1, 2, 1, uids))
+        ]
+
+    assert (read(shop="old"), read(shop="new")) == ([(0, counts(5))], [(1, counts(2))])
+    assert read() == [(1, counts(2))], "a master of an earlier release sends no UID"
+    history.expire(NOW + 1439)
+    assert history.metrics().count(b'orchestr8_site_requests_total{host="a.lab",namespace="shop",service="web"} 7') == 1
+
+
 @pytest.mark.parametrize(
     "text",
     [
