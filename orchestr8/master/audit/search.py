@@ -28,6 +28,7 @@ from orchestr8.master.audit.log import log_files
 from orchestr8.master.state.protocols import MasterStreams
 from orchestr8.rpc.methods import RpcStream
 from orchestr8.rpc.service import MASTERS, RpcService
+from orchestr8.store.view import View
 
 _TIMEOUT_SECONDS = 10.0
 _CHUNK_BYTES = 256 * limits.KIB
@@ -61,6 +62,14 @@ class AuditFilter(msgspec.Struct, frozen=True, kw_only=True):
             and (self.since is None or entry.time >= self.since)
             and (self.before is None or entry.time < self.before)
         )
+
+
+def _without_earlier_namespaces(criteria: AuditFilter, view: View) -> AuditFilter:
+    """A Role does not extend to the entries of a deleted namespace with the same name."""
+    stored = view.stored("Namespace", "", criteria.namespace)
+    if stored is None or (created_at := stored.obj.metadata.creation_timestamp) is None:
+        return criteria
+    return msgspec.structs.replace(criteria, since=max(criteria.since or created_at, created_at))
 
 
 class AuditSearchResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -139,7 +148,7 @@ class AuditSearch:
         self._directory = directory
         self._others = others
 
-    async def answer(self, _deps: FeatureDeps, call: Call) -> Response:
+    async def answer(self, deps: FeatureDeps, call: Call) -> Response:
         if call.rest:
             raise NotFound("the audit log has no subpaths: filter it with query parameters")
         if call.request.method not in ("GET", "HEAD"):
@@ -151,6 +160,8 @@ class AuditSearch:
         except msgspec.ValidationError as error:
             raise BadRequest(f"invalid query: {error}") from error
         call.require(Attributes("list", GROUP, "auditentries", namespace=criteria.namespace))
+        if not call.may(Attributes("list", GROUP, "auditentries")):
+            criteria = _without_earlier_namespaces(criteria, deps.store.view())
         findings: dict[str, AuditSearchResult] = {}
 
         async def search_master(master: str) -> None:

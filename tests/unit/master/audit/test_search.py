@@ -5,6 +5,7 @@ from urllib.parse import urlencode
 import msgspec
 import pytest
 
+from orchestr8.api.meta import with_metadata
 from orchestr8.errors import Unavailable
 from orchestr8.master.apiserver.audit import AuditEntry
 from orchestr8.master.audit.log import RotatingFile
@@ -102,3 +103,17 @@ async def test_search_requires_permission_and_rejects_invalid_filters(ask):
     for name, text in (("limit", "1001"), ("limit", "0"), ("before", "yesterday"), ("since", "2026-01-01T00:00:00")):
         answer = await ask(**{name: text})
         assert (answer.status, name in answer.value["message"]) == (400, True)
+
+
+async def test_role_does_not_cover_an_earlier_namespace_of_the_same_name(ask):
+    async def times(who):
+        return [each["time"] for each in (await ask(who, namespace="default")).value["entries"]]
+
+    rules = [{"apiGroups": ["orchestr8.io"], "resources": ["auditentries"], "verbs": ["list"]}]
+    role = {"metadata": {"name": "a"}, "rules": rules}
+    await ask.api.request("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", role)
+    await ask.api.grant("bob", "a", "default")
+    every = await times(ANN)
+    namespace = ask.api.store.view().stored("Namespace", "", "default").obj
+    ask.api.store.put(with_metadata(namespace, creation_timestamp=dt.datetime.fromisoformat(every[4])))
+    assert len(every) > 5 and (await times(BOB), await times(ANN)) == (every[:5], every)
