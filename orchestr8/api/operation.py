@@ -110,6 +110,8 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     ``revision`` is the store's revision at the last write, which reveals a later restore of the cluster's state.
     ``stops_target`` is set if a release scales its Deployment to zero for the release command.
     ``change_cause`` is the short hash and the subject of the commit that a release has fetched.
+    ``credential_issued_after`` tells later revocations of the requester from earlier ones. It is not part of
+    ``requester``, because earlier releases would then compute another seal.
     """
 
     phase: str = ""
@@ -124,6 +126,7 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel",
     started_at: dt.datetime | None = None
     updated_at: dt.datetime | None = None
     requester: OperationRequester = OperationRequester()
+    credential_issued_after: int | None = None
     committed: bool = False
     state: Any = None
     stops_target: bool = False

@@ -177,8 +177,9 @@ def rotate_ca(
 def revoke(cluster: Cluster, name: str, force: bool) -> None:
     """Revoke a user's access.
 
-    All certificates issued to the user so far are rejected, and the user is removed from all role bindings. A
-    kubeconfig that you create later for the same name will work.
+    All certificates issued to the user so far are rejected, and the user is removed from all role bindings. The
+    user's operations are cancelled, unless they have begun their changes. A kubeconfig that you create later for the
+    same name will work.
 
     Existing single sign-on tokens and sessions are rejected too. To prevent new logins, disable the user at the
     provider.
@@ -187,6 +188,13 @@ def revoke(cluster: Cluster, name: str, force: bool) -> None:
     echo(f"revoked all certificates issued to {name} so far")
     for binding in result["bindings"]:
         echo(f"removed from {binding}")
+    for each in result.get("cancelledOperations", ()):
+        echo(f"cancelled operation {each['namespace']}/{each['name']}")
+    for each in result.get("continuingOperations", ()):
+        subject = f"operation {each['namespace']}/{each['name']}"
+        echo(
+            f"warning: {subject} continues, because it has begun its changes. To cancel it:  {each['cancel']}", err=True
+        )
     if result.get("singleSignOn"):
         echo("existing single sign-on tokens are revoked too: to prevent new tokens, disable the user at the provider")
     if not result["wasKnown"]:

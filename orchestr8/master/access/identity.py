@@ -18,7 +18,8 @@ class Identity(msgspec.Struct, frozen=True, omit_defaults=True):
     """The identity of a request's sender.
 
     ``groups`` includes system:authenticated once the request is authenticated. ``extra`` holds additional attributes.
-    ``login`` is set if the request's credential comes from single sign-on.
+    ``login`` is set if the request's credential comes from single sign-on. Revocations of the user up to the Unix time
+    ``issued_after`` do not apply to the credential.
     """
 
     user: str
@@ -26,6 +27,7 @@ class Identity(msgspec.Struct, frozen=True, omit_defaults=True):
     uid: str = ""
     extra: Mapping[str, tuple[str, ...]] = {}
     login: IssuedLogin | None = None
+    issued_after: int = 0
 
     def with_login(self, issuer: str, issued_at: int) -> Identity:
         return msgspec.structs.replace(self, login=IssuedLogin(issuer, issued_at))

@@ -24,13 +24,16 @@ from orchestr8.api.operation import (
     OperationRequester,
     describe_release_conflict,
 )
+from orchestr8.api.operation_limits import too_long_texts
 from orchestr8.backup.key_sync import shared_key
-from orchestr8.errors import Conflict, TooManyRequests
+from orchestr8.errors import Conflict, Invalid, TooManyRequests
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.owners import account_uid
 from orchestr8.store.view import View
 
 UNFINISHED_MAX = 20  # in each namespace
 ACTING_RELEASE = "orchestr8.io/release"  # in ``Identity.extra``: the release that sends a request for its requester
+ACTING_UNDO = "orchestr8.io/undo"  # the same for an operation that puts objects back as they were
 _WAITING = "waiting for the leader; one of an earlier release does not run operations"
 
 
@@ -62,7 +65,7 @@ def operation_permission(verb: str, namespace: str, name: str = "") -> Attribute
 
 
 def requested_by(view: View, operation: Operation, identity: Identity) -> Operation:
-    """Return a new operation with its requester and first status. Raises TooManyRequests."""
+    """Return a new operation with its requester and first status. Raises Invalid and TooManyRequests."""
     if len(unfinished_requests(view, operation.namespace)) >= UNFINISHED_MAX:
         raise TooManyRequests(
             f"namespace {operation.namespace} already has {UNFINISHED_MAX} unfinished operations: wait for one, or "
@@ -71,8 +74,16 @@ def requested_by(view: View, operation: Operation, identity: Identity) -> Operat
         )
     annotations = {**operation.obj.metadata.annotations, REQUESTED_BY: identity.user}
     annotated = Operation.of(with_metadata(operation.obj, annotations=annotations))
-    requester = OperationRequester(identity.user, identity.groups, identity.uid)
-    first = annotated.with_status(phase=PENDING, message=_WAITING, requester=requester, revision=view.revision)
+    requester = OperationRequester(identity.user, identity.groups, account_uid(identity, view))
+    if causes := too_long_texts(operation.spec, requester):
+        raise Invalid(f"the operation is invalid: {causes[0].field}: {causes[0].message}", causes)
+    first = annotated.with_status(
+        phase=PENDING,
+        message=_WAITING,
+        requester=requester,
+        credential_issued_after=identity.issued_after,
+        revision=view.revision,
+    )
     return sealed(view, first)
 
 

@@ -30,7 +30,7 @@ class Owner(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def identity(self) -> Identity:
-        return Identity(self.user, self.groups, self.uid)
+        return Identity(self.user, self.groups, self.uid, issued_after=int(self.since.timestamp()) - 1)
 
     def has_lost_access(self, view: View, revoked: Revocations) -> bool:
         """Return whether the user was revoked or the service account was deleted.
@@ -51,7 +51,12 @@ class Owner(msgspec.Struct, frozen=True, rename="camel"):
 
 
 def new_owner(caller: Identity, view: View, now: dt.datetime) -> Owner:
-    named = account_named(caller.user)  # --as supplies the name but not the UID
-    account = view.stored("ServiceAccount", *named) if named else None
-    uid = caller.uid or (account.obj.metadata.uid if account is not None else "")
+    uid = account_uid(caller, view)
     return Owner(caller.user, caller.groups, uid, to_seconds(now), caller.login, is_login_known=True)
+
+
+def account_uid(caller: Identity, view: View) -> str:
+    """Return the caller's UID. --as supplies the name of a service account, but not its UID."""
+    named = account_named(caller.user)
+    account = view.stored("ServiceAccount", *named) if named else None
+    return caller.uid or (account.obj.metadata.uid if account is not None else "")

@@ -46,7 +46,7 @@ class ReleaseSession:
         if self.checkout is not None:
             self.request = replace(self.request, change_cause=run.operation.status.change_cause)
         self.name, self.namespace = self.request.application.name, run.operation.namespace
-        self._identity = replace(run.requester, extra={ACTING_RELEASE: (run.operation.name,)})
+        self._identity = replace(run.requester, extra={**run.requester.extra, ACTING_RELEASE: (run.operation.name,)})
         self.client = ObjectClient.acting_as(run.deps, self._identity)
         self.deadline = 0.0
         self._is_undoing = is_undoing

@@ -8,9 +8,9 @@ from typing import Any
 from orchestr8 import limits
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.operation import STORED_KIND, Operation
+from orchestr8.api.operation_limits import shorten_status
 from orchestr8.master.access.operation_requests import is_sealed, sealed
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
-from orchestr8.master.state.events import MESSAGE_CHARS
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.sizes import format_size
@@ -35,9 +35,7 @@ def progress_fields(line: dict[str, Any]) -> dict[str, Any]:
 
 def status_step(view: View, operation: Operation, now: dt.datetime, **changes: Any) -> TransactionStep:
     """Return the step that changes fields of the status. It renews a valid seal, and never adds one."""
-    if "message" in changes:
-        changes["message"] = changes["message"][:MESSAGE_CHARS]
-    changed = operation.with_status(**changes, updated_at=to_seconds(now), revision=view.revision)
+    changed = operation.with_status(**shorten_status(changes), updated_at=to_seconds(now), revision=view.revision)
     if is_sealed(view, operation):
         changed = sealed(view, changed)
     return TransactionStep((unchanged(operation.obj),), (put(changed.obj),))

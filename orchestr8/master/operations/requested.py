@@ -44,7 +44,14 @@ from orchestr8.errors import (
     Unavailable,
 )
 from orchestr8.master.access.identity import Identity
-from orchestr8.master.access.operation_requests import is_sealed, unfinished_requests
+from orchestr8.master.access.lost_requesters import (
+    access_unchanged_step,
+    credential_issued_after,
+    describe_lost_access,
+    is_cancelled,
+    is_requester_revoked,
+)
+from orchestr8.master.access.operation_requests import ACTING_UNDO, is_sealed, unfinished_requests
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import HttpError
 from orchestr8.master.apiserver.statuses import status_of
@@ -54,6 +61,7 @@ from orchestr8.master.operations.runner import JobSource, LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep
+from orchestr8.pki.certificates import ADMINS
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
@@ -68,6 +76,7 @@ _START_WITHIN = dt.timedelta(hours=1)
 _IN_CLUSTER, _IN_NAMESPACE = TurnLimit("operations", 64), 4
 _QUEUE_POLL_SECONDS = 0.2
 _TASK = "an operation"
+_UNDO_USER = Identity("system:operation-undo", (ADMINS, "system:authenticated"))
 
 
 class OperationFailed(HttpError):
@@ -102,10 +111,10 @@ def requested_operations(types: Mapping[str, OperationType]) -> JobSource:
         view = deps.store.view()
         for each in unfinished_requests(view):
             # A new key interrupts the present attempt, unless that has committed.
-            key = each.obj.metadata.uid, each.spec.cancel, predates_restore(view, each.status.revision)
+            key = each.obj.metadata.uid, is_cancelled(view, each), predates_restore(view, each.status.revision)
             yield LeaderJob(key, partial(_advance, deps, types, each), each.namespace)
 
-    return JobSource(_TASK, jobs, (STORED_KIND,))
+    return JobSource(_TASK, jobs, (STORED_KIND, "ServiceAccount"))
 
 
 class OperationRun:
@@ -123,7 +132,17 @@ class OperationRun:
 
     @property
     def requester(self) -> Identity:
-        return Identity(*msgspec.structs.astuple(self.operation.status.requester))
+        """Return the user as whom the operation sends its requests.
+
+        A revocation removes the user's role bindings, without which an undo would leave the application stopped. The
+        cluster therefore undoes a revoked user's operation in its own name.
+        """
+        stored, issued_after = self.operation.status.requester, credential_issued_after(self.operation)
+        user = Identity(stored.user, stored.groups, stored.uid, issued_after=issued_after)
+        if self.operation.status.phase != UNDOING:
+            return user
+        user = _UNDO_USER if is_requester_revoked(self.deps.store.view(), self.operation) else user
+        return msgspec.structs.replace(user, extra={ACTING_UNDO: (self.operation.name,)})
 
     @property
     def is_committed(self) -> bool:
@@ -146,17 +165,19 @@ class OperationRun:
 
     def check_cancelled(self) -> None:
         """Raise Conflict if the operation was cancelled or has ended. Nothing else interrupts it after the commit."""
-        if (current := self._current(self.deps.store.view())).spec.cancel:
-            raise _cancellation(current)
+        view = self.deps.store.view()
+        if is_cancelled(view, current := self._current(view)):
+            raise _cancellation(view, current)
 
     async def commit(self, state: object, step: Step) -> None:
         """Store what is needed to resume, together with ``step``. Call this before any data changes."""
 
         def unless_cancelled(view: View) -> TransactionStep | None:
             current = self._current(view)
-            if current.spec.cancel and not current.status.committed:
-                raise _cancellation(current)
-            return step(view)
+            if not current.status.committed and is_cancelled(view, current):
+                raise _cancellation(view, current)
+            guard, effect = access_unchanged_step(view, current), step(view) or TransactionStep((), ())
+            return TransactionStep((*guard.compares, *effect.compares), effect.writes)
 
         self._job.must_finish = True
         await self.write(unless_cancelled, committed=True, state=state)
@@ -223,8 +244,8 @@ async def _advance(deps: ApiDeps, types: Mapping[str, OperationType], listed: Op
         job.must_finish = run.is_committed
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run.write_progress)
-            is_queued = kind.queues and not operation.spec.cancel and operation.status.phase != UNDOING
-            async with _queued(run, job) if is_queued else nullcontext():
+            is_ending = is_cancelled(deps.store.view(), operation) or operation.status.phase == UNDOING
+            async with _queued(run, job) if kind.queues and not is_ending else nullcontext():
                 if operation.status.phase != UNDOING:
                     await _perform(run, kind, job)
                 if run.operation.status.phase == UNDOING:
@@ -268,8 +289,8 @@ async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> N
     started_at = operation.status.started_at or to_seconds(run.deps.clock.now())
     await run.write(phase=RUNNING, started_at=started_at, message="")
     try:
-        if operation.spec.cancel and not run.is_committed:
-            raise _cancellation(operation)
+        if not run.is_committed:
+            run.check_cancelled()
         run.progress.step("waiting for other operations")
         limits = _IN_CLUSTER, TurnLimit(("operations", operation.namespace), _IN_NAMESPACE)
         async with nullcontext() if run.is_committed else job.turn(*limits):  # its pods are waiting
@@ -283,7 +304,8 @@ async def _perform(run: OperationRun, kind: OperationType, job: StartedJob) -> N
             return
         run.operation = current
         retries = _RETRIES_ONCE_COMMITTED if run.is_committed else _RETRIES
-        if is_transient(error) and run.may_retry and not current.spec.cancel and job.failures < retries:
+        may_retry = run.may_retry and not is_cancelled(run.deps.store.view(), current)
+        if is_transient(error) and may_retry and job.failures < retries:
             await _note_retry(run, error)
             raise
         # This write fails on a deposed leader, which must not undo what its successor is finishing.
@@ -299,7 +321,7 @@ def is_transient(error: Orchestr8Error) -> bool:
 
 async def _undo(run: OperationRun, kind: OperationType) -> None:
     """Undo the operation. Unlike its work, this is retried without a limit, because data may be half replaced."""
-    failure, outcome = run.operation.status.error or _failure(_cancellation(run.operation)), ""
+    failure, outcome = run.operation.status.error or _failure(_cancellation(run.deps.store.view(), run.operation)), ""
     if run.is_committed and kind.undo is not None:
         try:
             with raising(Orchestr8Error, _TASK, operation=run.operation.name):
@@ -311,7 +333,7 @@ async def _undo(run: OperationRun, kind: OperationType) -> None:
         message = f"{failure.message.rstrip().rstrip('.')}. {outcome}" if outcome else failure.message
         await run.finish(
             lambda view: kind.release(view, run.operation),
-            phase=CANCELLED if run.operation.spec.cancel else FAILED,
+            phase=CANCELLED if is_cancelled(run.deps.store.view(), run.operation) else FAILED,
             error=msgspec.structs.replace(failure, message=message),
             message=message,
         )
@@ -381,8 +403,9 @@ async def _reject(
     await emit_event(deps, "operations", PlannedEvent(operation.obj, "Warning", FAILED, error.message))
 
 
-def _cancellation(operation: Operation) -> Conflict:
-    return Conflict(f"operation {operation.name} was cancelled")
+def _cancellation(view: View, operation: Operation) -> Conflict:
+    reason = "" if operation.status.committed else describe_lost_access(view, operation)
+    return Conflict(f"operation {operation.name} was cancelled" + (f", because {reason}" if reason else ""))
 
 
 def _failure(error: Orchestr8Error) -> OperationFailure:

@@ -32,6 +32,7 @@ from orchestr8.errors import (
     OutcomeUnknown,
 )
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.lost_requesters import describe_lost_access
 from orchestr8.master.access.operation_requests import operation_permission, requested_by, unfinished_requests
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import AnyResponse, ClientGone, Send, StreamResponse
@@ -89,7 +90,11 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
             raise NotFound(NO_SUCH_RESOURCE)
     await deps.store.read_barrier()
     operation = find_operation(deps.store.view(), namespace, name)
-    is_own = operation is not None and operation.status.requester.user == call.identity.user
+    is_own = (
+        operation is not None
+        and operation.status.requester.user == call.identity.user
+        and not describe_lost_access(deps.store.view(), operation)  # the name may belong to someone else by now
+    )
     needed = None if is_own else operation_permission(verb, namespace, name)
     if needed is not None:
         call.require(needed)
@@ -112,7 +117,7 @@ async def _create(deps: FeatureDeps, identity: Identity, namespace: str, spec: O
 
 
 def new_operation(deps: FeatureDeps, view: View, identity: Identity, namespace: str, spec: OperationSpec) -> Operation:
-    """Return an operation that is ready to be stored. Raises NotFound, Conflict and TooManyRequests."""
+    """Return an operation that is ready to be stored. Raises NotFound, Conflict, Invalid and TooManyRequests."""
     stored = view.get(Namespace, "", namespace)
     if stored is None:
         raise NotFound(f'namespaces "{namespace}" not found')

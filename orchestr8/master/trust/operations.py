@@ -2,7 +2,7 @@
 
 GET  certificates                                              the CAs, hosts, users and the rotation
 POST certificates/rotate   {overlapSeconds, finish, shutOut}   start a rotation, or change the running one
-POST certificates/revoke   {name, force}                       revoke a user's certificates and bindings
+POST certificates/revoke   {name, force}                       revoke a user's certificates, bindings and operations
 POST certificates/issued   {certificate}                       record the certificate of a new kubeconfig
 """
 
@@ -11,16 +11,20 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Any
 
 import msgspec
 import trio
 
 from orchestr8.api import kinds
+from orchestr8.api.operation import CANCELLED, Operation, operation_command
 from orchestr8.errors import BadRequest, Conflict, CorruptState, Forbidden, NotFound, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.access import trust_record
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.lost_requesters import is_requester_revoked
+from orchestr8.master.access.operation_requests import operations_in, unfinished_requests
 from orchestr8.master.access.rotation_state import Participant, Rotation
 from orchestr8.master.access.trust_record import Record
 from orchestr8.master.apiserver.authorization import is_admin
@@ -28,7 +32,10 @@ from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
-from orchestr8.master.state.batches import step_batches, transaction
+from orchestr8.master.operations.objects import find_operation
+from orchestr8.master.operations.route import cancel_step
+from orchestr8.master.operations.writes import propose_steps
+from orchestr8.master.state.batches import TransactionStep, step_batches, transaction
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.trust import clients, rotation
 from orchestr8.master.trust.keeper import PROGRESS, SYNC, TrustKeeper
@@ -40,6 +47,7 @@ from orchestr8.pki.ca import BACKDATED
 from orchestr8.rpc.methods import Received, RpcStream, StreamOpener
 from orchestr8.rpc.methods.workers import KUBELET_FORGET_CLIENTS, PKI_CERTIFICATE
 from orchestr8.rpc.service import PeerCertificate
+from orchestr8.store.view import View
 from orchestr8.util.names import NameGenerator
 
 _NODE_SECONDS = 3.0
@@ -76,7 +84,7 @@ class CertificateOperations:
         self._sessions = sessions
         self._names = names
 
-    async def answer(self, _deps: FeatureDeps, call: Call) -> Response:
+    async def answer(self, deps: FeatureDeps, call: Call) -> Response:
         """Raises Forbidden, NotFound, BadRequest, Conflict and the store's errors."""
         if not is_admin(call.identity, self._keeper.store.view()):
             raise Forbidden(f'User "{call.identity.user}" may not see or change certificates: only administrators may')
@@ -86,7 +94,7 @@ class CertificateOperations:
             case "POST", ["rotate"]:
                 result = await self._rotate(call.request.json(_RotateParams))
             case "POST", ["revoke"]:
-                result = await self._revoke(call.request.json(_RevokeParams), call.identity)
+                result = await self._revoke(deps, call.request.json(_RevokeParams), call.identity)
             case "POST", ["issued"]:
                 result = await self._record_issued(call.request.json(_IssuedParams))
             case _:
@@ -154,7 +162,7 @@ class CertificateOperations:
         assert written is not None
         return _rotation_json(written, keeper.hosts(), keeper.clock.now())
 
-    async def _revoke(self, params: _RevokeParams, identity: Identity) -> dict[str, Any]:
+    async def _revoke(self, deps: FeatureDeps, params: _RevokeParams, identity: Identity) -> dict[str, Any]:
         keeper, name = self._keeper, params.name
         for prefix, remedy in _IRREVOCABLE_PREFIXES.items():
             if name.startswith(prefix):
@@ -180,14 +188,16 @@ class CertificateOperations:
             issued = tuple(each for each in stored.issued if each.common_name != name)
             return msgspec.structs.replace(stored, revoked={**stored.revoked, name: at}, issued=issued)
 
+        unfinished = {each.obj.metadata.uid for each in unfinished_requests(keeper.store.view())}
         await keeper.update(revoked)
         notified = {Participant(MASTER, each).title for each in await keeper.ask_all(SYNC)}
         notified |= {Participant(NODE, each).title for each in await self._ask_nodes(KUBELET_FORGET_CLIENTS)}
-        bindings = await self._unbind(name)
+        bindings, operations = await self._unbind(name), await _cancel_operations(deps, name, unfinished)
         get_logger().warning("certificates revoked", user=name, by=identity.user, bindings=bindings)
         return {
             "bindings": bindings,
-            "wasKnown": bool(bindings) or any(each.common_name == name for each in known),
+            **operations,
+            "wasKnown": bool(bindings) or any(operations.values()) or any(each.common_name == name for each in known),
             "singleSignOn": bool(cluster_settings(keeper.store.view()).spec.authentication.jwt),
             "notReached": [each.title for each in keeper.hosts() if each.title not in notified],
         }
@@ -239,6 +249,36 @@ class CertificateOperations:
     async def _ask_nodes(self, method: RpcStream[None, None, Received]) -> dict[str, Received | Forbidden]:
         nodes = [each.name for each in self._keeper.hosts() if each.role == NODE]
         return await ask_nodes(self._sessions, nodes, method, None, _NODE_SECONDS)
+
+
+async def _cancel_operations(deps: FeatureDeps, user: str, were_unfinished: set[str]) -> dict[str, list[Any]]:
+    """Cancel a revoked user's uncommitted operations, and list them and the committed ones.
+
+    A leader of this release cancels them by itself, and may have finished that already. An earlier one does not.
+    """
+
+    def cancel(operation: Operation, view: View) -> TransactionStep | None:
+        current = find_operation(view, operation.namespace, operation.name)
+        return None if current is None or current.status.committed else cancel_step(current, view)
+
+    def find_operations() -> list[Operation]:
+        view = deps.store.view()
+        own = (each for each in operations_in(view) if each.status.requester.user == user)
+        recent = (each for each in own if not each.is_finished or each.obj.metadata.uid in were_unfinished)
+        return [each for each in recent if is_requester_revoked(view, each)]
+
+    await deps.store.read_barrier()
+    for each in find_operations():
+        await propose_steps(deps, partial(cancel, each))
+    await deps.store.read_barrier()
+    cancelled, continuing = [], []
+    for each in find_operations():
+        described = {"namespace": each.namespace, "name": each.name}
+        if each.status.committed and not each.is_finished:
+            continuing.append(described | {"cancel": operation_command("cancel", each.name, each.namespace)})
+        elif not each.is_finished or each.status.phase == CANCELLED:
+            cancelled.append(described)
+    return {"cancelledOperations": cancelled, "continuingOperations": continuing}
 
 
 def _host_json(host: Participant, certificate: PeerCertificate | None) -> dict[str, Any]:

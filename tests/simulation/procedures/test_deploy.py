@@ -12,28 +12,13 @@ from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation import steady
 from tests.simulation.procedures.harness import simulated_cluster
+from tests.simulation.procedures.shop import VOLUME, deploy, running_commands, served
 from tests.support.problems.advice import fixes
 
-VOLUME = "--volume /data:64Mi --storage-class disk"
 MIGRATE = "--release-command 'echo $VERSION >> /data/log'"
 FAILING_CHECK = ImageHealthCheck(
     command=("sh", "-c", "echo the database is missing; false"), interval_seconds=1, retries=1
 )
-
-
-def deploy(cluster, version, options="", **image):
-    """Return the command that deploys a new image of the application "shop"."""
-    return f"deploy --image {cluster.push(f'registry.test/shop:{version}', **image)} -e VERSION={version} {options}"
-
-
-def served(cluster):
-    """Return the version of each ready pod of the application."""
-    pods = [each for each in cluster.pods("shop-") if each.is_ready and "-release-" not in each.metadata.name]
-    return [re.search(r"shop:(\w+)", each.spec.containers[0].image)[1] for each in pods]
-
-
-def running_commands(cluster):
-    return [each for each in cluster.pods("shop-release-") if each.status.phase == "Running"]
 
 
 async def test_release_command_env_file_and_followers(tmp_path, autojump_clock):

@@ -153,7 +153,9 @@ class LockstepConnection:
             self._start, Request(method, unquote(bare), Query.parse(query), fields, body or b"", ADMIN)
         )
         self.status, self._whole = response.status, None if isinstance(response, StreamResponse) else response.body
-        self.headers = {name.lower(): [value] for name, value in response.headers}
+        self.headers = {}
+        for name, value in response.headers:
+            self.headers.setdefault(name.lower(), []).append(value)
 
     def header(self, name: str) -> str:
         return ",".join(self.headers.get(name, ()))

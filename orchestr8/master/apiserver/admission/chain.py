@@ -74,6 +74,6 @@ class AdmissionChain(msgspec.Struct, frozen=True):
 
     async def delete(self, old: Any, view: View, *, with_hooks: bool) -> None:
         """Check that an object may be deleted. Raises Forbidden or HttpError."""
-        check(AdmissionRequest("DELETE", self.target, old, None, view, self.context))
+        add_warnings(check(AdmissionRequest("DELETE", self.target, old, None, view, self.context)))
         if with_hooks:
             await self.hooks.admit("DELETE", old, None, view)

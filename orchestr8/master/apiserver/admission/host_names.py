@@ -16,6 +16,7 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.network.ingress import GROUP, OLD_CLASS, Ingress, IngressClass
 from orchestr8.api.well_known import INGRESS_CONTROLLER
 from orchestr8.master.access.identity import Identity
+from orchestr8.master.access.operation_requests import ACTING_UNDO
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.policy.host_names import approvals, records
@@ -30,6 +31,7 @@ from orchestr8.master.policy.host_names.claims import (
     wider_hosts,
 )
 from orchestr8.master.policy.host_names.ownership import Ownership
+from orchestr8.master.policy.host_names.sharing import Sharing
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.store.view import View
 
@@ -42,11 +44,23 @@ def with_host_approvals(old: Any, new: Any, identity: Identity, view: View) -> A
     """Return ``new`` with the annotation that only admission may write. Other kinds are returned unchanged."""
     if not names_hosts(new):
         return new
+    if (
+        ACTING_UNDO in identity.extra
+    ):  # it restores the earlier approvals, and must not approve an editor's refused path
+        return new
     return approvals.with_approvals(view, old, new, partial(_permitted, identity, view, new.metadata.namespace))
 
 
 def may_write_ingresses(identity: Identity, view: View, namespace: str) -> bool:
     return is_allowed(identity, Attributes("create", GROUP, "ingresses", namespace=namespace), view)
+
+
+def find_host_owner(view: View, host: str) -> Sharing | None:
+    """Return the recorded owner of the host, or else of the wildcard that reserves it."""
+    names, stored = _with_wildcards(iter([host])), records.read_records(view)
+    owners = sorted({stored[each].namespace for each in names if each in stored})
+    ownership = Ownership(view, (claim for each in owners for claim in _claims_in(view, each, names)))
+    return ownership.sharing(host) if ownership.owner(host) else ownership.reserved_by(host)
 
 
 def warn_about_foreign_hosts(request: AdmissionRequest) -> tuple[str, ...]:

@@ -1,14 +1,17 @@
 """Admit Operations: record the requester, validate the parameters, and allow no change other than a cancellation.
 
-A rollback of a Deployment is refused while it has an unfinished release, whichever client sends it.
+A rollback of a Deployment is refused while it has an unfinished release, whichever client sends it. Deleting a
+service account names its unfinished operations in warnings.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 import msgspec
 
+from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.custom.object import CustomObject
 from orchestr8.api.operation import (
     API_VERSION,
@@ -18,7 +21,10 @@ from orchestr8.api.operation import (
     ROLLBACK,
     STORED_KIND,
     Operation,
+    OperationRequester,
+    operation_command,
 )
+from orchestr8.api.operation_limits import too_long_texts
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.well_known import SOURCE_MARK
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
@@ -27,11 +33,15 @@ from orchestr8.master.access.operation_requests import (
     ACTING_RELEASE,
     check_no_release,
     deployment_operations,
+    operation_permission,
     requested_by,
+    unfinished_requests,
 )
 from orchestr8.master.apiserver.admission.context import AdmissionRequest
 from orchestr8.master.apiserver.admission.preconditions import raise_invalid
+from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.controllers.workloads.revisions import current_replica_set
+from orchestr8.pki.bearer_tokens import account_named
 
 
 def with_operation_requester(request: AdmissionRequest) -> Any:
@@ -45,6 +55,8 @@ def with_operation_requester(request: AdmissionRequest) -> Any:
 def check_operation(request: AdmissionRequest) -> tuple[str, ...]:
     if isinstance(request.old, Deployment) and request.new is not None:
         _check_rollback(request)
+    if isinstance(request.old, ServiceAccount) and request.new is None:
+        return tuple(_describe_account_operations(request))
     if request.target.kind.name != STORED_KIND:
         return ()
     if request.target.subresource:
@@ -58,6 +70,26 @@ def check_operation(request: AdmissionRequest) -> tuple[str, ...]:
         raise Conflict(f'operation "{old.name}" is replacing data: wait until it has finished, or cancel it first')
     raise_invalid(request.target, request.name, errors.causes)
     return ()
+
+
+def _describe_account_operations(request: AdmissionRequest) -> Iterator[str]:
+    """The leader cancels the operations once the account is gone (access/lost_requesters.py)."""
+    account, view = (request.target.namespace, request.name), request.view
+    for each in unfinished_requests(view):
+        if account_named(each.status.requester.user) != account:
+            continue
+        subject = f"operation {each.namespace}/{each.name} of service account {request.name}"
+        remedy = f"To cancel it: {operation_command('cancel', each.name, each.namespace)}"
+        permission = operation_permission("get", each.namespace, each.name)
+        if each.namespace != request.target.namespace and not is_allowed(request.context.identity, permission, view):
+            subject = f"an operation of service account {request.name} in another namespace"
+            remedy = "An administrator can cancel it"
+        is_committed = each.status.committed
+        yield (
+            f"{subject} continues, because it has begun its changes. {remedy}"
+            if is_committed
+            else f"{subject} is cancelled"
+        )
 
 
 def _check_rollback(request: AdmissionRequest) -> None:
@@ -87,6 +119,8 @@ def _check_new(errors: FieldErrors, operation: Operation) -> None:
             msgspec.convert(spec.parameters, PARAMETERS[spec.type])
         except msgspec.ValidationError as error:
             errors.invalid("spec.parameters", spec.parameters, str(error)[:200])
+    if not errors.causes:  # the parameters now have only known names, which the errors may quote
+        errors.include(too_long_texts(spec, OperationRequester()))
 
 
 def _check_change(errors: FieldErrors, old: Operation, new: Operation) -> None:
