@@ -32,6 +32,7 @@ from orchestr8.master.apiserver.authorization import is_allowed
 from orchestr8.master.apiserver.versions.catalog import KindCatalog
 from orchestr8.master.builds.ownership import share_with_copy
 from orchestr8.master.clones import record
+from orchestr8.master.clones.host_names import check_copy_hosts
 from orchestr8.master.clones.record import NamespaceCopy
 from orchestr8.master.clones.removal import delete_copy
 from orchestr8.master.clones.request import CLONE, check_may_clone, check_nodes
@@ -68,6 +69,7 @@ async def perform_clone(run: OperationRun) -> None:
         await _wait_for_first_backups(session)
     documents, options = await session.read_source(), _options(session)
     plan = clone.plan_clone(documents, options)
+    check_copy_hosts(session.view, session.source, session.parameters, plan.hosts)
     claims = [each for each in plan.objects if each["kind"] == CLAIM]
     if not run.is_committed:
         if session.view.get(Namespace, "", session.copy) is not None:

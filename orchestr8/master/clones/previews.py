@@ -25,6 +25,7 @@ from orchestr8.manifests.application_update import ingress_hosts
 from orchestr8.manifests.git_release import FollowRequest, without_options
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.apiserver.deps import ApiDeps, FeatureDeps
+from orchestr8.master.clones.host_names import first_own_host
 from orchestr8.master.clones.record import PreviewOf, find_copy
 from orchestr8.master.clones.request import CLONE, CloneParameters
 from orchestr8.master.operations.concealment import reveal
@@ -137,7 +138,8 @@ def _start_clone(
     deps: FeatureDeps, view: View, source: Source, preview: BranchPreview
 ) -> tuple[BranchPreview, TransactionStep]:
     ingress = view.get(Ingress, source.namespace, source.name)
-    main_host = next(iter(ingress_hosts(codec.to_builtins(ingress) if ingress is not None else None)), "")
+    hosts = ingress_hosts(codec.to_builtins(ingress) if ingress is not None else None)
+    main_host = first_own_host(view, source.namespace, hosts)
     host = main_host and f"{preview_label(source, preview.branch)}.{main_host}"
     parameters = CloneParameters(
         copy=preview.namespace, host=host, main_host=main_host, preview=PreviewOf(source.name, preview.branch)
