@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from orchestr8.api.machinery import selectors
-from orchestr8.api.meta import Object
+from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.network.service import Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import Expired
@@ -67,9 +67,15 @@ class View:
         """Return the names of all kinds that have objects, including custom kinds."""
         return self._index.kinds()
 
-    def owned_by(self, uid: str) -> builtins.list[Object]:
-        """Return the objects of any kind with an owner reference to ``uid``, by (kind, namespace, name)."""
-        return [stored.obj for stored in self._index.owned_by(uid)]
+    def owned_by(self, owner: ObjectMeta) -> builtins.list[Object]:
+        """Return the objects of any kind with an owner reference to ``owner``, by (kind, namespace, name).
+
+        Anyone can name a UID, so a namespaced owner has no dependents outside its namespace.
+        """
+        return [each.obj for each in self._naming_owner(owner.uid) if owner.namespace in ("", each.namespace)]
+
+    def _naming_owner(self, uid: str) -> builtins.list[StoredObject]:
+        return self._index.owned_by(uid)
 
     def stored(self, kind: str, namespace: str, name: str) -> StoredObject | None:
         return self._index.get(kind, namespace, name)
@@ -172,9 +178,9 @@ class PastView(View):
         candidates = {*super().kinds(), *(key.kind for key in self._undone)}
         return sorted(kind for kind in candidates if next(iter(self._in_order(kind, None)), None) is not None)
 
-    def owned_by(self, uid: str) -> builtins.list[Object]:
+    def _naming_owner(self, uid: str) -> builtins.list[StoredObject]:
         everything = (stored for kind in self.kinds() for stored in self._in_order(kind, None))
-        return [stored.obj for stored in everything if uid in owner_uids(stored)]
+        return [stored for stored in everything if uid in owner_uids(stored)]
 
     def derived(self, kinds: frozenset[str], make: Callable[[View], Derived]) -> Derived:
         return make(self)

@@ -69,7 +69,7 @@ def _identical_running_image(session: ReleaseSession, result: BuildResult, node:
 
 
 async def _build_on_node(session: ReleaseSession, build: PendingBuild) -> BuildResult:
-    for leftover in session.view.owned_by(session.run.operation.obj.metadata.uid):
+    for leftover in session.view.owned_by(session.run.operation.obj.metadata):
         await session.delete_pod(leftover.metadata.name)
     if (node := session.view.get(Node, "", build.node)) is None:
         raise OperationFailed(f"node {build.node} has left the cluster before the build", "run the command again")

@@ -40,14 +40,14 @@ _CLOSED_PORT = (
 
 
 def replica_sets_of(view: View, deployment: Deployment, *, newest: bool) -> list[ReplicaSet]:
-    sets = [each for each in view.owned_by(deployment.metadata.uid) if isinstance(each, ReplicaSet)]
+    sets = [each for each in view.owned_by(deployment.metadata) if isinstance(each, ReplicaSet)]
     return list(filter(None, [current_replica_set(deployment, sets)])) if newest else sets
 
 
 def pods_of(view: View, deployment: Deployment, *, newest: bool = False) -> list[Pod]:
     """Return the Deployment's unfinished pods. With ``newest``, only those of its template that are not terminating."""
     sets = replica_sets_of(view, deployment, newest=newest)
-    pods = (pod for each in sets for pod in view.owned_by(each.metadata.uid) if isinstance(pod, Pod))
+    pods = (pod for each in sets for pod in view.owned_by(each.metadata) if isinstance(pod, Pod))
     return [pod for pod in pods if not pod.has_finished and not (newest and pod.metadata.deletion_timestamp)]
 
 

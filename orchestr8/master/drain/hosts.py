@@ -11,7 +11,7 @@ from orchestr8.api.cluster.drain import DrainRules, PodSelection, select_pods
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery.conditions import has_condition
-from orchestr8.api.meta import controller_of
+from orchestr8.api.meta import ObjectMeta, controller_of
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.redundancy import ReplicatedVolume, replicated_volumes
 from orchestr8.api.storage.volume import PersistentVolume
@@ -140,7 +140,7 @@ def ready_workloads(view: View, name: str) -> tuple[ReadyPods, ...]:
         for pod in view.pods_on(name)
         if pod.is_ready and (owner := controller_of(pod)) is not None
     }
-    return tuple(ReadyPods(uid, label, _count_pods(view, uid)[True]) for uid, label in labels.items())
+    return tuple(ReadyPods(uid, label, _count_pods(view, uid, label)[True]) for uid, label in labels.items())
 
 
 def boot_id(node: Node) -> str:
@@ -157,7 +157,7 @@ def recovery_obstacle(view: View, node: Node, masters: Sequence[Master], workloa
     if master is not None and not _is_current(master):
         return f"master {master['name']} is {'catching up' if master['connected'] else 'not connected'}"
     for each in workloads:
-        counts = _count_pods(view, each.uid)
+        counts = _count_pods(view, each.uid, each.label)
         if counts[True] < (expected := min(each.ready, counts.total())):  # it may have been scaled down meanwhile
             return f"{each.label} has {counts[True]} of {expected} ready pods after the reboot of {name}"
     return ""
@@ -171,7 +171,8 @@ def _is_current(master: Master) -> bool:
     return master["connected"] and (master.get("lagEntries") or 0) <= _LAG_ENTRIES_MAX
 
 
-def _count_pods(view: View, owner_uid: str) -> Counter[bool]:
-    """Count a controller's live pods by their readiness."""
-    pods = (each for each in view.owned_by(owner_uid) if isinstance(each, Pod))
+def _count_pods(view: View, owner_uid: str, label: str) -> Counter[bool]:
+    """Count a controller's live pods by their readiness. ``label`` is KIND NAMESPACE/NAME."""
+    owner = ObjectMeta(uid=owner_uid, namespace=label.partition("/")[0].rpartition(" ")[2])
+    pods = (each for each in view.owned_by(owner) if isinstance(each, Pod))
     return Counter(pod.is_ready for pod in pods if not pod.has_finished and pod.metadata.deletion_timestamp is None)

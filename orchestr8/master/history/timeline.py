@@ -101,7 +101,7 @@ def _family(subject: Key, revisions: Ledger, notes: Ledger, view: View) -> set[i
     family, children, live_children = {hash(subject)}, {hash(subject)}, [subject]
     for _ in range(_GENERATIONS):
         live_owners = filter(None, (view.stored(*key) for key in live_children if key.kind != "Pod"))
-        live_children = [key_of(child) for owner in live_owners for child in view.owned_by(owner.obj.metadata.uid)]
+        live_children = [key_of(child) for owner in live_owners for child in view.owned_by(owner.obj.metadata)]
         children = {child for owner in children for ledger in (revisions, notes) for child in ledger.owned_by(owner)}
         children.update(map(hash, live_children))
         family |= children

@@ -78,7 +78,7 @@ async def answer(history: History, deps: FeatureDeps, call: Call) -> Response:
         raise NotFound(f'{plural}.apps "{name}" not found in namespace "{namespace}"')
     document = codec.to_builtins(workload)
     owned_kind = "ReplicaSet" if kind == "Deployment" else "ControllerRevision"
-    owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata.uid) if each.kind == owned_kind]
+    owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata) if each.kind == owned_kind]
     revisions = revision_list.revisions_among(document, owned)
     if requested:
         size_bytes = len(msgspec.json.encode((document, [each.template for each in revisions.values()])))

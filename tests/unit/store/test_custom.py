@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orchestr8.api import kinds
+from orchestr8.api.meta import ObjectMeta
 from orchestr8.store.command import Key, Put, Txn, encode_batch
 from orchestr8.store.state import State
 
@@ -29,7 +30,7 @@ def test_content_and_indexes_survive_a_snapshot() -> None:
     stored = again.view().stored(NAME, "default", "a")
     assert stored is not None and b'"more":[1.5],"spec":{"b":1}' in stored.json
     assert again.view().kinds() == [NAME]
-    assert again.view().owned_by("u") == [stored.obj]
+    assert again.view().owned_by(ObjectMeta(uid="u")) == [stored.obj]
 
 
 @pytest.mark.parametrize(

@@ -37,10 +37,16 @@ def test_pods_are_found_by_node_while_they_are_bound() -> None:
 
 def test_dependents_are_found_by_the_uid_of_their_owner() -> None:
     state = filled(pod("a", owner_references=owned("u1")), pod("b", owner_references=owned("u2")))
-    assert [each.metadata.name for each in state.view().owned_by("u1")] == ["a"]
+    assert [each.metadata.name for each in state.view().owned_by(ObjectMeta(uid="u1"))] == ["a"]
     run(state, txn(put(pod("b", owner_references=owned("u1"))), put(pod("a"))))
-    assert [each.metadata.name for each in state.view().owned_by("u1")] == ["b"]
-    assert state.view().owned_by("u2") == []
+    assert [each.metadata.name for each in state.view().owned_by(ObjectMeta(uid="u1"))] == ["b"]
+    assert state.view().owned_by(ObjectMeta(uid="u2")) == []
+
+
+def test_namespaced_owner_has_dependents_only_in_its_namespace() -> None:
+    view = filled(*(pod("a", each, owner_references=owned("u1")) for each in ("x", "y"))).view()
+    assert names(view.owned_by(ObjectMeta(uid="u1", namespace="x"))) == ["x/a"]
+    assert names(view.owned_by(ObjectMeta(uid="u1"))) == ["x/a", "y/a"]
 
 
 def service(name: str, selector: dict[str, str], address: str | None, node_port: int | None = None) -> Service:
@@ -121,7 +127,7 @@ def test_past_view_shows_the_objects_at_that_revision() -> None:
     assert names(past.list(Pod)) == ["default/a", "default/b"]
     assert past.get(Pod, "default", "c") is None
     assert names(past.pods_on("n1")) == ["default/a"]
-    assert [each.metadata.name for each in past.owned_by("u1")] == ["a"]
+    assert [each.metadata.name for each in past.owned_by(ObjectMeta(uid="u1"))] == ["a"]
     assert past.matching(Pod, "default", from_labels({"x": "y"})) == []
     assert names(past.at(1).list(Pod)) == ["default/a"]
 

@@ -33,9 +33,7 @@ def _is_application_rollback(old: Any, new: Any, view: View) -> bool:
         return False
     if new.spec.template == old.spec.template:
         return False
-    revision = current_replica_set(
-        new, (each for each in view.owned_by(old.metadata.uid) if isinstance(each, ReplicaSet))
-    )
+    revision = current_replica_set(new, (each for each in view.owned_by(old.metadata) if isinstance(each, ReplicaSet)))
     return revision is not None and all(
         new.metadata.annotations.get(name) == revision.metadata.annotations.get(name) for name in DEPLOY_OPTIONS
     )

@@ -64,7 +64,7 @@ def _check_rollback(request: AdmissionRequest) -> None:
     old, new, view, namespace = request.old, request.new, request.view, request.target.namespace
     if new.spec.template == old.spec.template or ACTING_RELEASE in request.context.identity.extra:
         return
-    revisions = (each for each in view.owned_by(old.metadata.uid) if isinstance(each, ReplicaSet))
+    revisions = (each for each in view.owned_by(old.metadata) if isinstance(each, ReplicaSet))
     # A rollback with data has checked for releases before it began, and later releases wait for it.
     if current_replica_set(new, revisions) and not deployment_operations(view, ROLLBACK, namespace, request.name):
         check_no_release(view, namespace, request.name)

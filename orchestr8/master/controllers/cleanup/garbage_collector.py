@@ -48,7 +48,7 @@ def affected(change: Change, view: View) -> Iterator[Key]:
     """Yield the changed object, its dependents if it was deleted, and any terminating owners that wait for it."""
     before, after = change.before, change.after
     if after is None and before is not None:
-        for dependent in view.owned_by(before.obj.metadata.uid):
+        for dependent in view.owned_by(before.obj.metadata):
             yield key_of(dependent)
         yield from _waiting_owners(view, before.obj)
         return
@@ -71,7 +71,7 @@ def all_keys(view: View) -> Iterator[Key]:
 
 
 def _orphan_dependents(view: View, obj: Object) -> Iterator[Write]:
-    dependents = view.owned_by(obj.metadata.uid)
+    dependents = view.owned_by(obj.metadata)
     for dependent in dependents[:CHANGED_AT_ONCE]:
         yield Update(_without_owners(dependent, {obj.metadata.uid}))
     if not dependents:
@@ -80,7 +80,7 @@ def _orphan_dependents(view: View, obj: Object) -> Iterator[Write]:
 
 def _delete_dependents(view: View, obj: Object) -> Iterator[Write]:
     uid = obj.metadata.uid
-    dependents = view.owned_by(uid)
+    dependents = view.owned_by(obj.metadata)
     if not any(_blocks(dependent, uid) for dependent in dependents):
         yield Update(without_finalizer(obj, FOREGROUND_FINALIZER))
     remaining = [each for each in dependents if each.metadata.deletion_timestamp is None]
@@ -88,7 +88,7 @@ def _delete_dependents(view: View, obj: Object) -> Iterator[Write]:
         if not _has_no_live_owner(view, dependent):
             yield Update(_without_owners(dependent, {uid}))
             continue
-        blocking = [each for each in view.owned_by(dependent.metadata.uid) if _blocks(each, dependent.metadata.uid)]
+        blocking = [each for each in view.owned_by(dependent.metadata) if _blocks(each, dependent.metadata.uid)]
         # An object that is already waiting for its dependents may also own this one. Waiting in a cycle would deadlock.
         may_wait = blocking and not any(FOREGROUND_FINALIZER in each.metadata.finalizers for each in blocking)
         yield Remove(dependent, propagation="Foreground" if may_wait else "Background")

@@ -106,7 +106,7 @@ def _finalize(view: View, definition: CustomResourceDefinition, now: datetime) -
         return Plan((Update(with_metadata(definition, finalizers=finalizers)),))
     remaining = [obj for obj in objects if obj.metadata.deletion_timestamp is None][:DELETED_AT_ONCE]
     removals = (
-        Remove(obj, propagation="Foreground" if view.owned_by(obj.metadata.uid) else "Background") for obj in remaining
+        Remove(obj, propagation="Foreground" if view.owned_by(obj.metadata) else "Background") for obj in remaining
     )
     message = "CustomResource deletion is in progress"
     status = _with_condition(definition.status, "Terminating", True, "InstanceDeletionInProgress", message, now)

@@ -41,7 +41,7 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     cron_job = view.get(CronJob, key.namespace, key.name)
     if cron_job is None or cron_job.metadata.deletion_timestamp is not None:
         return NOTHING
-    owned = view.owned_by(cron_job.metadata.uid)
+    owned = view.owned_by(cron_job.metadata)
     jobs = [job for job in owned if isinstance(job, Job) and is_controlled_by(job, cron_job.metadata.uid)]
     return _Reconciler(view, cron_job, jobs, now.wall).plan()
 

@@ -143,7 +143,7 @@ class _Reconciler:
         uid = deployment.metadata.uid
         selector = selectors.from_object(deployment.spec.selector)
         owned: list[ReplicaSet] = []
-        for each in self._view.owned_by(uid):
+        for each in self._view.owned_by(deployment.metadata):
             if not isinstance(each, ReplicaSet) or not is_controlled_by(each, uid):
                 continue
             if selector.matches(each.metadata.labels):
@@ -238,8 +238,8 @@ class _Reconciler:
         return any(not pod.has_finished for pod in self._pods(replica_set))
 
     def _pods(self, replica_set: ReplicaSet) -> list[Pod]:
-        uid = replica_set.metadata.uid
-        return [pod for pod in self._view.owned_by(uid) if isinstance(pod, Pod) and is_controlled_by(pod, uid)]
+        meta = replica_set.metadata
+        return [pod for pod in self._view.owned_by(meta) if isinstance(pod, Pod) and is_controlled_by(pod, meta.uid)]
 
     # -- Writes --
 

@@ -70,7 +70,7 @@ def affected(change: Change, view: View) -> Iterator[Key]:
     yield from workload_pods.affected(change, "Job", lambda orphan: _potential_owners(view, orphan))
     candidates: list[Object] = [change.after.obj] if change.after is not None else []
     if change.before is not None and change.after is None:
-        candidates = view.owned_by(change.before.obj.metadata.uid)
+        candidates = view.owned_by(change.before.obj.metadata)
     yield from (key_of(pod) for pod in candidates if isinstance(pod, Pod) and _is_stray(view, pod))
 
 

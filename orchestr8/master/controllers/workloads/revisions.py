@@ -174,7 +174,9 @@ def read_history(
     """
     uid = workload.metadata.uid
     known = [
-        each for each in view.owned_by(uid) if isinstance(each, ControllerRevision) and is_controlled_by(each, uid)
+        each
+        for each in view.owned_by(workload.metadata)
+        if isinstance(each, ControllerRevision) and is_controlled_by(each, uid)
     ]
     adopted = [with_controller(each, workload) for each in _orphaned_revisions(view, workload)]
     known = sorted((*known, *adopted), key=lambda each: (each.revision, each.metadata.name))

@@ -50,7 +50,7 @@ def affected(change: Change, kind: str, may_adopt: Callable[[Object], Iterable[K
 
 def owned(view: View, workload: Object) -> list[Pod]:
     uid = workload.metadata.uid
-    return [pod for pod in view.owned_by(uid) if isinstance(pod, Pod) and is_controlled_by(pod, uid)]
+    return [pod for pod in view.owned_by(workload.metadata) if isinstance(pod, Pod) and is_controlled_by(pod, uid)]
 
 
 def claim(

@@ -82,7 +82,7 @@ async def with_mount_pod(
 
     def delete(view: View) -> TransactionStep | None:
         """Also delete the expired pods of masters that died."""
-        owned = (each for each in view.owned_by(claim.metadata.uid) if isinstance(each, Pod) and is_mount_pod(each))
+        owned = (each for each in view.owned_by(claim.metadata) if isinstance(each, Pod) and is_mount_pod(each))
         done = [each for each in owned if each.has_finished or each.metadata.uid == pod.metadata.uid]
         return (
             TransactionStep(tuple(map(unchanged, done)), tuple(Delete(key_of(each)) for each in done)) if done else None

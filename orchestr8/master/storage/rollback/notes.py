@@ -53,7 +53,7 @@ def check_claims_exist(view: View, workload: Workload, revision: Revision) -> No
 
 def revisions_of(view: View, workload: Workload) -> dict[int, Revision]:
     kind = "ReplicaSet" if isinstance(workload, Deployment) else "ControllerRevision"
-    owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata.uid) if each.kind == kind]
+    owned = [codec.to_builtins(each) for each in view.owned_by(workload.metadata) if each.kind == kind]
     return revisions_among(codec.to_builtins(workload), owned)
 
 

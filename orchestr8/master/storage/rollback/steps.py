@@ -35,8 +35,8 @@ def take_over_step(
 
 def pods_of(view: View, workload: Workload) -> list[Pod]:
     """Return the workload's pods that have not finished."""
-    owners = [workload.metadata.uid, *(each.metadata.uid for each in _replica_sets(view, workload))]
-    return [pod for uid in owners for pod in view.owned_by(uid) if isinstance(pod, Pod) and not pod.has_finished]
+    owners = [workload.metadata, *(each.metadata for each in _replica_sets(view, workload))]
+    return [pod for each in owners for pod in view.owned_by(each) if isinstance(pod, Pod) and not pod.has_finished]
 
 
 def follows(other: Object, workload: Workload) -> bool:
@@ -91,4 +91,4 @@ def delete_pod_step(view: View, pod: Pod, now: dt.datetime) -> TransactionStep |
 
 
 def _replica_sets(view: View, workload: Workload) -> list[ReplicaSet]:
-    return [each for each in view.owned_by(workload.metadata.uid) if isinstance(each, ReplicaSet)]
+    return [each for each in view.owned_by(workload.metadata) if isinstance(each, ReplicaSet)]

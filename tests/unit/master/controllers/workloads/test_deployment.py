@@ -366,3 +366,16 @@ def test_non_numeric_annotations_are_ignored():
     world.put(with_metadata(replica_set, annotations=strange))
     look(world)
     assert sets(world) == {"web:1": 2}
+
+
+def test_objects_of_another_namespace_that_name_the_owner_do_not_count():
+    """A finalizer lets their author keep them from the garbage collector."""
+    world = rolled_out()
+    (own,), pods = world.list(ReplicaSet), world.list(Pod)
+    for each in (own, *pods):
+        name = f"forged-{each.metadata.name}"
+        world.put(with_metadata(each, namespace="other", name=name, uid=name, finalizers=("example.com/keep",)))
+    now = world.state.revision
+    look(world)
+    world.step(replicaset.decide, key(own), world.names)
+    assert world.state.revision == now
