@@ -72,6 +72,7 @@ from orchestr8.master.status.reboot_check import read_reboot_reason
 from orchestr8.master.status.store_health import record_lost_writes, record_store_events
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
 from orchestr8.master.storage.health.metrics import volume_series
+from orchestr8.master.storage.purges import audit_purge
 from orchestr8.master.storage.rollback.automatic import snapshot_before_update
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.operations import CertificateOperations
@@ -213,7 +214,7 @@ async def serve_master(
         failover = FailoverChecks(context.clock)
         deps = _api_deps(settings, context, keeper, store, masters, nodes, clocks, failover, backups, rpc_service)
         admission = OwnWriteAdmission(deps)
-        nodes.admit = admission.admit
+        nodes.admit, nodes.audit_purge = admission.admit, functools.partial(audit_purge, deps)
         rpc_service.include(node_token_service(store, trust, context.clock, context.names, admission.admit_token))
         rpc_service.include(pod_certificate_service(store, context.clock, context.names, admission.admit))
         rpc_service.include(mirror_pod_service(store, context.clock, context.names, admission.admit))

@@ -7,7 +7,7 @@ JSON names.
 from __future__ import annotations
 
 import datetime as dt
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -230,8 +230,26 @@ class EventSubject(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tr
     api_version: str = msgspec.field(default_factory=lambda: "v1")  # unlike a plain default, it is always sent
 
 
-class EventReport(msgspec.Struct, frozen=True):
+DATA_PURGED = "DataPurged"  # event reason
+_Name = Annotated[str, msgspec.Meta(max_length=253)]
+
+
+class PurgedData(msgspec.Struct, frozen=True):
+    """A trash entry, snapshot or backup that was deleted for good. ``name`` is that of its claim or VolumeSnapshot."""
+
+    kind: Literal["trash", "snapshot", "backup"]
+    id: _Name
+    namespace: _Name
+    name: _Name
+
+    def describe(self) -> str:
+        noun = "trash entry" if self.kind == "trash" else self.kind
+        return f"the {noun} {self.id}" + (f" of {self.namespace}/{self.name}" if self.name else "")
+
+
+class EventReport(msgspec.Struct, frozen=True, omit_defaults=True):
     regarding: EventSubject
     type: str
     reason: str
     message: str
+    purged: PurgedData | None = None  # for the audit log; released masters ignore it

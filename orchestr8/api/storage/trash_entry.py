@@ -9,6 +9,7 @@ import datetime as dt
 
 import msgspec
 
+from orchestr8.api.core.events import PurgedData
 from orchestr8.api.storage.backup_status import BACKUP_STATUS, VolumeBackupStatus, describe_doubt, read_backup_status
 from orchestr8.api.storage.layout import VolumeLayout, layout_of
 from orchestr8.api.storage.volume import NAMESPACE_UID, PersistentVolume
@@ -45,6 +46,10 @@ class TrashEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     id: str
     origin: TrashOrigin
     trashed_at: dt.datetime
+
+
+def purged_entry(entry_id: str, origin: TrashOrigin) -> PurgedData:
+    return PurgedData("trash", entry_id, origin.namespace, origin.claim)
 
 
 def earlier_uids(volume: PersistentVolume) -> tuple[str, ...]:

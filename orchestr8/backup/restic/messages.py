@@ -161,6 +161,7 @@ class RestoreConsent(msgspec.Struct, frozen=True, omit_defaults=True):
 
 BACKUP_CREATE = RpcStream[BackupRequest, None, ResticResponse[BackupRecord]]("backup.create", MASTERS)
 BACKUP_LIST = RpcStream[ListRequest, None, ResticResponse[list[BackupRecord]]]("backup.list", MASTERS)
+# The keys of the result are the IDs of the deleted backups. Released workers send none.
 BACKUP_PRUNE = RpcStream[PruneRequest, None, ResticResponse[dict[str, None]]]("backup.prune", MASTERS)
 BACKUP_VERIFY = RpcStream[VerifyRequest, None, ResticResponse[TrialReport]]("backup.verify", MASTERS)
 BACKUP_RESTORE = RpcStream[RestoreRequest, RestoreConsent, RestoreUpdate]("backup.restore", MASTERS)

@@ -196,9 +196,12 @@ class Restic:
         if not set(labels) <= set(backup.tags):
             await self._past_stale_locks(functools.partial(self._save_note, backup, labels))
 
-    async def prune(self, volume_uid: str, keep: Retention) -> None:
-        """Forget the expired backups of one volume, and free their space and that of interrupted runs."""
-        await self._forget(expired_snapshots(await self._snapshots(must_be_complete=True), volume_uid, keep))
+    async def prune(self, volume_uid: str, keep: Retention) -> list[BackupRecord]:
+        """Forget and return the expired backups of one volume, and free their space and that of interrupted runs."""
+        snapshots = await self._snapshots(must_be_complete=True)
+        await self._forget(expired := expired_snapshots(snapshots, volume_uid, keep))
+        forgotten = {each.id for each in expired[:_FORGET_MAX]}
+        return [each.to_record() for each in tags.complete_backups(snapshots) if each.id in forgotten]
 
     async def prune_except(self, volume_uids: Collection[str], cutoff: dt.datetime) -> None:
         """Forget everything from before ``cutoff``, except the newest backup of each of these volumes."""

@@ -97,7 +97,7 @@ async def undo_clone(run: OperationRun) -> str:
     if (namespace := _own_namespace(session)) is None:
         return ""
     run.progress.step(f"deleting namespace {session.copy}")
-    is_gone = await delete_copy(run.deps, session.copy, namespace.metadata.uid, purge=True)
+    is_gone = await delete_copy(run.deps, session.copy, namespace.metadata.uid, purge_for=run.requester.user)
     return f"The incomplete copy {session.copy} {'was' if is_gone else 'is being'} deleted"
 
 

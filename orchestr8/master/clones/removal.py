@@ -48,10 +48,10 @@ def removal_reason(view: View, copy: NamespaceCopy, now: dt.datetime) -> str:
     return "it has expired" if copy.expires_at is not None and copy.expires_at <= now else ""
 
 
-async def delete_copy(deps: ApiDeps, name: str, uid: str, *, purge: bool) -> bool:
+async def delete_copy(deps: ApiDeps, name: str, uid: str, *, purge_for: str) -> bool:
     """Delete the namespace if it still has this UID, and return whether it has disappeared in time.
 
-    ``purge`` also removes its volumes from the trash. They expire there anyway if this is interrupted.
+    If ``purge_for`` names a user, its volumes are purged from the trash. They expire anyway if this is interrupted.
     """
 
     def exists() -> bool:
@@ -66,8 +66,8 @@ async def delete_copy(deps: ApiDeps, name: str, uid: str, *, purge: bool) -> boo
     with trio.move_on_after(_DELETE_SECONDS):
         while exists():  # noqa: ASYNC110 - the store has no event for this
             await trio.sleep(scratch.POLL_SECONDS)
-    if purge and not exists():
-        await scratch.purge_claims(deps, claims)
+    if purge_for and not exists():
+        await scratch.purge_claims(deps, claims, purge_for)
     return not exists()
 
 
@@ -84,4 +84,4 @@ async def _remove(deps: ApiDeps, name: str, job: StartedJob) -> None:
     if (copy := find_copy(view, name)) is not None and (reason := removal_reason(view, copy, deps.clock.now())):
         job.must_finish = True
         get_logger().info("deleting a copy of a namespace", namespace=name, why=reason)
-        await delete_copy(deps, name, copy.uid, purge=reason == _BRANCH_GONE)
+        await delete_copy(deps, name, copy.uid, purge_for=SYSTEM_USER.user if reason == _BRANCH_GONE else "")

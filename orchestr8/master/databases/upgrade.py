@@ -102,7 +102,7 @@ class _Upgrade:
         claim = session.deps.store.view().get(PersistentVolumeClaim, session.namespace, state.new.claim)
         if claim is not None and claim.metadata.annotations.get(_CREATED_BY) == self._run.operation.id:
             self._run.progress.step("removing the copy")
-            await scratch.discard_claim(session.deps, session.client, claim)
+            await scratch.discard_claim(session.deps, session.client, claim, self._run.requester.user)
         pod, old = session.server_on(state.old.claim), f"PostgreSQL {state.facts.version}"
         if pod is not None and pod.is_ready:
             return f"{old} is serving, with all of its data"

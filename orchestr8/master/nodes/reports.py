@@ -127,9 +127,11 @@ def check_event_subject(view: View, node: str, regarding: EventSubject) -> bool:
     """Return whether an event's object still exists. Raises Forbidden if it does not belong to the node."""
     if regarding.kind == "Node" and regarding.name == node:
         return view.get(Node, "", node) is not None
-    if regarding.kind == "PersistentVolume":  # the node failed to remove the volume's directory
+    if regarding.kind == "PersistentVolume":
         volume = view.get(PersistentVolume, "", regarding.name)
-        return volume is not None and volume.metadata.uid == regarding.uid and must_remove_directory(view, volume, node)
+        if volume is None or volume.metadata.uid != regarding.uid:
+            return False
+        return _is_on_node(view, volume, node) or must_remove_directory(view, volume, node)
     if regarding.kind != "Pod":
         raise Forbidden(f"node {node} may only report events about itself and its pods, not about {regarding.kind}")
     pod = view.get(Pod, regarding.namespace, regarding.name)

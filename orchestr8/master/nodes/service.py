@@ -18,7 +18,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeStatus
-from orchestr8.api.core.events import EventReport
+from orchestr8.api.core.events import EventReport, PurgedData
 from orchestr8.api.encoding import codec
 from orchestr8.api.machinery import deletion
 from orchestr8.api.meta import DeleteOptions
@@ -62,7 +62,8 @@ class NodeService:
     Pass ``service`` and ``on_connection`` to ``rpc.server.serve``. node_lifecycle reads ``heartbeats``, and ``workers``
     opens streams to workers for logs and exec. ``dial(address)`` connects to another master. ``members`` maps the name
     of every master, including ``me``, to its address. ``service_cidr`` is sent to the workers. Set ``admit`` to show
-    new Nodes to webhooks and policies; it needs ``workers``, so it cannot be an argument.
+    new Nodes to webhooks and policies; it needs ``workers``, so it cannot be an argument. Neither can
+    ``audit_purge``, which takes the data that a node has deleted and the node's user.
     """
 
     def __init__(
@@ -83,6 +84,7 @@ class NodeService:
         self._clock = clock
         self._names = names
         self.admit: AdmitWrites = admit_all
+        self.audit_purge: Callable[[PurgedData, str], None] = lambda data, user: None
         self._feeds = Feeds(store)
         self.heartbeats = Heartbeats(me, members, trio.current_time())
         self._usages = UsageCache()
@@ -199,6 +201,9 @@ class NodeService:
         await self._write_all(
             [("", functools.partial(self._event_step, event=event, node=name, now=now)) for event in existing]
         )
+        for event in request.events:  # only now, because the node repeats a request that fails
+            if event.purged is not None:
+                self.audit_purge(event.purged, peer.name)
 
     async def _volumes(self, peer: RpcPeer, request: node_rpc.VolumeDirectoryReportsParams) -> None:
         name = node_name(peer)

@@ -16,9 +16,8 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
 from orchestr8.master.operations.requested import OperationFailed
-from orchestr8.master.storage.access.streams import call_node
+from orchestr8.master.storage.purges import purge_entry
 from orchestr8.master.storage.trash.survey import survey_trash
-from orchestr8.rpc.methods.volumes import TRASH_PURGE
 
 POLL_SECONDS = 0.1
 _START_SECONDS, _STUCK_SECONDS, _PURGE_SECONDS = 900.0, 30.0, 60.0
@@ -81,14 +80,14 @@ async def delete_object(client: ObjectClient, kind: str, namespace: str, name: s
             raise
 
 
-async def discard_claim(deps: FeatureDeps, client: ObjectClient, claim: PersistentVolumeClaim) -> None:
+async def discard_claim(deps: FeatureDeps, client: ObjectClient, claim: PersistentVolumeClaim, user: str) -> None:
     """Delete a claim that holds only a copy, and purge it from the trash, where it would pass for lost data."""
     await delete_object(client, claim.kind, claim.metadata.namespace, claim.metadata.name)
-    await purge_claims(deps, [claim])
+    await purge_claims(deps, [claim], user)
 
 
-async def purge_claims(deps: FeatureDeps, claims: Iterable[PersistentVolumeClaim]) -> None:
-    """Wait a while for the data of deleted claims to arrive in the trash, and purge it.
+async def purge_claims(deps: FeatureDeps, claims: Iterable[PersistentVolumeClaim], user: str) -> None:
+    """Wait a while for the data of deleted claims to arrive in the trash, and purge it on behalf of ``user``.
 
     A user can name any volume in a claim, so only the entries that record the claim's UID are its own.
     """
@@ -102,7 +101,7 @@ async def purge_claims(deps: FeatureDeps, claims: Iterable[PersistentVolumeClaim
             items = [each for each in listed if request.selects(each.entry) and each.entry.origin.claim_uid in uids]
             for each in items:
                 purge = TrashPurgeRequest(entry=each.entry.id, export=each.export)
-                await call_node(deps.sessions, each.node, TRASH_PURGE, purge)
+                await purge_entry(deps, each.node, purge, each.entry.origin, user)
             remaining -= {each.entry.origin.volume for each in items if each.entry.origin.reason == DELETED}
             await trio.sleep(1 if remaining else 0)
 

@@ -13,7 +13,7 @@ from typing import NamedTuple, Protocol
 import trio
 
 from orchestr8 import limits
-from orchestr8.api.core.events import EventReport, EventSubject
+from orchestr8.api.core.events import EventReport, EventSubject, PurgedData
 from orchestr8.api.pods.pod import Pod
 from orchestr8.error_boundary import UNFORESEEN_ERROR, Report
 from orchestr8.errors import Orchestr8Error
@@ -95,13 +95,15 @@ class Outbox:
         self._volumes.add(report)
         self._woken.set()
 
-    def event(self, regarding: EventSubject, type_: str, reason: str, message: str) -> None:
+    def event(
+        self, regarding: EventSubject, type_: str, reason: str, message: str, purged: PurgedData | None = None
+    ) -> None:
         """Queue an Event. If the queue is full, the namespace with the most events loses its oldest."""
-        if len(self._events) >= EVENTS_KEPT:
+        while len(self._events) >= EVENTS_KEPT:
             namespaces = [event.regarding.namespace for event in self._events]
             ((noisiest, _),) = Counter(namespaces).most_common(1)
             del self._events[namespaces.index(noisiest)]
-        self._events.append(EventReport(regarding, type_, reason, message))
+        self._events.append(EventReport(regarding, type_, reason, message, purged))
         self._woken.set()
 
     def node_warning(self, node_name: str, reason: str, message: str) -> None:
@@ -183,17 +185,21 @@ class Outbox:
 
     async def _send_events(self, master: RpcCaller) -> None:
         batch = [self._events[index] for index in range(min(len(self._events), _EVENTS_IN_CALL))]
+        purges: list[EventReport] = []
         try:
             with trio.fail_after(_CALL_SECONDS):
                 await node_rpc.NODE_EVENTS.call(master, node_rpc.EventsParams(tuple(batch)))
         except Orchestr8Error as error:
-            # Events are informational, so unlike statuses they are dropped after one attempt.
+            # Events are informational, so unlike statuses they are dropped after one attempt. The audit log needs
+            # those of purges, which wait for the next report.
             get_logger().info("failed to send events", why=error.message, events=len(batch))
+            purges = [event for event in batch if event.purged is not None]
         for event in batch:
             if self._events and self._events[0] is event:
                 self._events.popleft()
-        if self._events:
+        if self._events and not purges:
             self._woken.set()
+        self._events.extend(purges)
 
 
 class RecordPodEvent(Protocol):

@@ -115,7 +115,9 @@ class _Restic:
     async def check(self, *_: object, **__: object) -> None:
         await trio.lowlevel.checkpoint()
 
-    prune = check
+    async def prune(self, *_: object) -> list[BackupRecord]:
+        await trio.lowlevel.checkpoint()
+        return []
 
 
 class SimStorage:

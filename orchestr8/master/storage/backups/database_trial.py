@@ -32,11 +32,12 @@ from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.operations.progress import Progress
 from orchestr8.master.operations.requested import is_transient
 from orchestr8.master.storage import scratch
+from orchestr8.master.storage.backups.hook import BACKUP_USER
 from orchestr8.master.storage.backups.runner import ServerTrial
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore
 
-_IDENTITY = Identity("system:volume-backup", ("system:masters",))  # quotas and Pod Security still apply
+_IDENTITY = Identity(BACKUP_USER, ("system:masters",))  # quotas and Pod Security still apply
 _RUN_SECONDS, _POLL_SECONDS = 3_600, 0.5
 
 
@@ -114,7 +115,7 @@ class _Trial:
         if pod is not None and self._owner in pod.metadata.owner_references:
             await scratch.delete_object(self._client, pod.kind, self._namespace, self.name)
         if claim is not None and self._owner in claim.metadata.owner_references:
-            await scratch.discard_claim(self._deps, self._client, claim)
+            await scratch.discard_claim(self._deps, self._client, claim, _IDENTITY.user)
             if self._find_claim() is not None:
                 raise Unavailable(f"the claim {self.name} is still being deleted")
 

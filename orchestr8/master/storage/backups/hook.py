@@ -21,7 +21,7 @@ from orchestr8.rpc.methods.workers import POD_EXEC, ExecParams, ProcessOutput
 from orchestr8.store.view import View
 
 _COMMAND_SECONDS = 3_600.0
-_AUDIT_USER = "system:volume-backup"
+BACKUP_USER = "system:volume-backup"
 
 
 def choose_container(view: View, claim: PersistentVolumeClaim, wanted: str) -> tuple[Pod, str] | None:
@@ -83,7 +83,7 @@ def _audit_entry(deps: FeatureDeps, claim: PersistentVolumeClaim, pod: Pod) -> A
     return AuditEntry(
         time=deps.clock.now(),
         id=deps.names.uid(),
-        user=_AUDIT_USER,
+        user=BACKUP_USER,
         address="",
         verb="create",
         resource="pods/exec",

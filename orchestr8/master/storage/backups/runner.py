@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from orchestr8.api.core.events import PurgedData
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.backup_policy import COMMAND, read_policy
@@ -42,6 +43,7 @@ from orchestr8.master.storage.access.streams import call_restic
 from orchestr8.master.storage.backups import hook, plan
 from orchestr8.master.storage.backups.catalog import check_has_restic, read_repository
 from orchestr8.master.storage.listing import BoundClaim
+from orchestr8.master.storage.purges import record_purge
 from orchestr8.master.volume_rules.backup_target import BackupTarget, read_target, target_repository
 from orchestr8.master.volume_rules.volume_backups import status_in
 from orchestr8.store.plan import PlannedEvent
@@ -126,7 +128,9 @@ class BackupRunner:
             policy = read_policy(bound.claim.metadata.annotations)
             keep = plan.retention(policy, await self._own_backups(repository), self._deps.clock.now())
             request = restic_rpc.PruneRequest(repository=repository, volume_uid=bound.volume.metadata.uid, keep=keep)
-            await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_PRUNE, request)
+            for backup in await call_restic(self._deps.sessions, self._node, restic_rpc.BACKUP_PRUNE, request):
+                data = PurgedData("backup", backup, bound.claim.metadata.namespace, bound.claim.metadata.name)
+                await record_purge(self._deps, data, hook.BACKUP_USER, self._node, bound.claim)
         except Orchestr8Error as error:
             await self._emit("Warning", "BackupPruneFailed", f"Cannot remove old backups: {error.message}")
 

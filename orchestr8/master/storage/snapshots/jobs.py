@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from orchestr8.api.core.events import PurgedData
 from orchestr8.api.operation import OperationSpec
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.errors import Conflict
@@ -18,10 +19,11 @@ from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event
 from orchestr8.master.storage.access.streams import call_node
-from orchestr8.master.storage.snapshots import operations
+from orchestr8.master.storage.purges import record_purge
+from orchestr8.master.storage.snapshots import objects, operations
 from orchestr8.master.storage.snapshots.binding import NAME
 from orchestr8.master.storage.snapshots.operations import NodeRequest
-from orchestr8.rpc.methods.volumes import VOLUME_CLONE
+from orchestr8.rpc.methods.volumes import SNAPSHOT_DELETE, VOLUME_CLONE
 from orchestr8.store.plan import Plan
 from orchestr8.store.view import View
 from orchestr8.util.retries import Attempts
@@ -44,11 +46,17 @@ def snapshot_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
 async def _send(deps: FeatureDeps, request: NodeRequest[Any], run: StartedJob) -> None:
     on_node = TurnLimit((request.node, request.method.name), _REQUESTS_PER_METHOD)
     async with run.turn(on_node, TurnLimit(request.subject, 1)):
-        if operations.operation_for(deps.store.view(), request.subject) != request:
+        if operations.operation_for(view := deps.store.view(), request.subject) != request:
             return
+        deleted = objects.get(view, *request.subject) if request.method is SNAPSHOT_DELETE else None
+        snapshot = objects.snapshot_of(view, deleted) if deleted is not None else None
         run.progress.step(f"waiting for node {request.node}")
         response = await call_node(deps.sessions, request.node, request.method, request.request)
         run.must_finish = True
+        if deleted is not None:
+            owner = (objects.text(deleted, f"spec.volumeSnapshotRef.{each}") for each in ("namespace", "name"))
+            data = PurgedData("snapshot", request.request.id, *owner)
+            await record_purge(deps, data, f"system:{NAME}", request.node, snapshot)
         await _record(deps, request, lambda view: operations.plan_success(view, request, response))
 
 

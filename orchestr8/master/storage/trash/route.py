@@ -9,6 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.storage.trash_entry import TrashOrigin
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashPurgeRequest, has_trash
 from orchestr8.errors import BadRequest, Forbidden, NotFound
 from orchestr8.master.apiserver.authorization import is_admin
@@ -18,8 +19,9 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.storage.access.serving_nodes import known_exports
 from orchestr8.master.storage.access.streams import call_node
+from orchestr8.master.storage.purges import purge_entry
 from orchestr8.master.storage.trash.survey import survey_trash
-from orchestr8.rpc.methods.volumes import TRASH_PURGE
+from orchestr8.rpc.methods.volumes import TRASH_LIST
 
 
 async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
@@ -43,6 +45,10 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
                 raise BadRequest(f"node {name} has no trash because its version is too old: upgrade it")
             exports = {export.address: export for export, _ in known_exports(view)}
             purge = TrashPurgeRequest(entry=entry, export=exports.get(call.request.query.text("export")))
-            await call_node(deps.sessions, name, TRASH_PURGE, purge)
+            query = TrashListRequest(entry=entry, export=purge.export)
+            listed = (await call_node(deps.sessions, name, TRASH_LIST, query)).items
+            unknown = TrashOrigin(volume="", reason="")  # a released worker lists only its newest entries
+            origin = next((each.entry.origin for each in listed if query.selects(each.entry)), unknown)
+            await purge_entry(deps, name, purge, origin, call.identity.user)
             return json_response({})
     raise NotFound(NO_SUCH_RESOURCE)

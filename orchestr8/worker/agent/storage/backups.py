@@ -103,12 +103,12 @@ class VolumeBackupService:
             return ResticResponse(result=await restic.list_backups())
 
     async def _prune(self, request: PruneRequest, stream: ReplyStream[ResticResponse[dict[str, None]]]) -> None:
-        async def work(on_progress: OnProgress) -> None:
+        async def work(on_progress: OnProgress) -> list[BackupRecord]:
             async with self._turn(self._background, request.repository) as restic:
-                await restic.prune(request.volume_uid, request.keep)
+                return await restic.prune(request.volume_uid, request.keep)
 
-        await _with_progress(stream, ResticResponse, work)
-        await stream.send(ResticResponse(result={}))
+        deleted = await _with_progress(stream, ResticResponse, work)
+        await stream.send(ResticResponse(result=dict.fromkeys(each.id for each in deleted)))
 
     async def _verify(self, request: VerifyRequest, stream: ReplyStream[ResticResponse[TrialReport]]) -> None:
         async def work(on_progress: OnProgress) -> TrialReport:

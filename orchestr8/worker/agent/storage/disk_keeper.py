@@ -10,7 +10,8 @@ import datetime as dt
 
 import trio
 
-from orchestr8.api.core.events import EventSubject
+from orchestr8.api.core.events import EventSubject, PurgedData
+from orchestr8.api.meta import ObjectReference
 from orchestr8.api.storage import growth
 from orchestr8.api.storage.layout import CURRENT_LAYOUT, OUTDATED_LAYOUT, layout_of, outdated_layout_nodes
 from orchestr8.api.storage.volume import BUSY, RESTORE_POINT_DELETED, PersistentVolume
@@ -83,10 +84,12 @@ class DiskKeeper:
     def _record_deletion(self, volume: PersistentVolume, trimmed: TrimmedSnapshot) -> None:
         meta = volume.metadata
         regarding = EventSubject("PersistentVolume", meta.name, uid=meta.uid)
+        claim = volume.spec.claim_ref or ObjectReference()
+        data = PurgedData("snapshot", trimmed.snapshot.id, claim.namespace or "", claim.name or "")
         workload, taken_at = trimmed.snapshot.note.get("workload"), trimmed.snapshot.created_at
         if trimmed.for_space and workload and dt.datetime.now(dt.UTC) - taken_at < _RECENT:
             lost = f"restore point {trimmed.snapshot.id}, from before {workload} changed at {taken_at:%H:%M} UTC"
-            self._context.outbox.event(regarding, "Warning", RESTORE_POINT_DELETED, f"Deleted {lost}")
+            self._context.outbox.event(regarding, "Warning", RESTORE_POINT_DELETED, f"Deleted {lost}", data)
             return
         kind, reason = "Normal", "the volume has too many"
         if trimmed.for_space:
@@ -96,4 +99,4 @@ class DiskKeeper:
                 "request to keep snapshots longer",
             )
         message = f"Deleted the automatic snapshot of {taken_at:%Y-%m-%d %H:%M} UTC because {reason}"
-        self._context.outbox.event(regarding, kind, "SnapshotDeleted", message)
+        self._context.outbox.event(regarding, kind, "SnapshotDeleted", message, data)

@@ -13,9 +13,10 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.core.events import DATA_PURGED, EventSubject
 from orchestr8.api.machinery import durations
 from orchestr8.api.storage.nas import NfsExport
-from orchestr8.api.storage.trash_entry import TrashEntry
+from orchestr8.api.storage.trash_entry import TrashEntry, purged_entry
 from orchestr8.api.storage.trash_messages import (
     TRASH_CHECK_SECONDS,
     TRASH_PAGE_ITEMS,
@@ -68,8 +69,7 @@ class TrashKeeper:
         try:
             for item in await self._items(await self._trash.entries()):
                 is_eligible = not item.is_pinned and await self._trash.occupies(item.entry.id, directory)
-                if is_eligible and await self._delete(item.entry):
-                    self._outbox.node_warning(self._node, "VolumeTrashEvicted", _eviction_message(item.entry))
+                if is_eligible and await self._delete(item.entry, is_evicted=True):
                     return True
         except VolumeFailed as error:
             get_logger().error("failed to read the volume trash", why=error.message)
@@ -81,7 +81,7 @@ class TrashKeeper:
             if item.entry.id not in present:
                 continue
             if item.remaining_seconds <= TRASH_CHECK_SECONDS and not item.is_pinned:
-                await self._delete(item.entry)
+                await self._delete(item.entry, is_evicted=False)
             else:
                 await self._trash.add_age(item.entry.id, TRASH_CHECK_SECONDS)
         return {item.entry.id for item in items}
@@ -101,7 +101,7 @@ class TrashKeeper:
         ]
         return sorted(items, key=lambda item: (item.remaining_seconds, item.entry.trashed_at))
 
-    async def _delete(self, entry: TrashEntry) -> bool:
+    async def _delete(self, entry: TrashEntry, *, is_evicted: bool) -> bool:
         try:
             with raising(VolumeFailed, "the deletion of a trash entry", VolumeFailed, entry=entry.id):
                 await self._trash.purge(entry.id)
@@ -109,6 +109,13 @@ class TrashKeeper:
             get_logger().error("failed to delete a trash entry", entry=entry.id, why=error.message)
             return False
         get_logger().info("deleted a trash entry", entry=entry.id, volume=entry.origin.volume)
+        node, data = EventSubject("Node", self._node, uid=self._node), purged_entry(entry.id, entry.origin)
+        if is_evicted:
+            self._outbox.event(node, "Warning", "VolumeTrashEvicted", _eviction_message(entry), data)
+        else:
+            self._outbox.event(
+                node, "Normal", DATA_PURGED, f"Permanently deleted {data.describe()}, which had expired", data
+            )
         return True
 
     async def _list(self, request: TrashListRequest, stream: ReplyStream[TrashListResponse]) -> None:

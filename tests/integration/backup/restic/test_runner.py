@@ -76,9 +76,9 @@ async def test_sftp_checks_the_host_key_and_retention_spares_an_earlier_volume(t
             earlier = await restic.back_up(data, volume_uid="earlier")
             remove_tree(data)
             data.mkdir()
-            await restic.back_up(data, volume_uid="new")
+            old = await restic.back_up(data, volume_uid="new")
             empty = await restic.back_up(data, volume_uid="new")
-            await restic.prune("new", Retention(last=1, daily=0, weekly=0, monthly=0))
+            assert await restic.prune("new", Retention(last=1, daily=0, weekly=0, monthly=0)) == [old]
             assert await restic.list_backups() == [earlier, empty]
             await restic.dump(earlier.id, "state", tmp_path / "dumped")
             await restic.restore(empty.id, restored)

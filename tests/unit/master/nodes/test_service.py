@@ -10,7 +10,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.cluster.node import Node, NodeCondition, NodeSpec, NodeStatus, NodeSystemInfo, Taint
-from orchestr8.api.core.events import Event
+from orchestr8.api.core.events import Event, EventReport, EventSubject, PurgedData
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.pods.pod import Container, Pod, PodSpec
@@ -22,6 +22,7 @@ from orchestr8.rpc.connection import connect
 from tests.support.errors import Bug
 from tests.support.nodes.fakes import Masters, master_peer, masters
 from tests.support.nodes.service import NOON, register, sent_node, status
+from tests.support.volumes import objects
 
 
 def of_machine(machine_id: str) -> Node:
@@ -394,6 +395,22 @@ async def test_node_can_report_a_failed_volume_directory_removal(autojump_clock:
         event = {"type": "Warning", "reason": "VolumeFailedDelete", "message": "Device or resource busy"}
         await worker.call("node.events", {"events": [{"regarding": each, **event} for each in regarding]})
         assert [event.involved_object.name for event in made.store.view().list(Event)] == ["moved"]
+
+
+async def test_snapshot_that_a_node_deletes_leaves_an_event_and_is_audited(autojump_clock: trio.abc.Clock) -> None:
+    audited = []
+    async with masters("m1") as made, made.worker("w1", "m1") as worker:
+        made.nodes["m1"].audit_purge = lambda *entry: audited.append(entry)
+        await register(worker)
+        made.store.put(DEFAULT, objects.node("w1"), with_metadata(objects.volume("pv", on="w1"), uid="uid-pv"))
+        data, regarding = (
+            PurgedData("snapshot", "a", "shop", "data"),
+            EventSubject("PersistentVolume", "pv", uid="uid-pv"),
+        )
+        report = EventReport(regarding, "Normal", "SnapshotDeleted", "", data)
+        await worker.call("node.events", {"events": [msgspec.to_builtins(report)]})
+        assert [event.reason for event in made.store.view().list(Event)] == ["SnapshotDeleted"]
+    assert audited == [(data, "system:node:w1")]
 
 
 async def test_partitioned_master_rejects_new_registrations_immediately(

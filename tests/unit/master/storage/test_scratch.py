@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import dataclasses
+from types import SimpleNamespace
+
 import pytest
 
+from orchestr8.api.core.events import Event
 from orchestr8.api.fields import change
 from orchestr8.api.meta import with_metadata
 from orchestr8.master.access.identity import Identity
@@ -13,14 +17,20 @@ from tests.support.volumes.operated import operated_app
 
 
 async def discard(world, claim):
-    await discard_claim(world.deps, ObjectClient.acting_as(world.deps, Identity("leader", ("system:masters",))), claim)
+    """Return the purges in the audit log."""
+    audited = []
+    deps = dataclasses.replace(world.deps, audit=SimpleNamespace(record=audited.append))
+    await discard_claim(deps, ObjectClient.acting_as(deps, Identity("leader", ("system:masters",))), claim, "ann")
+    return [(each.user, each.namespace, each.name, each.path, each.code) for each in audited if each.verb == "purge"]
 
 
 async def test_only_the_data_of_the_claim_itself_is_purged(autojump_clock):
     async with operated_app() as world:
         earlier = world.trash_entry(("of an earlier claim of the volume",), claim_uid="earlier")
-        world.trash_entry(("copy",))
-        await discard(world, world.claim)
+        own = world.trash_entry(("copy",))
+        assert await discard(world, world.claim) == [("ann", "default", "data", own, 200)]
+        (event,) = (each for each in world.store.view().list(Event) if each.reason == "DataPurged")
+        assert event.message == f"Permanently deleted the trash entry {own} of default/data on behalf of ann"
         assert list(world.nodes.trash) == [earlier]
 
 

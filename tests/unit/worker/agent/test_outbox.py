@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 
 from orchestr8 import limits
-from orchestr8.api.core.events import EventSubject
+from orchestr8.api.core.events import EventSubject, PurgedData
 from orchestr8.errors import Unavailable
 from orchestr8.worker.agent.outbox import EVENTS_KEPT, Outbox, PodName
 
@@ -127,6 +127,15 @@ async def test_events_are_bounded_while_no_master_is_connected(autojump_clock: M
         event["message"] for _, method, params in master.calls if method == "node.events" for event in params["events"]
     ]
     assert messages == [str(index) for index in range(50, EVENTS_KEPT + 50)]
+
+
+async def test_only_the_event_of_a_purge_survives_a_failed_request(autojump_clock: MockClock) -> None:
+    outbox, master, node = Outbox(), Master(failures=1), EventSubject("Node", "w1")
+    outbox.event(node, "Normal", "DataPurged", "purge", PurgedData("trash", "trash-1", "shop", "data"))
+    outbox.event(node, "Normal", "Started", "lost")
+    await sending(outbox, master, 60)
+    await sending(outbox, master, 60)
+    assert [event["message"] for _, _, params in master.calls for event in params["events"]] == ["purge"]
 
 
 async def test_a_flood_of_events_does_not_displace_those_of_another_namespace(autojump_clock: MockClock) -> None:

@@ -65,6 +65,7 @@ class World:
         self.api, api.handler = api, ApiHandler(self.deps)
         self.calls: list[tuple[str, str, dict[str, Any]]] = []
         self.backups: list[dict[str, Any]] = []
+        self.expired: list[str] = []
         self.failing: set[str] = set()
         self.findings: dict[str, Any] = {}  # more fields of each new backup
         self.report: dict[str, Any] = {}
@@ -145,6 +146,8 @@ class World:
         if self.failing & {method, node}:
             raise self.error
         result: Any = self.backups if method == "backup.list" else self.report
+        if method == "backup.prune":
+            result = dict.fromkeys(self.expired)
         if method == "backup.create":
             result = {"id": f"b{len(self.backups)}", "at": at, "volumeUid": params["volumeUid"], **self.findings}
             self.backups.append(result | {"isManual": params["isManual"]})
@@ -363,6 +366,17 @@ async def test_command_needs_its_container_unless_no_pod_uses_the_claim(
     world.add_running_pod("data")
     assert 'container "tools" is not running' in (await world.ask("POST", "data"))["error"]["message"]
     assert [method for _, method, _ in world.calls] == ["backup.create"]
+
+
+async def test_expired_backup_leaves_an_event_and_is_audited(world: World, autojump_clock: MockClock) -> None:
+    world.add("data")
+    world.expired = ["old"]
+    await world.lead(3 * MINUTE)
+    assert [(each.user, each.verb, each.resource, each.name, each.path) for each in world.audited] == [
+        ("system:volume-backup", "purge", "volumes/backup", "data", "old")
+    ]
+    (event,) = (each for each in world.store.view().list(Event) if each.reason == "DataPurged")
+    assert "the backup old of default/data" in event.message
 
 
 async def test_command_is_audited_without_its_text(world: World, autojump_clock: MockClock) -> None:

@@ -45,7 +45,7 @@ def keep(nursery, volume, age):
         host=SimpleNamespace(volumes=SimpleNamespace(disks=FullDisk(age))),
         settings=SimpleNamespace(node_name="w1"),
         assignments=lambda: SimpleNamespace(volumes=lambda: [volume], volume=lambda name: volume),
-        outbox=SimpleNamespace(event=lambda regarding, kind, reason, message: reasons.append(reason)),
+        outbox=SimpleNamespace(event=lambda regarding, kind, reason, message, purged: reasons.append(reason)),
     )
     nursery.start_soon(DiskKeeper(context).run)
     return reasons

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock
 import trio
 
 from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.core.events import EventReport, PurgedData
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
 from orchestr8.worker.agent.storage.trash_keeper import TRASH_CHECK_SECONDS, TrashKeeper
 from tests.fakes.trash import FakeTrash
@@ -31,7 +32,7 @@ def claims(trash):
 
 
 def keeper_of(trash, events, **settings):
-    outbox = SimpleNamespace(node_warning=lambda node, reason, message: events.append(message))
+    outbox = SimpleNamespace(event=lambda *report: events.append(EventReport(*report)))
     volumes = SimpleNamespace(trash=trash, opened=lambda export: nullcontext(volumes))
     return TrashKeeper(volumes, "w1", outbox, lambda: NodeSettings(**settings))
 
@@ -48,10 +49,14 @@ async def test_entries_expire_after_seven_days_of_running_time_unless_pinned(aut
 
 
 async def test_the_retention_is_a_setting(autojump_clock, nursery):
-    trash = trash_of(new=0)
-    nursery.start_soon(keeper_of(trash, [], volume_trash_retention="1h").run)
+    trash, events = trash_of(new=0), []
+    (entry,) = trash.kept
+    nursery.start_soon(keeper_of(trash, events, volume_trash_retention="1h").run)
     await trio.sleep(3600 + TRASH_CHECK_SECONDS)
     assert not claims(trash)
+    assert [(each.reason, each.purged) for each in events] == [
+        ("DataPurged", PurgedData("trash", entry, "shop", "new"))
+    ]
 
 
 async def test_entries_on_an_export_age_by_whole_intervals_whichever_node_is_asked():
@@ -70,6 +75,7 @@ async def test_pressure_evicts_the_oldest_entry_first_and_never_a_pinned_one():
     assert not await keeper.evict_oldest("/elsewhere")
     assert await keeper.evict_oldest("")
     assert claims(trash) == {"new", "pinned"}
-    assert events[0].endswith("claim shop/old was removed from the trash; it had no backup")
+    assert events[0].purged.name == "old"
+    assert events[0].message.endswith("claim shop/old was removed from the trash; it had no backup")
     assert [await keeper.evict_oldest(""), await keeper.evict_oldest("")] == [True, False]
     assert claims(trash) == {"pinned"}
