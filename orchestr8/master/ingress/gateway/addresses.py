@@ -32,6 +32,7 @@ from orchestr8.api.network.service import (
 )
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.validation import syntax
+from orchestr8.errors import AlreadyExists
 from orchestr8.master.controllers.network.endpoint_slices import MANAGED_BY
 from orchestr8.master.ingress.gateway import GROUP, udp
 from orchestr8.master.ingress.gateway.conditions import Fault
@@ -107,8 +108,11 @@ def place(view: View, gateways: Sequence[SurveyedGateway]) -> tuple[Plan, dict[S
         desired = _service(resource, service, own_ports, udp.public_ports(gateway))
         if service is not None:
             writes += [Update(desired)] if desired != service else []
-            writes += _slice_writes(view, gateway, service, own_ports, proxies)
-            placements[gateway] = _placement(resource.spec, service, proxies)
+            try:
+                writes += list(_slice_writes(view, gateway, service, own_ports, proxies))
+                placements[gateway] = _placement(resource.spec, service, proxies)
+            except AlreadyExists as error:
+                placements[gateway] = GatewayPlacement(fault=Fault("AddressNotAssigned", error.message))
         elif view.get(Service, resource.namespace, name) is not None or (resource.namespace, name) in planned:
             placements[gateway] = GatewayPlacement(
                 fault=Fault("AddressNotAssigned", f"a Service named {name} already exists")
@@ -252,6 +256,8 @@ def _slice_writes(
         for name, (slice_ports, endpoints) in contents.items():
             stale.pop(name, None)
             old = view.get(EndpointSlice, meta.namespace, name)
+            if old is not None and not is_generated(old) and not is_controlled_by(old, meta.uid):
+                raise AlreadyExists(f"an EndpointSlice named {name} already exists")
             own = old.metadata if old else ObjectMeta(name=name, namespace=meta.namespace)
             desired = EndpointSlice(
                 metadata=replace(own, labels=labels, owner_references=(owner_reference(service),)),

@@ -17,7 +17,7 @@ _CHALLENGES = Key("ConfigMap", names.NAMESPACE, names.CHALLENGES)
 
 
 def changes_routes(change: Change, view: View) -> bool:
-    kind, namespace, _ = change.key
+    kind, namespace, name = change.key
     if kind in objects.KINDS or not view.count(objects.gateways.stored_as):
         return kind in objects.KINDS
     if kind in ("Namespace", "Node") or change.key == _CHALLENGES:
@@ -25,6 +25,8 @@ def changes_routes(change: Change, view: View) -> bool:
     referenced = view.derived(objects.KINDS, _referenced_keys)
     if kind != "EndpointSlice":
         return change.key in referenced
+    if change.after is None and Key("Service", namespace, name.rpartition("-ipv")[0]) in referenced:
+        return True  # it may have had the name that a slice of a Gateway's Service needs
     # The proxy connects directly to endpoints only for headless Services. UDP listeners always use endpoints.
     owners = {side.obj.metadata.labels.get(SERVICE_NAME, "") for side in (change.before, change.after) if side}
     if any(Key("Service", namespace, each) in view.derived(objects.KINDS, _udp_backends) for each in owners):

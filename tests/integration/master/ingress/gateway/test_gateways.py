@@ -233,6 +233,16 @@ def test_failed_service_creation_is_reported_and_blocks_no_other_gateway(lab):
     assert lab.says("Gateway", "other/poor") == lab.says("Gateway", "taken") == WELL
 
 
+def test_endpoint_slice_of_a_user_is_not_overwritten(lab):
+    name, endpoints = "main-orchestr8-ipv4", [{"addresses": ["192.0.2.9"]}]
+    own = core("EndpointSlice", name, apiVersion="discovery.k8s.io/v1", addressType="IPv4", endpoints=endpoints)
+    lab.apply(own, gateway())
+    assert lab.says("Gateway", "main")["Programmed"] == "not AddressNotAssigned"
+    assert lab.get("EndpointSlice", name)["endpoints"][0]["addresses"] == ["192.0.2.9"]
+    lab.delete("EndpointSlice", name)
+    assert lab.says("Gateway", "main") == WELL
+
+
 def test_nothing_is_programmed_when_no_node_matches_the_selector(lab):
     lab.apply(gateway())
     lab.patch("ClusterSettings", "cluster", {"spec": {"gateway": {"nodeSelector": {"edge": "yes"}}}})
