@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import random
 import socket
@@ -30,6 +31,33 @@ class NameGenerator:
     def random_bytes(self, count: int) -> bytes:
         """Return bytes for a key or password. They are secure if the generator is ``system_name_generator()``."""
         return self._source.randbytes(count)
+
+    def for_owner(self, owner_uid: str) -> NameGenerator:
+        """Return a generator whose uids ``is_generated_for`` recognizes.
+
+        Users can write an object's name, labels, annotations and owner references, but never choose its uid. The
+        leader therefore marks its temporary objects there, in the same write that creates them.
+        """
+        return _OwnedNames(self._source, owner_uid)
+
+
+class _OwnedNames(NameGenerator):
+    def __init__(self, source: random.Random, owner_uid: str) -> None:
+        super().__init__(source)
+        self._owner_uid = owner_uid
+
+    def uid(self) -> str:
+        return _with_mark(super().uid(), self._owner_uid)
+
+
+def is_generated_for(uid: str, owner_uid: str) -> bool:
+    return uid == _with_mark(uid, owner_uid)
+
+
+def _with_mark(uid: str, owner_uid: str) -> str:
+    """Replace the last 48 bits with a digest of the others and the owner. Stored objects depend on this formula."""
+    start = uid.rpartition("-")[0]
+    return f"{start}-{hashlib.sha256(f'{owner_uid} {start}'.encode()).hexdigest()[:12]}"
 
 
 def host_name() -> str:

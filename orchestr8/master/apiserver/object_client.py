@@ -48,9 +48,13 @@ class ObjectClient:
         self.warnings: list[str] = []
 
     @classmethod
-    def acting_as(cls, deps: ApiDeps, identity: Identity) -> ObjectClient:
-        """Return a client that uses the permissions that ``identity`` has at the time of each request."""
-        handler = ApiHandler(replace(deps, verifier=lambda *_: identity, routes={}))
+    def acting_as(cls, deps: ApiDeps, identity: Identity, *, owner_uid: str = "") -> ObjectClient:
+        """Return a client that uses the permissions that ``identity`` has at the time of each request.
+
+        With ``owner_uid``, the objects that it creates get uids that ``is_generated_for`` recognizes.
+        """
+        names = deps.names.for_owner(owner_uid) if owner_uid else deps.names
+        handler = ApiHandler(replace(deps, names=names, verifier=lambda *_: identity, routes={}))
 
         async def send(method: str, path: str, query: str, body: bytes, content_type: str) -> AnyResponse:
             headers = {"authorization": "Bearer known", "content-type": content_type}

@@ -23,6 +23,7 @@ from orchestr8.master.builds.permission import check_image_name, check_may_build
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.rpc.methods.workers import IMAGE_BUILD
 from orchestr8.util.build_output import BuildOutput
+from orchestr8.util.names import is_generated_for
 
 
 async def build_image(session: ReleaseSession, build: PendingBuild) -> tuple[str, ImageDetails]:
@@ -69,8 +70,10 @@ def _identical_running_image(session: ReleaseSession, result: BuildResult, node:
 
 
 async def _build_on_node(session: ReleaseSession, build: PendingBuild) -> BuildResult:
-    for leftover in session.view.owned_by(session.run.operation.obj.metadata):
-        await session.delete_pod(leftover.metadata.name)
+    operation = session.run.operation.obj.metadata
+    for leftover in session.view.owned_by(operation):
+        if is_generated_for(leftover.metadata.uid, operation.uid):
+            await session.delete_pod(leftover.metadata.name)
     if (node := session.view.get(Node, "", build.node)) is None:
         raise OperationFailed(f"node {build.node} has left the cluster before the build", "run the command again")
     try:

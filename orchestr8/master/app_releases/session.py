@@ -16,6 +16,7 @@ from orchestr8.manifests.app_release import ReleaseRequest
 from orchestr8.manifests.application import Document
 from orchestr8.master.access.operation_requests import ACTING_RELEASE
 from orchestr8.master.apiserver import authorization
+from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.object_client import ObjectClient, RequestRejected
 from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.operations.concealment import reveal
@@ -47,7 +48,7 @@ class ReleaseSession:
             self.request = replace(self.request, change_cause=run.operation.status.change_cause)
         self.name, self.namespace = self.request.application.name, run.operation.namespace
         self._identity = replace(run.requester, extra={ACTING_RELEASE: (run.operation.name,)})
-        self.client = ObjectClient.acting_as(run.deps, self._identity)
+        self.client = self._new_client(run.deps)
         self.deadline = 0.0
         self._is_undoing = is_undoing
 
@@ -64,7 +65,10 @@ class ReleaseSession:
 
     def skip_automatic_snapshots(self) -> None:
         """A snapshot at the change of the image would hold migrated data, and would become the default to restore."""
-        self.client = ObjectClient.acting_as(dataclasses.replace(self.deps, before_update=None), self._identity)
+        self.client = self._new_client(dataclasses.replace(self.deps, before_update=None))
+
+    def _new_client(self, deps: ApiDeps) -> ObjectClient:
+        return ObjectClient.acting_as(deps, self._identity, owner_uid=self.run.operation.obj.metadata.uid)
 
     async def pause(self, step: str, seconds: float = _POLL_SECONDS) -> None:
         """Show what the release is waiting for, and wait a moment. Raises Conflict if it was cancelled."""

@@ -44,8 +44,9 @@ from orchestr8.master.storage.backups.plan import due_first_backups
 from orchestr8.master.volume_rules.matching import is_local
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
+from orchestr8.util.names import is_generated_for
 
-_CREATED_BY = "orchestr8.io/created-by-operation"  # on the Namespace, for the moment before it has its record
+_CREATED_BY = "orchestr8.io/created-by-operation"  # on the Namespace, for a leader of an earlier release
 _QUIET_SECONDS = 900.0
 
 
@@ -157,8 +158,12 @@ def _references_to_source(session: CloneSession, objects: list[Document]) -> Ite
 
 
 def _own_namespace(session: CloneSession) -> Namespace | None:
-    namespace, uid = session.view.get(Namespace, "", session.copy), session.run.operation.obj.metadata.uid
-    return namespace if namespace is not None and namespace.metadata.annotations.get(_CREATED_BY) == uid else None
+    """The namespace of an earlier release's leader has an ordinary uid, so only its record identifies it."""
+    operation, copy = session.run.operation, record.find_copy(session.view, session.copy)
+    if (namespace := session.view.get(Namespace, "", session.copy)) is None:
+        return None
+    is_recorded = copy is not None and (copy.source, copy.operation) == (session.source, operation.name)
+    return namespace if is_recorded or is_generated_for(namespace.metadata.uid, operation.obj.metadata.uid) else None
 
 
 async def _create_namespace(session: CloneSession, options: clone.CloneOptions) -> None:

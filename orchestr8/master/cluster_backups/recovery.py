@@ -31,7 +31,7 @@ from orchestr8.master.volume_rules.volume_backups import claim_of
 from orchestr8.store.command import Delete, Key, Put, Txn, encode_batch
 from orchestr8.store.state import State
 from orchestr8.util.clock import to_seconds
-from orchestr8.util.names import NameGenerator
+from orchestr8.util.names import NameGenerator, is_generated_for
 
 
 async def fetch_newest(
@@ -75,7 +75,11 @@ def request_volume_restores(state: State) -> None:
     """Ask the leader to restore every volume that we provision, except the temporary copy of a trial restore."""
     for volume in state.view().list(PersistentVolume):
         claim = claim_of(state.view(), volume)
-        is_trial = claim is not None and any(each.kind == claim.kind for each in claim.metadata.owner_references)
+        is_trial = claim is not None and any(
+            is_generated_for(claim.metadata.uid, each.uid)
+            for each in claim.metadata.owner_references
+            if each.kind == claim.kind
+        )
         if is_locally_provisioned(volume) and not is_trial:
             annotations = {**volume.metadata.annotations, RESTORE_PENDING: "latest"}
             marked = with_metadata(volume, annotations=annotations)

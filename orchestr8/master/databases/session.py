@@ -10,7 +10,7 @@ import msgspec
 import trio
 
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.meta import owner_reference
+from orchestr8.api.meta import Object, owner_reference
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import uses_claim
 from orchestr8.errors import Unavailable
@@ -24,6 +24,7 @@ from orchestr8.master.apiserver.routes import ResourceTarget
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.storage import scratch
 from orchestr8.rpc.methods.workers import POD_EXEC, ExecParams, ProcessOutput
+from orchestr8.util.names import is_generated_for
 
 _WRITE_ATTEMPTS = 10
 _EXEC_SECONDS, _OUTPUT_BYTES, _ERROR_CHARS = 60.0, 1 << 20, 300
@@ -40,7 +41,8 @@ class UpgradeSession:
         self.owner: Document = msgspec.to_builtins(msgspec.structs.replace(owner, block_owner_deletion=None))
         self.may_cancel = True
         # The image changes together with the claim, so a snapshot for `rollback --with-data` would be of no use.
-        self.client = ObjectClient.acting_as(dataclasses.replace(run.deps, before_update=None), run.requester)
+        deps = dataclasses.replace(run.deps, before_update=None)
+        self.client = ObjectClient.acting_as(deps, run.requester, owner_uid=owner.uid)
 
     def target(self, kind: str, name: str = "") -> ResourceTarget:
         return self.client.target("apps/v1" if kind == "Deployment" else "v1", kind, self.namespace, name)
@@ -48,6 +50,9 @@ class UpgradeSession:
     def pod_name(self, step: str) -> str:
         """The name derives from the operation, so that a new leader follows the same pod."""
         return f"{self.name}-{step}-{self.run.operation.id}"
+
+    def has_created(self, obj: Object) -> bool:
+        return is_generated_for(obj.metadata.uid, self.run.operation.obj.metadata.uid)
 
     def server_pods(self) -> list[Pod]:
         pods = self.deps.store.view().list(Pod, self.namespace)

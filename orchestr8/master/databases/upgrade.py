@@ -18,7 +18,8 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.encoding import codec
-from orchestr8.api.operation import NOTE, RESULT
+from orchestr8.api.meta import Object
+from orchestr8.api.operation import NOTE, RESULT, WARNING
 from orchestr8.api.patch import MERGE_PATCH
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import backup_policy
@@ -38,7 +39,7 @@ from orchestr8.master.ingress.holds import holding_sites
 from orchestr8.master.operations.requested import OperationFailed, OperationRun
 from orchestr8.master.storage import listing, scratch
 
-_CREATED_BY = "orchestr8.io/created-by-operation"  # on the new claim
+_CREATED_BY = "orchestr8.io/created-by-operation"  # on the new claim, for a leader of an earlier release
 _STOP_SECONDS, _START_SECONDS = 120.0, 300.0
 
 
@@ -59,7 +60,11 @@ class _Stage(enum.IntEnum):
 
 
 class _State(msgspec.Struct, frozen=True, kw_only=True):
-    """``generation`` is that of the stopped Deployment. Any later one may have let the old server accept writes."""
+    """``generation`` is that of the stopped Deployment. Any later one may have let the old server accept writes.
+
+    ``old_claim_uid`` is empty if a leader of an earlier release has worked on the upgrade. Its objects are known only
+    by their names, which is enough to continue, but not to purge the new claim.
+    """
 
     stage: _Stage = _Stage.PLANNED
     old: Database
@@ -69,6 +74,7 @@ class _State(msgspec.Struct, frozen=True, kw_only=True):
     claim: Document
     backup_setting: str | None
     generation: int = 0
+    old_claim_uid: str = ""
 
 
 class _Upgrade:
@@ -96,13 +102,19 @@ class _Upgrade:
             await self._finish()
             return ""
         for step in ("prepare", "copy"):
-            await scratch.delete_object(session.client, "Pod", session.namespace, session.pod_name(step))
+            await self._delete_pod(step)
         if state.stage >= _Stage.PREPARED:
             await self._holding_requests(self._restart_old)
         claim = session.deps.store.view().get(PersistentVolumeClaim, session.namespace, state.new.claim)
-        if claim is not None and claim.metadata.annotations.get(_CREATED_BY) == self._run.operation.id:
+        if claim is not None and session.has_created(claim):
             self._run.progress.step("removing the copy")
             await scratch.discard_claim(session.deps, session.client, claim, self._run.requester.user)
+        elif claim is not None:
+            self._run.print(
+                WARNING,
+                f"The claim {state.new.claim} was kept, because it may not be this upgrade's copy. If you do not need "
+                f"it: orchestr8 delete pvc/{state.new.claim} -n {session.namespace}",
+            )
         pod, old = session.server_on(state.old.claim), f"PostgreSQL {state.facts.version}"
         if pod is not None and pod.is_ready:
             return f"{old} is serving, with all of its data"
@@ -154,12 +166,13 @@ class _Upgrade:
         setting = annotations_of(old_claim).get(backup_policy.ENABLED)
         node = pod.spec.node_name or ""
         self._state = _State(old=old, new=new, facts=facts, node=node, claim=claim, backup_setting=setting)
-        await self._save()
+        await self._save(old_claim_uid=old_claim["metadata"]["uid"])
         return True
 
     async def _prepare(self) -> None:
         session, state = self._session, self._state
         await session.create(state.claim)
+        await self._check_own(PersistentVolumeClaim, state.new.claim)
         name, deployment = session.pod_name("prepare"), await self._deployment()
         pod = objects.prepare_pod(deployment, name, session.owner, state.new, self._version, state.facts, state.node)
         await self._run_pod(pod, f"checking {state.new.image} and the free space")
@@ -168,16 +181,17 @@ class _Upgrade:
     async def _switch(self) -> None:
         session = self._session
         if self._state.stage < _Stage.STOPPED:
-            await scratch.delete_object(session.client, "Pod", session.namespace, session.pod_name("prepare"))
+            await self._delete_pod("prepare")
             await self._stop_old()
         if self._state.stage < _Stage.COPIED:
             name, state = session.pod_name("copy"), self._state
+            await self._check_own(PersistentVolumeClaim, state.new.claim)
             pod = objects.copy_pod(await self._deployment(), name, session.owner, state.old, state.new)
             await self._run_pod(pod, "copying and comparing the data")
             self._run.print(NOTE, "The copy matches the original.")
             await self._save(stage=_Stage.COPIED)
         if self._state.stage < _Stage.OPENING:
-            await scratch.delete_object(session.client, "Pod", session.namespace, session.pod_name("copy"))
+            await self._delete_pod("copy")
             await session.change("Deployment", session.name, self._with_new_server)
             await self._wait_for_server(self._state.new, f"starting PostgreSQL {self._version}")
             self._run.check_cancelled()
@@ -225,7 +239,9 @@ class _Upgrade:
 
         session, state = self._session, self._state
         await session.change(CLAIM, state.new.claim, resume_backups)
-        await scratch.delete_object(session.client, CLAIM, session.namespace, state.old.claim)
+        old = session.deps.store.view().get(PersistentVolumeClaim, session.namespace, state.old.claim)
+        if old is not None and state.old_claim_uid in ("", old.metadata.uid):
+            await scratch.delete_object(session.client, old)
         self._run.print(
             RESULT,
             f"{session.name} runs PostgreSQL {self._version} on the claim {state.new.claim}.",
@@ -263,8 +279,24 @@ class _Upgrade:
         session = self._session
         self._run.progress.step(step)
         await session.create(pod)
+        await self._check_own(Pod, pod["metadata"]["name"])
         with _quoting_log():
             await scratch.wait_for_success(session.deps, session.namespace, pod["metadata"]["name"], session.pause)
+
+    async def _delete_pod(self, step: str) -> None:
+        session = self._session
+        pod = session.deps.store.view().get(Pod, session.namespace, session.pod_name(step))
+        if pod is not None and not self._is_foreign(pod):
+            await scratch.delete_object(session.client, pod)
+
+    async def _check_own(self, cls: type[Pod | PersistentVolumeClaim], name: str) -> None:
+        await self._run.deps.store.read_barrier()
+        found = self._run.deps.store.view().get(cls, self._session.namespace, name)
+        if found is not None and self._is_foreign(found):
+            raise Conflict(f"another client created {found.kind.lower()}/{name} during the upgrade")
+
+    def _is_foreign(self, obj: Object) -> bool:
+        return bool(self._state.old_claim_uid) and not self._session.has_created(obj)
 
     async def _holding_requests(self, work: Callable[[], Awaitable[None]]) -> None:
         """Hold the namespace's sites. After a failure the hold stays, for the retry or undo that takes it over."""

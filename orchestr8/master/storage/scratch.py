@@ -71,18 +71,20 @@ async def wait_for_success(deps: FeatureDeps, namespace: str, name: str, pause: 
     raise OperationFailed(f"pod {name} was deleted before it had finished")
 
 
-async def delete_object(client: ObjectClient, kind: str, namespace: str, name: str) -> None:
-    """Delete a pod or claim if it exists."""
+async def delete_object(client: ObjectClient, obj: Pod | PersistentVolumeClaim) -> None:
+    """Delete the object if it still exists, and never a successor with its name."""
+    meta = obj.metadata
+    target = client.target("v1", obj.kind, meta.namespace, meta.name)
     try:
-        await client.request("DELETE", client.target("v1", kind, namespace, name))
+        await client.request("DELETE", target, {"preconditions": {"uid": meta.uid}})
     except RequestRejected as error:
-        if error.status != 404:
+        if error.status != 404 and ((live := await client.find(target)) and live["metadata"]["uid"] == meta.uid):
             raise
 
 
 async def discard_claim(deps: FeatureDeps, client: ObjectClient, claim: PersistentVolumeClaim, user: str) -> None:
     """Delete a claim that holds only a copy, and purge it from the trash, where it would pass for lost data."""
-    await delete_object(client, claim.kind, claim.metadata.namespace, claim.metadata.name)
+    await delete_object(client, claim)
     await purge_claims(deps, [claim], user)
 
 

@@ -32,6 +32,7 @@ from orchestr8.master.storage.backups.catalog import check_has_restic
 from orchestr8.master.volume_rules.csi_volumes import may_start_containers
 from orchestr8.store.command import Delete
 from orchestr8.store.view import View
+from orchestr8.util.names import is_generated_for
 
 T = TypeVar("T")
 _HOLD_SECONDS, _RENEW_SECONDS = 180, 30
@@ -83,7 +84,8 @@ async def with_mount_pod(
     def delete(view: View) -> TransactionStep | None:
         """Also delete the expired pods of masters that died."""
         owned = (each for each in view.owned_by(claim.metadata) if isinstance(each, Pod) and is_mount_pod(each))
-        done = [each for each in owned if each.has_finished or each.metadata.uid == pod.metadata.uid]
+        own = (each for each in owned if is_generated_for(each.metadata.uid, claim.metadata.uid))
+        done = [each for each in own if each.has_finished or each.metadata.uid == pod.metadata.uid]
         return (
             TransactionStep(tuple(map(unchanged, done)), tuple(Delete(key_of(each)) for each in done)) if done else None
         )
@@ -114,7 +116,7 @@ def _new_pod(deps: FeatureDeps, claim: PersistentVolumeClaim) -> Pod:
     metadata = ObjectMeta(
         name=f"{MOUNT_ONLY_CONTAINER}-{deps.names.suffix()}",
         namespace=claim.metadata.namespace,
-        uid=deps.names.uid(),
+        uid=deps.names.for_owner(claim.metadata.uid).uid(),
         creation_timestamp=deps.clock.now().replace(microsecond=0),
         owner_references=(owner_reference(claim),),
     )

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from functools import partial
+from typing import TypeVar
 
 import msgspec
 import trio
@@ -36,9 +37,11 @@ from orchestr8.master.storage.backups.hook import BACKUP_USER
 from orchestr8.master.storage.backups.runner import ServerTrial
 from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore
+from orchestr8.util.names import is_generated_for
 
 _IDENTITY = Identity(BACKUP_USER, ("system:masters",))  # quotas and Pod Security still apply
 _RUN_SECONDS, _POLL_SECONDS = 3_600, 0.5
+_Scratch = TypeVar("_Scratch", Pod, PersistentVolumeClaim)
 
 
 async def try_server(
@@ -73,12 +76,15 @@ async def try_server(
 
 
 class _Trial:
-    """``name`` is that of the temporary claim and pod. The database's claim owns both."""
+    """``name`` is that of the temporary claim and pod. The database's claim owns both.
+
+    An object of that name is left alone unless its uid shows that a leader has created it.
+    """
 
     def __init__(self, deps: ApiDeps, claim: PersistentVolumeClaim, progress: Progress) -> None:
         self.name = f"{claim.metadata.name}-trial"
         self._deps, self._progress, self._namespace = deps, progress, claim.metadata.namespace
-        self._client = ObjectClient.acting_as(deps, _IDENTITY)
+        self._client = ObjectClient.acting_as(deps, _IDENTITY, owner_uid=claim.metadata.uid)
         self._owner = owner_reference(claim)
 
     async def restore(self, node: str, source: tuple[Repository, BackupRecord]) -> None:
@@ -97,8 +103,11 @@ class _Trial:
         await deps.store.read_barrier()
         restore = ClaimRestore(deps, self._namespace, self.name, _IDENTITY)
         to = restore.destination(node)
+        volume = await restore.provisioned(to)
+        if volume.spec.claim_ref is None or not is_generated_for(volume.spec.claim_ref.uid or "", self._owner.uid):
+            raise Conflict(f"another client has replaced pvc/{self.name}")
         manager = VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names)
-        await manager.restore_backup(await restore.provisioned(to), to, source, self._progress)
+        await manager.restore_backup(volume, to, source, self._progress)
 
     async def run(self, deployment: Document, database: Database) -> None:
         self._progress.step(f"starting {database.engine.title} on the restored data")
@@ -111,19 +120,23 @@ class _Trial:
 
     async def clean_up(self) -> None:
         await self._deps.store.read_barrier()
-        pod, claim = self._deps.store.view().get(Pod, self._namespace, self.name), self._find_claim()
-        if pod is not None and self._owner in pod.metadata.owner_references:
-            await scratch.delete_object(self._client, pod.kind, self._namespace, self.name)
-        if claim is not None and self._owner in claim.metadata.owner_references:
+        if (pod := self._find_own(Pod)) is not None:
+            await scratch.delete_object(self._client, pod)
+        if (claim := self._find_own(PersistentVolumeClaim)) is not None:
             await scratch.discard_claim(self._deps, self._client, claim, _IDENTITY.user)
-            if self._find_claim() is not None:
+            if self._find_own(PersistentVolumeClaim) is not None:
                 raise Unavailable(f"the claim {self.name} is still being deleted")
 
-    def _find_claim(self) -> PersistentVolumeClaim | None:
-        return self._deps.store.view().get(PersistentVolumeClaim, self._namespace, self.name)
+    def _find_own(self, cls: type[_Scratch]) -> _Scratch | None:
+        found = self._deps.store.view().get(cls, self._namespace, self.name)
+        return found if found is not None and is_generated_for(found.metadata.uid, self._owner.uid) else None
 
     def _owner_document(self) -> Document:
         return dict(msgspec.to_builtins(self._owner))
 
     async def _create(self, document: Document) -> None:
-        await self._client.create(self._client.target("v1", document["kind"], self._namespace, ""), document)
+        target = self._client.target("v1", document["kind"], self._namespace, self.name)
+        if self._deps.store.view().stored(*target.key) is not None:
+            kind = "pod" if document["kind"] == "Pod" else "pvc"
+            raise Conflict(f"{kind}/{self.name} already exists: delete it unless you need it")
+        await self._client.create(target, document)

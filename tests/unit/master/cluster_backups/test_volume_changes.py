@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import random
+
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import ObjectMeta, owner_reference, with_metadata
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.master.cluster_backups.recovery import request_volume_restores
 from orchestr8.master.cluster_backups.volume_changes import describe_volume_changes
+from orchestr8.util.names import NameGenerator
 from tests.support.store.build import filled
 from tests.support.volumes.objects import volume
 from tests.support.volumes.replicated_states import in_state
@@ -50,16 +53,20 @@ def test_restores_are_requested_only_for_provisioned_volumes():
 
 
 def test_no_restore_is_requested_for_the_copy_of_a_trial_restore():
-    def bound(name, *owners):
+    def bound(name, *owners, uid=""):
         claim = PersistentVolumeClaim(
-            metadata=ObjectMeta(name=name, namespace="shop", uid=name, owner_references=owners)
+            metadata=ObjectMeta(name=name, namespace="shop", uid=uid or name, owner_references=owners)
         )
         reference = {"claimRef": {"namespace": "shop", "name": name}}
         document = codec.to_builtins(provisioned(name, "w1"))
         return claim, codec.from_builtins("PersistentVolume", document | {"spec": document["spec"] | reference})
 
     data = bound("data")
-    state = filled(*data, *bound("data-trial", owner_reference(data[0])))
+    owner, uid = owner_reference(data[0]), NameGenerator(random.Random(0)).for_owner("data").uid()
+    state = filled(*data, *bound("data-trial", owner, uid=uid), *bound("of-a-user", owner))
     request_volume_restores(state)
     volumes = state.view().list(storage.PersistentVolume)
-    assert [each.metadata.name for each in volumes if storage.RESTORE_PENDING in each.metadata.annotations] == ["data"]
+    assert [each.metadata.name for each in volumes if storage.RESTORE_PENDING in each.metadata.annotations] == [
+        "data",
+        "of-a-user",
+    ]
