@@ -27,7 +27,7 @@ async def purge_entry(deps: FeatureDeps, node: str, request: TrashPurgeRequest, 
         await call_node(deps.sessions, node, TRASH_PURGE, request)
         code = 200
     except Orchestr8Error as error:
-        code = status_of(error).code
+        code = status_of(error).code or 500
         raise
     finally:
         audit_purge(deps, data, user, code)
