@@ -35,6 +35,7 @@ DISCARDED = "discarded"  # the reason for a second copy that is no longer needed
 NAMESPACE_UID = "orchestr8.io/namespace-uid"  # annotation of a managed volume: the namespace that owns its data
 RESTORE_POINT_DELETED = "RestorePointDeleted"  # event reason: a full volume has lost a recent automatic snapshot
 RESTORE_PENDING = "orchestr8.io/restore-pending"  # annotation: restore the newest backup unless the data still exists
+NO_BACKUP = "no-backup"  # its value once the leader has found neither the data nor a backup
 
 
 class TopologySelectorLabelRequirement(ApiStruct, frozen=True, kw_only=True):

@@ -1,11 +1,14 @@
-"""Waits until a restored cluster has its volumes back, runs its workloads and serves its sites."""
+"""Waits until a restored cluster has its volumes back, runs its workloads and serves its sites.
+
+Clones and previews have no scheduled backups, so only the other namespaces, called production here, are awaited.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
@@ -45,15 +48,19 @@ def wait_until_serving(cluster: Cluster) -> None:
     """Wait, and print the sites. Raises Failure if nothing has changed for some minutes."""
     started_at = changed_at = time.monotonic()
     seen: set[_Delay] = set()
+    copies: dict[str, Document] = {}  # includes the previews that the leader has deleted meanwhile
     with output.ProgressLine() as progress:
         while True:
             now = time.monotonic()
             try:
                 if now - started_at >= _ABSENT_SECONDS:
                     _replace_pods_of_absent_nodes(cluster)
-                delays = [*_data_delays(cluster), *_workload_delays(cluster)]
-                delays += _missing_claims(cluster) if delays else ()
-                sites = {} if delays else dict(_check_sites(cluster))
+                copies |= {each["name"]: each for each in cluster.api.get("/orchestr8/v1/clones")["items"]}
+                production = _active_namespaces(cluster) - copies.keys()
+                delays = [*_data_delays(cluster, production), *_image_delays(cluster, copies)]
+                delays += _workload_delays(cluster, production)
+                delays += _missing_claims(cluster, production) if delays else ()
+                sites = {} if delays else dict(_check_sites(cluster, production))
                 delays += [_Delay(f"{url} is not served: {problem}") for url, problem in sites.items() if problem]
             except (Unavailable, DeadlineExceeded):
                 delays = [_Delay("no master is reachable")]
@@ -71,6 +78,8 @@ def wait_until_serving(cluster: Cluster) -> None:
     echo("the restore is complete, and the workloads are running")
     for url in sites:
         echo(f"serving {url}")
+    if copies:
+        echo(_describe_copies(copies))
     if absent := _absent_nodes(cluster):
         output.print_warnings([f"these nodes have not returned: {', '.join(absent)}. Next: orchestr8 status"])
 
@@ -81,6 +90,21 @@ def _list(cluster: Cluster, plural: str, **query: str) -> list[Document]:
 
 def _has_annotation(document: Document, key: str) -> bool:
     return key in (document["metadata"].get("annotations") or {})
+
+
+def _active_namespaces(cluster: Cluster) -> set[str]:
+    namespaces = (each["metadata"] for each in _list(cluster, "namespaces"))
+    return {each["name"] for each in namespaces if not each.get("deletionTimestamp")}
+
+
+def _describe_copies(copies: dict[str, Document]) -> str:
+    previews = ", ".join(sorted(name for name, each in copies.items() if each["preview"]))
+    clones = ", ".join(sorted(name for name, each in copies.items() if not each["preview"]))
+    parts = (
+        previews and f"previews that lost their data are created again ({previews})",
+        clones and f"if a clone lost its data, delete its namespace and run `orchestr8 clone` again ({clones})",
+    )
+    return f"copies have no scheduled backups: {'; '.join(filter(None, parts))}"
 
 
 def _absent_nodes(cluster: Cluster) -> list[str]:
@@ -99,7 +123,7 @@ def _replace_pods_of_absent_nodes(cluster: Cluster) -> None:
                     cluster.api.request("DELETE", path, {"gracePeriodSeconds": 0})
 
 
-def _missing_claims(cluster: Cluster) -> Iterator[_Delay]:
+def _missing_claims(cluster: Cluster, namespaces: Collection[str]) -> Iterator[_Delay]:
     """Yield the claims that pods wait for, but that the restored state lacks because they had been deleted."""
     claims = (each["metadata"] for each in _list(cluster, "persistentvolumeclaims"))
     existing = {(each["namespace"], each["name"]) for each in claims}
@@ -107,14 +131,15 @@ def _missing_claims(cluster: Cluster) -> Iterator[_Delay]:
         namespace = pod["metadata"]["namespace"]
         for volume in pod["spec"].get("volumes") or ():
             name = volume.get("persistentVolumeClaim", {}).get("claimName")
-            if name and (namespace, name) not in existing:
+            if name and namespace in namespaces and (namespace, name) not in existing:
                 search = f"`orchestr8 why pvc/{name} -n {namespace}` looks for its backups"
                 yield _Delay(f"the claim {namespace}/{name} does not exist: {search}", is_lost=True)
 
 
-def _data_delays(cluster: Cluster) -> Iterator[_Delay]:
+def _data_delays(cluster: Cluster, namespaces: Collection[str]) -> Iterator[_Delay]:
     for volume in _list(cluster, "persistentvolumes"):
-        if _has_annotation(volume, RESTORE_PENDING) and (claim := volume["spec"].get("claimRef")):
+        claim = volume["spec"].get("claimRef") or {}
+        if _has_annotation(volume, RESTORE_PENDING) and claim.get("namespace") in namespaces:
             subject = f"the claim {claim['namespace']}/{claim['name']}"
             selector = f"involvedObject.name={volume['metadata']['name']},type=Warning"
             failures = _list(cluster, "events", fieldSelector=selector)
@@ -126,26 +151,35 @@ def _data_delays(cluster: Cluster) -> Iterator[_Delay]:
                 yield _Delay(f"{subject} cannot be restored: {latest['message']}", is_lost=not has_backup)
             else:
                 yield _Delay(f"{subject} is not restored yet", is_running=is_copying)
-    for state in cluster.api.get(f"{IMAGES_PATH}/states").values():
-        if state["isCurrent"] and state["reason"] == "ImageRestoring":
+
+
+def _image_delays(cluster: Cluster, copies: Collection[str]) -> Iterator[_Delay]:
+    states = cluster.api.get(f"{IMAGES_PATH}/states")
+    built_in_copy = tuple(f"localhost/{name}/" for name in copies)
+    for image in _list(cluster, "loadedimages"):
+        state, names = states.get(image["metadata"]["name"]), image["spec"].get("names") or [""]
+        if state is None or not state["isCurrent"] or all(each.startswith(built_in_copy) for each in names):
+            continue
+        if state["reason"] == "ImageRestoring":
             yield _Delay("images are being restored", is_running=True)
-        elif state["isCurrent"] and state["reason"] == "ImageMissing":
+        elif state["reason"] == "ImageMissing":
             yield _Delay("an image in use is missing")
 
 
-def _workload_delays(cluster: Cluster) -> Iterator[_Delay]:
+def _workload_delays(cluster: Cluster, namespaces: Collection[str]) -> Iterator[_Delay]:
     """Yield the workloads without a ready pod. There may be fewer hosts than before, and no room for every replica."""
     for workload in (*_list(cluster, "statefulsets"), *_list(cluster, "deployments")):
-        if workload["spec"].get("replicas") and not workload.get("status", {}).get("readyReplicas"):
-            metadata = workload["metadata"]
+        metadata, is_ready = workload["metadata"], workload.get("status", {}).get("readyReplicas")
+        if metadata["namespace"] in namespaces and workload["spec"].get("replicas") and not is_ready:
             yield _Delay(f"{workload['kind'].lower()} {metadata['namespace']}/{metadata['name']} has no ready pod")
 
 
-def _check_sites(cluster: Cluster) -> Iterator[tuple[str, str]]:
+def _check_sites(cluster: Cluster, namespaces: Collection[str]) -> Iterator[tuple[str, str]]:
     """Yield the URL of each host name that the built-in proxy serves, and why it does not respond or ""."""
     hosts = {
         (ingress["metadata"]["namespace"], rule["host"])
         for ingress in _list(cluster, "ingresses")
+        if ingress["metadata"]["namespace"] in namespaces
         for rule in ingress["spec"].get("rules") or ()
         if rule.get("host") and not rule["host"].startswith("*")
     }

@@ -19,6 +19,9 @@ from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import SUCCEEDED, Operation
+from orchestr8.api.storage.claim import PersistentVolumeClaim
+from orchestr8.api.storage.trash_messages import UNDELETE
+from orchestr8.api.storage.volume import RESTORE_PENDING
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.manifests.app_release import RELEASE_COMMAND
 from orchestr8.manifests.application_update import ingress_hosts
@@ -36,6 +39,7 @@ from orchestr8.master.sources import record
 from orchestr8.master.sources.branches import GitCheckout, combined_step, commit_release, write_step
 from orchestr8.master.sources.record import BranchPreview, Source
 from orchestr8.master.state.batches import TransactionStep, put, unchanged
+from orchestr8.master.storage.snapshots.sources import volume_of_claim
 from orchestr8.store.view import View
 
 WAITING, CLONING, RELEASING, READY, FAILED = "Waiting", "Cloning", "Releasing", "Ready", "Failed"
@@ -95,7 +99,7 @@ def _with_outcome(view: View, source: Source, preview: BranchPreview) -> BranchP
     copy, wanted = find_copy(view, preview.namespace), (source.namespace, PreviewOf(source.name, preview.branch))
     has_copy = copy is not None and copy.is_complete and (copy.source, copy.preview) == wanted
     preview = replace(preview, host=copy.host if copy is not None and has_copy else "")
-    if preview.has_copy and not has_copy:  # a user has deleted it, to get fresh data
+    if preview.has_copy and not has_copy:  # it was deleted, to get fresh data
         return replace(preview, phase=WAITING, has_copy=False, message="")
     if preview.phase not in (CLONING, RELEASING):
         return replace(preview, has_copy=has_copy)
@@ -130,7 +134,20 @@ def _next_phase(view: View, source: Source, preview: BranchPreview) -> str:
     # One clone at a time leaves turns for production's releases.
     is_busy = any(each.spec.type == CLONE for each in unfinished_requests(view, source.namespace))
     has_original = followed.released is not None and view.get(Deployment, source.namespace, source.name) is not None
-    return CLONING if has_original and not is_terminating and not is_busy else ""
+    is_possible = has_original and not is_terminating and not is_busy
+    return CLONING if is_possible and not _awaits_data(view, source.namespace) else ""
+
+
+def _awaits_data(view: View, namespace: str) -> bool:
+    """Return whether a claim's data is on its way from a backup or the trash. A clone would fail, or start empty."""
+    for claim in view.list(PersistentVolumeClaim, namespace):
+        volume = volume_of_claim(view, namespace, claim.metadata.name)
+        if isinstance(volume, str):
+            if UNDELETE in claim.metadata.annotations:
+                return True
+        elif RESTORE_PENDING in volume.metadata.annotations:
+            return True
+    return False
 
 
 def _start_clone(

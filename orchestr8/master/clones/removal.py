@@ -1,4 +1,7 @@
-"""The leader's jobs that delete the copies which have expired, have lost their branch or were never completed."""
+"""The leader's jobs that delete the copies which have expired, have lost their branch or were never completed.
+
+A preview whose data was lost with its host is deleted too, so that previews.py creates it again.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ import trio
 
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.storage.claim import PersistentVolumeClaim
-from orchestr8.api.storage.volume import DIRECTORY_CREATED
+from orchestr8.api.storage.volume import DIRECTORY_CREATED, NO_BACKUP, RESTORE_PENDING
 from orchestr8.logs import get_logger
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -44,7 +47,9 @@ def removal_reason(view: View, copy: NamespaceCopy, now: dt.datetime) -> str:
     if copy.preview is not None:
         source = sources.read(view, sources.key_of(copy.source, copy.preview.application))
         followed = source.application if source is not None else None
-        return "" if followed is not None and copy.preview.branch in followed.branches else _BRANCH_GONE
+        if followed is None or copy.preview.branch not in followed.branches:
+            return _BRANCH_GONE
+        return "its data is lost and has no backup" if _has_lost_data(view, copy.name) else ""
     return "it has expired" if copy.expires_at is not None and copy.expires_at <= now else ""
 
 
@@ -69,6 +74,14 @@ async def delete_copy(deps: ApiDeps, name: str, uid: str, *, purge: bool) -> boo
     if purge and not exists():
         await scratch.purge_claims(deps, claims)
     return not exists()
+
+
+def _has_lost_data(view: View, namespace: str) -> bool:
+    claims = view.list(PersistentVolumeClaim, namespace)
+    volumes = (volume_of_claim(view, namespace, each.metadata.name) for each in claims)
+    return any(
+        not isinstance(each, str) and each.metadata.annotations.get(RESTORE_PENDING) == NO_BACKUP for each in volumes
+    )
 
 
 def _claims_with_data(view: View, namespace: str) -> Iterator[PersistentVolumeClaim]:

@@ -102,6 +102,13 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
         kept = {key: value for key, value in current.metadata.annotations.items() if key != storage.RESTORE_PENDING}
         return lock_steps.put_step([with_metadata(current, annotations=kept)])
 
+    def mark_lost(view: View) -> TransactionStep | None:
+        current = lock_steps.current_volume(view, volume)
+        if current.metadata.annotations.get(storage.RESTORE_PENDING) in (None, storage.NO_BACKUP):
+            return None
+        annotations = {**current.metadata.annotations, storage.RESTORE_PENDING: storage.NO_BACKUP}
+        return lock_steps.put_step([with_metadata(current, annotations=annotations)])
+
     claim = volume.spec.claim_ref
     if claim is None or any([await has_volume_data(deps.sessions, node, volume.metadata.name) for node in holders]):
         await propose_steps(deps, unmark)
@@ -116,6 +123,7 @@ async def _restore(deps: FeatureDeps, volume: PersistentVolume, holders: list[st
         await propose_steps(deps, unmark)
         return "nothing was restored, because the volume has never held data"
     if not backups:
+        await propose_steps(deps, mark_lost)
         raise NotFound(
             "the target has no backup of this volume, so only its node has the data. To start empty, delete the claim "
             f"and create it again. If `orchestr8 volume list-backups {name} -n {namespace}` shows a backup of an "

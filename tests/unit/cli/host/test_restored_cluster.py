@@ -16,25 +16,54 @@ VOLUME = {
     "metadata": {"name": "pv", "annotations": {RESTORE_PENDING: "latest"}},
     "spec": {"claimRef": {"namespace": "shop", "name": "data"}},
 }
+INGRESS = {"metadata": {"namespace": "shop"}, "spec": {"rules": [{"host": "shop.example.org"}]}}
+IMAGE = {"metadata": {"name": "built"}, "spec": {"names": ["localhost/shop/web:0123456789abcdef"]}}
+LOST_VOLUME = {"persistentvolumes": [VOLUME], "events": [{"message": "no backup"}]}
+
+
+@pytest.fixture
+def slept(monkeypatch):
+    slept = []
+    monkeypatch.setattr(restored_cluster, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
+    monkeypatch.setattr(restored_cluster, "print_reported_problems", lambda status: None)
+    return slept
+
+
+def cluster_with(objects, copies=()):
+    objects = {"namespaces": [{"metadata": {"name": "shop"}}], **objects}
+    routes = {"clones": {"items": copies}, "states": {"built": {"isCurrent": True, "reason": "ImageMissing"}}}
+    return SimpleNamespace(
+        find=str,
+        list=lambda plural, namespace, **query: objects.get(plural, ()),
+        api=SimpleNamespace(get=lambda path: routes.get(path.rpartition("/")[2], {})),
+    )
 
 
 @pytest.mark.parametrize(
     ("objects", "cause", "seconds"),
     [
         ({"deployments": [DATABASE]}, "has no ready pod", 300),
+        ({"loadedimages": [IMAGE]}, "an image in use is missing", 300),
         ({"deployments": [DATABASE], "pods": [POD]}, "orchestr8 why pvc/data -n shop", 30),
-        ({"persistentvolumes": [VOLUME], "events": [{"message": "no backup"}]}, "cannot be restored: no backup", 30),
+        (LOST_VOLUME, "cannot be restored: no backup", 30),
     ],
 )
-def test_wait_ends_early_if_only_the_user_can_help(monkeypatch, objects, cause, seconds):
-    slept = []
-    monkeypatch.setattr(restored_cluster, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
-    monkeypatch.setattr(restored_cluster, "print_reported_problems", lambda status: None)
-    cluster = SimpleNamespace(
-        find=str,
-        list=lambda plural, namespace, **query: objects.get(plural, ()),
-        api=SimpleNamespace(get=lambda path: {}),
-    )
+def test_wait_ends_early_if_only_the_user_can_help(slept, objects, cause, seconds):
     with pytest.raises(Failure, match=cause):
-        restored_cluster.wait_until_serving(cluster)
+        restored_cluster.wait_until_serving(cluster_with(objects, [{"name": "other", "preview": None}]))
     assert sum(slept) == seconds
+
+
+@pytest.mark.parametrize(
+    ("preview", "words"), [(None, "clone` again (shop)"), ({"branch": "a"}, "created again (shop)")]
+)
+def test_copies_are_mentioned_but_not_awaited(slept, capsys, preview, words):
+    objects = {"deployments": [DATABASE], "pods": [POD], "ingresses": [INGRESS], "loadedimages": [IMAGE], **LOST_VOLUME}
+    restored_cluster.wait_until_serving(cluster_with(objects, [{"name": "shop", "preview": preview}]))
+    assert not slept and words in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.parametrize("namespaces", [[], [{"metadata": {"name": "shop", "deletionTimestamp": "2027-01-01"}}]])
+def test_volume_of_a_deleted_preview_is_not_awaited(slept, namespaces):
+    restored_cluster.wait_until_serving(cluster_with({"namespaces": namespaces, **LOST_VOLUME}))
+    assert not slept
