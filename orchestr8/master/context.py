@@ -10,7 +10,7 @@ from orchestr8.backup.protocols import BackupLocation
 from orchestr8.doctor.exchange import Instruments
 from orchestr8.master.audit.log import AuditLog
 from orchestr8.master.ingress.acme import client as acme
-from orchestr8.master.nodes.host_probes import Ping
+from orchestr8.master.nodes.host_probes import Ping, WorkerProbe
 from orchestr8.master.notifications import delivery
 from orchestr8.master.sources import git
 from orchestr8.master.state.encryption import StateEncryption
@@ -51,3 +51,4 @@ class MasterContext:
     deliver: delivery.Deliver | None = None  # None: no notifications are sent
     history: EncryptedDisk | None = None  # None: history only goes back as far as the watch window
     reboot_reason: RebootReason | None = None  # None: the host's updates are not checked
+    probe_worker: WorkerProbe | None = None  # None: only a heartbeat shows that a host has finished booting

@@ -99,7 +99,9 @@ def leader_tasks(
             nursery.start_soon(maintain_service, leadership, store, context.clock, context.names)
             hosts: HostEvidenceSource = NO_HOST_EVIDENCE
             if context.ping is not None:
-                hosts = prober = HostProber(store, nodes.heartbeats, nodes.workers, context.ping, context.rng)
+                hosts = prober = HostProber(
+                    store, nodes.heartbeats, nodes.workers, context.ping, context.rng, context.probe_worker
+                )
                 nursery.start_soon(prober.run)
             heartbeats = StallAwareHeartbeats(nodes.heartbeats, trio.current_time)
             await run_controllers(

@@ -47,6 +47,7 @@ from orchestr8.master.first_use import load_used_features
 from orchestr8.master.history.recorder import History
 from orchestr8.master.ingress.acme.client import web_request
 from orchestr8.master.leader_tasks import leader_tasks
+from orchestr8.master.nodes.host_probes import is_worker_listening
 from orchestr8.master.nodes.mirror_pods import mirror_pod_service
 from orchestr8.master.nodes.pod_certificates import pod_certificate_service
 from orchestr8.master.nodes.service import NodeService
@@ -162,6 +163,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 deliver=deliver,
                 history=EncryptedDisk(history, keys),
                 reboot_reason=read_reboot_reason,
+                probe_worker=is_worker_listening,
             )
             await serve_master(settings, context, tls.trust, lifetime, api=api)
 

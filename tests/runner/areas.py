@@ -48,6 +48,7 @@ AREAS = {
         "master/drain master/nodes master/hosts worker/*.py worker/agent/masters worker/agent/node cli/verbs/drain.py",
         "simulation/advice simulation/cluster integration/worker/*.py integration/cli/verbs/test_drain.py "
         "integration/worker/agent/node integration/master/test_reboot_check.py "
+        "integration/master/test_worker_probe.py "
         "simulation/procedures/test_drain.py cluster/test_hosts.py cluster/test_worker*.py",
         "main_job power slow_host",
     ),

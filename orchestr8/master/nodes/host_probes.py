@@ -5,6 +5,9 @@ affect readiness or eviction. One reply is enough. Nodes that run an older versi
 
 Only nodes of the same site are asked, because the host's address may belong to a stranger elsewhere. If no node of a
 remote site responds, the site's connection is probably down, and nothing is known about the host.
+
+Masters that have all restarted remember no heartbeat, and a ping cannot tell a stalled worker from a booting host. The
+kubelet port can: a worker opens it only after it has reached a master, and the kernel accepts for a stalled process.
 """
 
 from __future__ import annotations
@@ -19,6 +22,8 @@ from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.node_settings import busy_lease_seconds
 from orchestr8.api.network.sites import is_remote, site_of
+from orchestr8.doctor.model import OPEN
+from orchestr8.doctor.ports import knock, kubelet_port
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.controllers.node.failure_detector import HostEvidence
 from orchestr8.master.nodes.heartbeats import Heartbeats
@@ -30,6 +35,7 @@ from orchestr8.rpc.ping import reachable_address
 from orchestr8.util.wakeup import cancel_after_running, next_tick
 
 Ping = Callable[[str], Awaitable[bool]]  # returns whether the host at this address replies
+WorkerProbe = Callable[[Node], Awaitable[bool]]
 
 _PROBING_PEERS = 2
 _ROUND_SECONDS = limits.PING_SECONDS + 0.5  # includes the round trip to the probing nodes
@@ -37,17 +43,31 @@ _ROUND_SECONDS = limits.PING_SECONDS + 0.5  # includes the round trip to the pro
 _PROBED_SECONDS = limits.ANSWERING_EVICTION_SECONDS + 2 * _ROUND_SECONDS
 
 
+async def is_worker_listening(node: Node) -> bool:
+    """Return whether the node's kubelet port accepts a connection."""
+    port = kubelet_port(node)
+    return port is not None and await knock(port.address, port.port, limits.PING_SECONDS) == OPEN
+
+
 class HostProber:
     """Prober of unresponsive hosts for one leadership term. Must be created inside trio."""
 
     def __init__(
-        self, store: NodeStore, heartbeats: Heartbeats, workers: WorkerSessions, ping: Ping, rng: Random
+        self,
+        store: NodeStore,
+        heartbeats: Heartbeats,
+        workers: WorkerSessions,
+        ping: Ping,
+        rng: Random,
+        probe_worker: WorkerProbe | None = None,
     ) -> None:
         self._store = store
         self._heartbeats = heartbeats
         self._workers = workers
         self._ping = ping
         self._rng = rng
+        self._probe_worker = probe_worker
+        self._listening: set[str] = set()
         self._leading_since = trio.current_time()
         self._answered: dict[str, float] = {}
         self._unanswered: dict[str, float] = {}
@@ -59,7 +79,7 @@ class HostProber:
             answered_at=self._answered.get(node, -math.inf),
             unanswered_at=self._unanswered.get(node, -math.inf),
             site_lost_at=self._site_lost.get(node, -math.inf),
-            worker_was_heard=self._heartbeats.has_heard(node),
+            worker_was_heard=self._heartbeats.has_heard(node) or node in self._listening,
         )
 
     async def run(self) -> None:
@@ -126,3 +146,5 @@ class HostProber:
             self._unanswered[name] = started
             if is_remote(node) and not witnesses:
                 self._site_lost[name] = started
+        elif self._probe_worker and not self.evidence(name).worker_was_heard and await self._probe_worker(node):
+            self._listening.add(name)

@@ -10,7 +10,7 @@ disk and reboots), so that they all show the same list.
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 import msgspec
@@ -21,9 +21,11 @@ from orchestr8.backup.manager import BackupManager, backup_problems, backup_summ
 from orchestr8.doctor.model import DROPPED
 from orchestr8.doctor.pairs import ahead_seconds, clock_skew, closed_port
 from orchestr8.doctor.ports import api_port, knock
+from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.classic import controller as ingress
 from orchestr8.master.ingress.traffic.error_rate import ErrorRateChecks
+from orchestr8.master.nodes.heartbeats import StallAwareHeartbeats
 from orchestr8.master.nodes.host_probes import Ping
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.state.encryption import StateEncryption
@@ -33,6 +35,7 @@ from orchestr8.master.status.membership import MasterMembership
 from orchestr8.master.status.problems.absent_hosts import absent_addresses
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
+from orchestr8.master.status.problems.nodes import stalled_nodes
 from orchestr8.master.status.proxy_checks import ProxyChecks
 from orchestr8.master.status.reboot_check import RebootCheck, RebootReason
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
@@ -259,11 +262,18 @@ class ClusterStatus:
     def _backup_problems(self, now: dt.datetime) -> list[Problem]:
         return backup_problems(self._backups.status, now) if self._backups is not None else []
 
+    def _stalled_nodes(self, now: dt.datetime) -> Iterable[Problem]:
+        heartbeats, moment = self._nodes.heartbeats, Moment(now, trio.current_time())
+        if not heartbeats.reaches_majority(moment.monotonic_seconds):
+            return ()  # the nodes may be sending their heartbeats to the other masters
+        return stalled_nodes(self._store.view(), StallAwareHeartbeats(heartbeats, trio.current_time), moment)
+
     def _compute(self, measured: _Measured) -> RecentStatus:
         now, view, raft = self._clock.now(), self._store.view(), self._masters.status()
         known = [
             *self._clock_problems,
             *measured.problems,
+            *self._stalled_nodes(now),
             *self._failover.problems(view),
             *self._trash.problems(view),
             *self._backup_problems(now),

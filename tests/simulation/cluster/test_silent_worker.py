@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+import pytest
 import trio
 from trio.testing import MockClock
 
@@ -127,3 +128,40 @@ async def test_a_host_that_boots_later_than_the_rest_of_its_site_keeps_its_pods(
         await world.workers["w1"].start()
         await whole(world)
         assert {pod.metadata.uid: pod.spec.node_name for pod in view_of(world).pods_on("w1")} == pods
+
+
+async def stalled_nodes(world: World) -> list[list[str]]:
+    """Return the nodes that each master's status reports as stalled."""
+    reports = [await deps.status_fn() for deps in world.api()]
+    return [[each["hurts"] for each in report["problems"] if each["reason"] == "NodeStalled"] for report in reports]
+
+
+@pytest.mark.parametrize("masters", [1, 3])
+@pytest.mark.parametrize("has_rebooted", [False, True])
+async def test_restarted_masters_tell_a_stalled_worker_from_a_booting_host(
+    autojump_clock: MockClock, masters: int, has_rebooted: bool
+) -> None:
+    async with world_of(8, masters=masters, workers=2) as world:
+        for wanted in (deployment("web", 2), service("web")):
+            await Client(world).create(wanted)
+        await whole(world)
+        w1, pods = world.workers["w1"], live_on(view_of(world), "web", "w1")
+        assert pods and await stalled_nodes(world) == [[]] * masters
+        for master in world.masters.values():
+            await master.kill()
+        if has_rebooted:
+            await w1.lose_power()
+            await w1.start()
+        w1.starve()
+        for master in world.masters.values():
+            await master.start()
+        if has_rebooted:
+            await until(world, 10, "NotReady", lambda view: not live_on(view, "web", "w1"))
+            assert await stalled_nodes(world) == [[]] * masters
+        else:
+            await trio.sleep(30)
+            assert live_on(view_of(world), "web", "w1") == pods
+            assert await stalled_nodes(world) == [["node w1"]] * masters
+            world.heal()
+            await trio.sleep(8)
+            assert live_on(view_of(world), "web", "w1") == pods and await stalled_nodes(world) == [[]] * masters

@@ -20,6 +20,7 @@ from typing import Any
 import trio
 import trio.testing
 
+from orchestr8.api.cluster.node import Node
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import MasterSection, MasterSettings
 from orchestr8.doctor.exchange import Instruments
@@ -159,6 +160,7 @@ class SimMaster:
             deliver=world.deliver,
             read_commit=world.read_commit,
             reboot_reason=self._read_reboot_reason,
+            probe_worker=functools.partial(world.accepts_connection, self.name),
         )
 
         async def api(deps: ApiDeps, *, stopping: trio.Event, task_status: trio.TaskStatus[Any]) -> None:
@@ -330,6 +332,12 @@ class World:
     async def answers(self, asker: str, ip: str) -> bool:
         await trio.sleep(self.network.delay())
         return self.reaches(asker, ip)
+
+    async def accepts_connection(self, asker: str, node: Node) -> bool:
+        """Model the kubelet port, which a running worker opens once it has reached a master."""
+        worker, info = self.workers[node.metadata.name], node.status.node_info
+        has_registered = info is not None and info.boot_id == worker.host.boot_id
+        return await self.answers(asker, worker.ip) and worker.running and has_registered
 
     def api(self) -> list[ApiDeps]:
         """Return the API dependencies of the running masters, in no particular order."""

@@ -47,8 +47,9 @@ class HostEvidence(msgspec.Struct, frozen=True):
 
     ``answered_at`` is the time of the last response. ``unanswered_at`` is the start of the last probe that got no
     response. ``worker_was_heard`` is whether any master has received a heartbeat from the worker since the masters
-    started. ``site_lost_at`` is the start of the last probe for which no node of a remote site could be asked. The
-    defaults mean that nothing probes the host, so heartbeats alone decide.
+    started, or its open port shows that it was connected before. ``site_lost_at`` is the start of the last probe for
+    which no node of a remote site could be asked. The defaults mean that nothing probes the host, so heartbeats alone
+    decide.
     """
 
     answered_at: float = -math.inf

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import math
 from collections import Counter
 from collections.abc import Iterator
 
@@ -14,6 +15,9 @@ from orchestr8.api.machinery.conditions import find_condition
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import DRIVER_PROBLEM_CONDITION
 from orchestr8.doctor.host_checks import podman_unresponsive
+from orchestr8.master.controllers import Moment
+from orchestr8.master.controllers.node.failure_detector import FailureDetector, HeartbeatTimes
+from orchestr8.master.controllers.node.leases import with_leases
 from orchestr8.master.state import cluster_settings
 from orchestr8.master.state.node_absence import is_silent
 from orchestr8.master.status.problems.pod_remedies import driver_remedy
@@ -40,6 +44,22 @@ def node_problems(view: View, now: dt.datetime) -> Iterator[Problem]:
         yield from _driver_problems(node)
         yield from _network_problems(node, encrypted)
     yield from site_problems(settings, nodes)
+
+
+def stalled_nodes(view: View, heartbeats: HeartbeatTimes, now: Moment) -> Iterator[Problem]:
+    """Yield the nodes that are still Ready although their short lease has expired."""
+    detector = with_leases(FailureDetector(heartbeats, -math.inf), view)
+    for node in view.list(Node):
+        if node.is_ready and detector.is_silent(name := node.metadata.name, now):
+            yield Problem(
+                reason="NodeStalled",
+                cause=f"node {name} has stopped sending heartbeats: its host is overloaded, or its worker is not "
+                f"running. Its pods keep their traffic for up to {detector.busy_lease:.0f} s",
+                hurts=f"node {name}",
+                remedy="systemctl status orchestr8-worker  # if it is running, `top` shows what overloads the host",
+                hosts=(name,),
+                since=now.wall - dt.timedelta(seconds=detector.silent_seconds(name, now)),
+            )
 
 
 def _not_ready(node: Node) -> Problem:

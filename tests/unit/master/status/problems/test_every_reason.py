@@ -51,7 +51,7 @@ NO_COMMAND = {
         DriverFailing FailedUnmount FailedUnprepare""",
     "it ends by itself": """
         LearnerBehind OldCopyOfDisk CARotating ChangingOver VolumeLocked VolumeNotReady VolumeRestorePending
-        VolumeRebuilding ImageRestoring""",
+        VolumeRebuilding ImageRestoring NodeStalled""",
 }
 # A command fixes these, but no test runs it as printed.
 NOT_RUN = {
