@@ -17,7 +17,7 @@ OLDEST_KERNEL = (5, 14)
 
 HAPROXY = "/usr/sbin/haproxy"  # on all of them; the proxy's container mounts /usr
 _ROLE_PACKAGES = {
-    "master": ("ca-certificates", "iproute2"),
+    "master": ("ca-certificates", "iproute2", "git"),
     "worker": (
         *("podman", "crun", "conmon", "netavark", "catatonit", "nftables", "iproute2", "iptables", "conntrack"),
         *("wireguard-tools", "ca-certificates", "e2fsprogs", "btrfs-progs", "haproxy"),
@@ -120,6 +120,7 @@ FEDORA = Distribution(
     renamed={
         "catatonit": "podman",  # which requires or contains it
         "conntrack": "conntrack-tools",
+        "git": "git-core",  # without Perl and the manual
         "iproute2": "iproute",
         "iptables": "iptables-nft",
         "nfs-common": "nfs-utils",

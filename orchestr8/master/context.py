@@ -15,6 +15,7 @@ from orchestr8.master.notifications import delivery
 from orchestr8.master.sources import git
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.status.cluster_status import PortProbe
+from orchestr8.master.status.problems.sources import CheckProgram
 from orchestr8.master.status.reboot_check import RebootReason
 from orchestr8.master.trust.keeper import TrustStorage
 from orchestr8.raft.files.disk import Disk
@@ -52,3 +53,4 @@ class MasterContext:
     history: EncryptedDisk | None = None  # None: history only goes back as far as the watch window
     reboot_reason: RebootReason | None = None  # None: the host's updates are not checked
     probe_worker: WorkerProbe | None = None  # None: only a heartbeat shows that a host has finished booting
+    check_program: CheckProgram = lambda name: ""

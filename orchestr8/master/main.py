@@ -60,6 +60,7 @@ from orchestr8.master.route_table import route_table
 from orchestr8.master.scheduler.loop import run_scheduler
 from orchestr8.master.sources import record as source_record
 from orchestr8.master.sources.git import read_commit
+from orchestr8.master.sources.processes import check_program
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.state.lock import exclusive_state
 from orchestr8.master.state.protocols import MasterStreams
@@ -164,6 +165,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 history=EncryptedDisk(history, keys),
                 reboot_reason=read_reboot_reason,
                 probe_worker=is_worker_listening,
+                check_program=check_program,
             )
             await serve_master(settings, context, tls.trust, lifetime, api=api)
 
@@ -367,6 +369,7 @@ def _api_deps(
         context.ping,
         failover,
         context.reboot_reason,
+        context.check_program,
     )
     rpc_service.include(cluster_status.service())
     return ApiDeps(

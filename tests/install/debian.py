@@ -19,13 +19,13 @@ from tests.install import readme
 from tests.support.isolation import require_network
 
 RELEASES = ("bookworm", "trixie")
-SPARE_PACKAGE = "haproxy"  # the only package that apt can install there, from a local directory
+SPARE_PACKAGE = "haproxy"  # apt can install only this package and git there, from a local directory
 
 _ROOTS = readme.ROOT / ".tmp" / "roots"
 _PACKAGES = (
     *("systemd-sysv", "dbus", "openssh-server", "openssh-client", "sudo", "curl", "ca-certificates"),
     *("podman", "crun", "conmon", "netavark", "catatonit", "nftables", "iproute2", "iptables", "conntrack"),
-    *("wireguard-tools", "e2fsprogs", "btrfs-progs", "haproxy"),
+    *("wireguard-tools", "e2fsprogs", "btrfs-progs", "haproxy", "git"),
 )
 _MAKE_SECONDS = 1200
 # The first two would reconfigure the kernel, which is shared with this machine. The others only waste time.
@@ -38,10 +38,12 @@ _MASKED = (
 _FINISH = f"""\
 mkdir -p "$1/srv/packages"
 chroot "$1" sh -ec 'cd /srv/packages
-  apt-get -o APT::Sandbox::User=root download -qq {SPARE_PACKAGE}
-  file=$(echo *.deb)
-  (dpkg-deb --field $file; echo "Filename: ./$file"; echo "Size: $(stat -c %s $file)"
-   echo "SHA256: $(sha256sum $file | cut -d" " -f1)") > Packages
+  apt-get -o APT::Sandbox::User=root download -qq {SPARE_PACKAGE} git
+  mv git_*.deb git.deb  # its epoch would put a percent sign in the URL
+  for file in *.deb; do
+    dpkg-deb --field $file; echo "Filename: ./$file"; echo "Size: $(stat -c %s $file)"
+    echo "SHA256: $(sha256sum $file | cut -d" " -f1)"; echo
+  done > Packages
   systemctl -q disable haproxy
   ssh-keygen -q -t ed25519 -N "" -f /root/.ssh/id_ed25519
   cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys

@@ -9,7 +9,6 @@ import pytest
 
 from tests.cluster.lab.inside import Inside
 from tests.install.conftest import ADDRESS, FILE
-from tests.install.git import copy_git
 from tests.install.machine import Machine
 from tests.support.apiserver.samples import config_map
 from tests.support.git_server import git_server
@@ -30,7 +29,6 @@ def remove_landlock(machine: Machine) -> None:
 
 
 def test_master_renders_and_decrypts_in_its_sandbox(machine: Machine, tmp_path: Path) -> None:
-    copy_git(machine)
     machine.run(FILE, "install")
     machine.run("orchestr8", "master", "init", "--name", "m1", "--address", ADDRESS)
     key = new_age_key()

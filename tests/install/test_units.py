@@ -191,6 +191,14 @@ def test_restarted_worker_gets_haproxy_without_its_service(worker: Machine) -> N
     assert haproxy_service(worker) == ("disabled", "inactive")
 
 
+def test_restarted_master_gets_git(worker: Machine) -> None:
+    """An upgrade writes the new units and restarts the master, on a host that may never have had the package."""
+    worker.run("dpkg", "--purge", "git")
+    worker.run("systemctl", "restart", "orchestr8-master")
+    worker.wait_for("git is installed", lambda: "Deactivated successfully" in worker.full_log("orchestr8-install-git"))
+    worker.run("git", "version")
+
+
 def test_master_and_worker_have_cpu_priority_over_pods(worker: Machine) -> None:
     """The units must start even though this container may not set a negative ``Nice`` value."""
     for unit in ("orchestr8-master", "orchestr8-worker"):

@@ -14,7 +14,6 @@ from tests.cluster.lab import images
 from tests.cluster.lab.inside import Inside
 from tests.install import dist, readme
 from tests.install.conftest import FILE
-from tests.install.git import copy_git
 from tests.install.machine import Machine, addresses, machines
 from tests.support.backup.servers import Garage
 from tests.support.git_server import git_server
@@ -113,5 +112,4 @@ class Shop:
 
     def _prepare(self, host: Machine) -> None:
         host.put(dist.built(), FILE)
-        copy_git(host)
         host.type(f"ip route add {self.s3.ip} dev eth0; {_LOOP_DEVICES}")

@@ -78,7 +78,9 @@ def build(release: str, architecture: str, variant: Variant | None = None) -> Im
     """Return the image, and build it first unless it is cached."""
     kernel = f"linux-image-cloud-{DEBIAN_ARCHITECTURES[architecture]}"
     additions = () if variant is None else variant.packages
-    packages = sorted({*_SYSTEM, *DEBIAN.packages_for(["worker"]), *_OPTIONAL, *additions, kernel} - {_SPARE_PACKAGE})
+    packages = sorted(
+        {*_SYSTEM, *DEBIAN.packages_for(["master", "worker"]), *_OPTIONAL, *additions, kernel} - {_SPARE_PACKAGE}
+    )
     sources = debian_sources(release)
     recipe = [*packages, *sources, _FINISH, repr(_FILES)]
     recipe += [] if variant is None else [repr(variant.files), variant.script]

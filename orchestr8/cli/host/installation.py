@@ -69,9 +69,11 @@ def prepare_for(roles: Collection[str], verb: str, name: str, data_dir: Path | N
     require_root(verb)
     preflight.require_supported_system(roles, data_dir)
     units.require_readable_installation()
-    packages.install_missing(roles)
+    active = units.active_roles()
+    # A worker's host lacks only git, and its promotion has a time limit. The master's unit installs git afterwards.
+    packages.install_missing([role for role in roles if role != "master" or "worker" not in active])
     preflight.run_preflight_checks(roles, name=name, data_dir=data_dir)
-    if units.active_roles():  # only an upgrade may change the version of a running role
+    if active:  # only an upgrade may change the version of a running role
         return
     install_binary()
     # With a virtual environment, the existing units may have been written by the administrator.

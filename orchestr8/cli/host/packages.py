@@ -72,7 +72,8 @@ def _dpkg_states(names: Sequence[str]) -> dict[str, str]:
 def _apt_install(names: Sequence[str], deadline: float) -> ProgramResult:
     run_when_unlocked(deadline, *_APT, "update")  # ignore failures: the other sources still work if one is down
     install = (*_APT, "install", "--yes", "--no-install-recommends", "--no-remove", *names)
-    with _haproxy_service_disabled():
+    # The units that install HAProxy and git can run at the same time, and one must not remove the other's preset.
+    with _haproxy_service_disabled() if "haproxy" in names else contextlib.nullcontext():
         result = run_when_unlocked(deadline, *install)
         if _INTERRUPTED in result.error_text:
             echo("completing an interrupted package installation: dpkg --configure -a")

@@ -12,6 +12,7 @@ from orchestr8.cli.display.wrapping import echo
 from orchestr8.cli.failures import CHECK_FAILED, Failure, require_root
 from orchestr8.cli.host import installation, packages, preflight, units
 from orchestr8.distributions.host import install_command, own_system
+from orchestr8.distributions.table import HAPROXY
 from orchestr8.upgrade.systemd import unit_of
 
 
@@ -39,15 +40,16 @@ Examples (as root):
     help="Directory for the systemd units. With any other directory, only the units are written.",
 )
 @click.option("--haproxy-only", is_flag=True, hidden=True)  # for orchestr8-install-haproxy.service
-def install(roles: tuple[str, ...], unit_dir: Path, haproxy_only: bool) -> None:
+@click.option("--git-only", is_flag=True, hidden=True)  # for orchestr8-install-git.service
+def install(roles: tuple[str, ...], unit_dir: Path, haproxy_only: bool, git_only: bool) -> None:
     """Install orchestr8, its dependencies and its systemd units."""
     if unit_dir != units.UNIT_DIR:
         for path in units.install_units(unit_dir):
             echo(f"wrote {path}")
         return
     require_root("install")
-    if haproxy_only:
-        _install_haproxy()
+    if haproxy_only or git_only:
+        _install_package("git" if git_only else "haproxy")
         return
     units.require_readable_installation()
     wanted = roles or units.ROLES
@@ -70,14 +72,14 @@ def install(roles: tuple[str, ...], unit_dir: Path, haproxy_only: bool) -> None:
     echo(_next_steps(wanted))
 
 
-def _install_haproxy() -> None:
+def _install_package(name: str) -> None:
     """The unit retries after any failure except CHECK_FAILED, which means that a retry cannot help."""
     system = own_system()
-    if system.is_too_old or not packages.can_install():
-        hint = "install it as /usr/sbin/haproxy; `orchestr8 doctor` checks its version"
-        raise Failure(f"HAProxy cannot be installed automatically on {system.name}", hint, CHECK_FAILED)
-    if not packages.install_packages(["haproxy"]):
-        raise Failure("could not install the package haproxy", f"find out why with: {install_command('haproxy')}")
+    if (system.is_too_old and name == "haproxy") or not packages.can_install():
+        hint = f"install it as {HAPROXY if name == 'haproxy' else '/usr/bin/git'}"
+        raise Failure(f"{name} cannot be installed automatically on {system.name}", hint, CHECK_FAILED)
+    if not packages.install_packages([system.distribution.renamed.get(name, name)]):
+        raise Failure(f"could not install the package {name}", f"find out why with: {install_command(name)}")
 
 
 def _is_set_up(role: str) -> bool:

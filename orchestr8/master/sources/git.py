@@ -12,7 +12,6 @@ import contextlib
 import fnmatch
 import re
 import shlex
-import shutil
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from pathlib import Path
@@ -22,7 +21,7 @@ import msgspec
 import trio
 
 from orchestr8 import limits
-from orchestr8.distributions.host import install_command, own_system
+from orchestr8.distributions.host import own_system
 from orchestr8.distributions.table import OLDEST_GIT
 from orchestr8.master.policy.address_guard import AddressGuard
 from orchestr8.master.sources import processes
@@ -133,11 +132,9 @@ async def fetched_commit(
 @contextlib.asynccontextmanager
 async def _workspace(spec: SourceSpec, guard: AddressGuard | None) -> AsyncIterator[Path]:
     """Check the host's programs, and yield a private directory. Errors of the host become SourceFailure."""
-    for program, package in (("git", "git"), *((("ssh", "openssh-client"),) if spec.is_ssh else ())):
-        if shutil.which(program, path=processes.SEARCH_PATH) is None:
-            raise SourceFailure(
-                f"{program} is not installed on the leader", f"{install_command(package)}  # on every master"
-            )
+    for program in spec.programs:
+        if command := processes.check_program(program):
+            raise SourceFailure(f"{program} is not installed on the leader", f"{command}  # on every master")
     try:
         if guard is not None and not spec.is_ssh:
             await _require_current_git()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import shutil
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import NamedTuple
 import trio
 
 from orchestr8 import limits
+from orchestr8.distributions.host import install_command
 from orchestr8.util.async_programs import open_program
 from orchestr8.util.confinement import ConfinedDirectory
 
@@ -84,3 +86,8 @@ def _measure(directory: Path, stop_bytes: int) -> tuple[int, float]:
             if total > stop_bytes:
                 break
     return total, time.thread_time() - started
+
+
+def check_program(name: str) -> str:
+    """Return the command that installs git or ssh, or "" if this host has the program."""
+    return "" if shutil.which(name, path=SEARCH_PATH) else install_command("openssh-client" if name == "ssh" else name)

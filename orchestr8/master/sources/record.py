@@ -87,6 +87,11 @@ class SourceSpec(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return not self.url.startswith(("http://", "https://"))
 
     @property
+    def programs(self) -> tuple[str, ...]:
+        """Return the host's programs that a fetch runs."""
+        return ("git", "ssh") if self.is_ssh else ("git",)
+
+    @property
     def server(self) -> tuple[str, int]:
         """Return the host and port. Raises ValueError."""
         parts = urlsplit(self.url if _SCHEME.match(self.url) else "ssh://" + _SHORT_PATH.sub("", self.url))

@@ -4,7 +4,7 @@ Some faults are only visible by comparing masters. Clock skew affects neither le
 the wall clock, but certificates, tokens and schedules depend on it. A firewall that allows only the masters' RPC port
 makes every API client of that master time out, and nothing else detects it: nodes report on their own firewalls, but a
 master-only host lacks the privileges to read its rules. Masters also query each other for local problems (backups,
-disk and reboots), so that they all show the same list.
+disk, git and reboots), so that they all show the same list.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from orchestr8.master.status.problems.absent_hosts import absent_addresses
 from orchestr8.master.status.problems.certificates import certificate_problems
 from orchestr8.master.status.problems.masters import Replication, disk_problems
 from orchestr8.master.status.problems.nodes import stalled_nodes
+from orchestr8.master.status.problems.sources import CheckProgram, missing_programs
 from orchestr8.master.status.proxy_checks import ProxyChecks
 from orchestr8.master.status.reboot_check import RebootCheck, RebootReason
 from orchestr8.master.storage.health.failover_forecast import FailoverChecks
@@ -167,6 +168,7 @@ class ClusterStatus:
         ping: Ping | None,
         failover: FailoverChecks,
         reboot_reason: RebootReason | None,
+        check_program: CheckProgram,
     ) -> None:
         self._store = store
         self._masters = masters
@@ -182,6 +184,7 @@ class ClusterStatus:
         self._error_rates = ErrorRateChecks(nodes.workers)
         self._failover = failover
         self._reboot = RebootCheck(store, reboot_reason)
+        self._check_program = check_program
         self._trash = TrashChecks(nodes.workers)
         # Keep the previous values if a response is late, so that a timeout does not make a problem look resolved.
         self._clock_problems: list[Problem] = []
@@ -233,7 +236,7 @@ class ClusterStatus:
                     measured.encryption = await self._encryption.status(store.node_id, store.view(), ask_masters)
         measured.problems += await self._proxies.problems(store.view(), self._clock.now())
         measured.problems += await self._error_rates.problems(store.view(), self._clock.now())
-        measured.problems += await self._reboot.problems()
+        measured.problems += await self._host_problems()
         await warm_up(ingress.warm_caches, store.view(), self._clock)  # the status reports unserved Ingresses
         masters = status.master_list(store.status(), store.members(), measured.progress)["masters"]
         await self._failover.refresh(store.view(), masters)
@@ -257,7 +260,11 @@ class ClusterStatus:
 
     async def _handle_problems(self, _peer: RpcPeer, _params: None) -> OwnProblems:
         problems = (*disk_problems(self._masters.status()), *self._backup_problems(self._clock.now()))
-        return OwnProblems(self._store.node_id, (*problems, *await self._reboot.problems()))
+        return OwnProblems(self._store.node_id, (*problems, *await self._host_problems()))
+
+    async def _host_problems(self) -> list[Problem]:
+        missing = missing_programs(self._store.view(), self._store.node_id, self._check_program)
+        return [*missing, *await self._reboot.problems()]
 
     def _backup_problems(self, now: dt.datetime) -> list[Problem]:
         return backup_problems(self._backups.status, now) if self._backups is not None else []

@@ -10,7 +10,10 @@ import trio
 from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.backup.protocols import BackupLocation
 from orchestr8.config import BackupSection, NetworkSection
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.apiserver.messages import Query, Request
 from tests.simulation.cluster.world import authority
+from tests.support.apiserver.local_api import ADMIN
 from tests.support.problems.advice import fixes, workload
 
 HOUR = 3600
@@ -145,3 +148,28 @@ async def test_backup_problems_are_fixed_on_the_master_that_has_them(operating, 
             await operator.shell("orchestr8 backup verify latest", "m3")
         await trio.sleep(2)
         await fix_all("BackupDamaged")
+
+
+async def test_status_names_each_master_that_could_not_sync_a_source(operating, autojump_clock):
+    async def missing():
+        found = await operator.problems()
+        return {(*each["hosts"], each["remedy"]) for each in found if each["reason"] == "SourceProgramMissing"}
+
+    async def add_source(name, **spec):
+        request = Request(
+            "PUT", f"/orchestr8/v1/sources/default/{name}", Query.parse(""), {}, json.dumps(spec).encode(), ADMIN
+        )
+        assert (await ApiHandler(operator.world.api()[0]).handle(request)).status == 200
+        await trio.sleep(1)
+
+    async with operating(masters=3) as operator:
+        for name, program in {"m1": "git", "m2": "git", "m3": "ssh"}.items():
+            operator.world.masters[name].missing_programs = {program}
+        assert not await missing()
+        await add_source("web", url="https://git.example.org/web.git")
+        assert await missing() == {("m1", "apt install git"), ("m2", "apt install git")}
+        await add_source("api", url="git@git.example.org:api.git", secret="key")
+        assert ("m3", "apt install ssh") in await missing()
+        for master in operator.world.masters.values():
+            master.missing_programs = set()
+        assert not await missing()

@@ -112,6 +112,7 @@ class SimMaster:
         self.keys = SimKeyFolder()
         self.has_power = True  # only affects pings
         self.reboot_reason = ""
+        self.missing_programs: set[str] = set()
         self.backups: BackupLocation | None = None
         self.deps: ApiDeps | None = None
         self.api_closed = trio.Event()  # set when the API that ``deps`` belongs to stops
@@ -160,6 +161,7 @@ class SimMaster:
             deliver=world.deliver,
             read_commit=world.read_commit,
             reboot_reason=self._read_reboot_reason,
+            check_program=lambda name: f"apt install {name}" if name in self.missing_programs else "",
             probe_worker=functools.partial(world.accepts_connection, self.name),
         )
 

@@ -13,8 +13,8 @@ from tests.support.doctor.systems import system
 
 # The names in Enterprise Linux, which has no btrfs-progs and no catatonit of its own.
 NEEDED = [
-    *("ca-certificates", "conmon", "conntrack-tools", "crun", "e2fsprogs", "gzip", "haproxy", "iproute", "netavark"),
-    *("nftables", "podman", "tar", "wireguard-tools"),
+    *("ca-certificates", "conmon", "conntrack-tools", "crun", "e2fsprogs", "git-core", "gzip", "haproxy", "iproute"),
+    *("netavark", "nftables", "podman", "tar", "wireguard-tools"),
 ]
 SPEC = "Name: all\nVersion: 1\nRelease: 1\nSummary: -\nLicense: MIT\nBuildArch: noarch\n%description\n-\n"
 SUBPACKAGE = "%package -n {0}\nSummary: -\nRecommends: optional\n%description -n {0}\n-\n%files -n {0}\n"
@@ -63,8 +63,8 @@ def installed(repository, tmp_path, monkeypatch):
 
 def test_only_the_missing_packages_of_a_role_are_installed(installed, capsys):
     packages.install_missing(["master"])
-    assert installed() == ["ca-certificates", "iproute"]
-    assert capsys.readouterr().out == "installing Enterprise Linux packages: ca-certificates iproute\n"
+    assert installed() == ["ca-certificates", "git-core", "iproute"]
+    assert capsys.readouterr().out == "installing Enterprise Linux packages: ca-certificates iproute git-core\n"
     packages.install_missing(["master", "worker"])
     assert installed() == NEEDED
     assert "iproute" not in capsys.readouterr().out

@@ -26,7 +26,7 @@ def steps_on(monkeypatch, tmp_path):
     monkeypatch.setattr(units, "active_roles", list)
     monkeypatch.setattr(units, "require_readable_installation", lambda: None)
     monkeypatch.setattr(packages, "install_missing", steps.extend)
-    monkeypatch.setattr(packages, "install_packages", steps.extend)
+    monkeypatch.setattr(packages, "install_packages", lambda names: steps.extend(names) or True)
     monkeypatch.setattr(installation, "install_binary", lambda: steps.append("binary"))
     monkeypatch.setattr(installation, "install_support_files", lambda: None)
 
@@ -65,12 +65,27 @@ def test_existing_worker_on_an_old_release_is_upgraded(steps_on, tmp_path):
     assert steps == ["worker", "binary"]
 
 
-@pytest.mark.parametrize("name", ["Alpine", "Ubuntu 22"])
-def test_haproxy_unit_does_not_retry_what_cannot_succeed(steps_on, name):
+@pytest.mark.parametrize(("name", "package"), [("Ubuntu 22", "git"), ("Rocky Linux 9", "git-core")])
+def test_git_unit_installs_the_package_of_the_distribution(steps_on, monkeypatch, name, package):
+    steps = steps_on(name)
+    monkeypatch.setattr(packages, "can_install", lambda: True)
+    run_install("--git-only")
+    assert steps == [package]
+
+
+def test_promotion_of_a_worker_leaves_git_to_the_unit(steps_on, monkeypatch):
+    steps = steps_on("Ubuntu 24")
+    monkeypatch.setattr(units, "active_roles", lambda: ["worker"])
+    installation.prepare_for(["master"], "join", "h1")
+    assert not steps
+
+
+@pytest.mark.parametrize(("name", "package"), [("Alpine", "haproxy"), ("Ubuntu 22", "haproxy"), ("Alpine", "git")])
+def test_package_unit_does_not_retry_what_cannot_succeed(steps_on, name, package):
     steps = steps_on(name)
     with pytest.raises(Failure) as refused:
-        run_install("--haproxy-only")
-    unit = (ROOT / "systemd/orchestr8-install-haproxy.service").read_text()
+        run_install(f"--{package}-only")
+    unit = (ROOT / f"systemd/orchestr8-install-{package}.service").read_text()
     assert str(refused.value.exit_code) in unit.partition("RestartPreventExitStatus=")[2].splitlines()[0].split()
     assert not steps
 

@@ -56,7 +56,8 @@ NO_COMMAND = {
 # A command fixes these, but no test runs it as printed.
 NOT_RUN = {
     "it would change the clock or kernel of the machine that runs the tests": "ClockSkew LowLimit",
-    "it installs packages": "UpdatesMisconfigured HAProxyMissing NatNeedsWireGuard SitesUnsupported",
+    "it installs packages": """
+        UpdatesMisconfigured HAProxyMissing NatNeedsWireGuard SitesUnsupported SourceProgramMissing""",
 }
 
 
