@@ -24,9 +24,11 @@ from orchestr8.manifests import export
 from orchestr8.manifests.user_fields import Document, authored_part, with_server_part
 from orchestr8.master.history.access import KindNames, Reader, names_of, names_of_definition, required_permission
 from orchestr8.master.history.claim_data import RevertedClaim, replaced_claim_note, trash_note
+from orchestr8.master.history.deleted_sources import SOURCE, Reverter, deleted_source, source_document, source_refusal
 from orchestr8.master.history.entry import CREATED, DELETED, HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, Ledger
 from orchestr8.master.history.rescue import without_deletion
+from orchestr8.master.sources import record as sources
 from orchestr8.master.volume_rules.deleted_data import approval
 from orchestr8.store.command import Key
 from orchestr8.store.view import View
@@ -34,6 +36,7 @@ from orchestr8.store.view import View
 Pause = Callable[[int], Awaitable[None]]  # takes the size of the JSON that is about to be decoded
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch"}
 _DEFINITION, _CLAIM = "CustomResourceDefinition", "PersistentVolumeClaim"
+_SOURCE_NAMES = KindNames(SOURCE, "", "configmaps", namespaced=True)  # the permissions on ConfigMaps apply to sources
 _EMPTY_TRASH = TrashSurvey()
 _DEFAULT_ACCOUNT = "ServiceAccount", "default"  # a controller creates an empty one in each new namespace
 
@@ -44,7 +47,8 @@ class RevertStep:
 
     A step that ``waits`` cannot be attempted until the first step has restored its namespace or CRD.
     ``undeletes`` is the UID of the deleted claim whose data the new claim may have. ``rescues`` is the claim
-    whose deletion the step cancels (rescue.py), in which case the request is only a dry run.
+    whose deletion the step cancels (rescue.py), in which case the request is only a dry run. A step with a ``source``
+    stores that git source instead of sending a request.
     """
 
     key: Key
@@ -57,6 +61,7 @@ class RevertStep:
     waits: bool = False
     undeletes: str = ""
     rescues: PersistentVolumeClaim | None = None
+    source: sources.Source | None = None
 
     def approved_body(self, view: View) -> Document:
         """Return the body to send. An approval names the namespace's UID, which an earlier step may have assigned."""
@@ -181,6 +186,34 @@ async def plan_revert(
             await pause(0)
             plan.steps.append(replace(step, waits=stored is None))
     return plan
+
+
+async def add_sources(
+    plan: RevertPlan, revisions: Ledger, view: View, reader: Reader, user: Reverter, pause: Pause
+) -> None:
+    """Add the git sources of a deleted namespace. They come last, because a sync would create empty claims."""
+    parent, namespace = plan.entry, plan.entry.key.name
+    if (parent.key.kind, parent.reason) != ("Namespace", DELETED):
+        return
+    uid, found = msgspec.json.decode(parent.before)["metadata"].get("uid", ""), {}
+    for entry in revisions.between(parent.revision, MAX_REVISION):
+        await pause(0)
+        if entry.reason == DELETED and sources.is_record(entry.key) and (source := deleted_source(entry, uid)):
+            found[source.name] = source
+    # A source holds its application's variables. The time of the namespace's deletion marks them as the earlier one's.
+    contents = (msgspec.structs.replace(parent, key=Key(kind, namespace, "")) for kind in ("ConfigMap", "Secret"))
+    missing = [each for each in found.values() if each.namespace == namespace and sources.read(view, each.key) is None]
+    if missing and not all(map(reader.sees, contents)):
+        plan.notes.append(f"Skipped ({len(missing)}): git sources, which need permission to read Secrets.")
+        return
+    for source in missing:
+        if refusal := source_refusal(source, user, view):
+            again = f"pass {source.spec.url} to `orchestr8 {'deploy' if source.application else 'source add'}`"
+            plan.notes.append(f"Skipped the git source {source.name}: {refusal}. To add it as yours, {again}.")
+        else:
+            key, shown = Key(SOURCE, namespace, source.name), source_document(source)
+            waits = view.stored(*parent.key) is None
+            plan.steps.append(RevertStep(key, _SOURCE_NAMES, "POST", None, shown, shown, waits=waits, source=source))
 
 
 def _check_possible(key: Key, earlier: Document, view: View) -> None:

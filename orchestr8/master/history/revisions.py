@@ -1,6 +1,7 @@
 """Decide which writes are revisions: changes made through the API, and deletions of user-created objects. Pure.
 
-Status updates, leases and the cluster's other own writes are not revisions.
+Status updates, leases and the cluster's other own writes are not revisions. The deletion of a git source is one, so
+that the revert of its namespace can bring it back.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from orchestr8.api.well_known import DEPLOYMENT_REVISION, HOST_APPROVALS
 from orchestr8.manifests import export
 from orchestr8.master.history.entry import CREATED, DELETED, UPDATED, HistoryEntry
 from orchestr8.master.history.timeline_notes import node_and_owner
+from orchestr8.master.sources import record as sources
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change
 
@@ -41,7 +43,8 @@ def revision_of(change: Change) -> HistoryEntry | None:
         is_rescued = after is not None and after.obj.metadata.deletion_timestamp is None and change.author
         return _entry(change, CREATED, None, after) if is_rescued else None
     if after is None or after.obj.metadata.deletion_timestamp is not None:
-        return _entry(change, DELETED, before, None) if change.author or _is_user_created(before) else None
+        is_revision = change.author or sources.is_record(change.key) or _is_user_created(before)
+        return _entry(change, DELETED, before, None) if is_revision else None
     if change.author and _authored(before.obj) != _authored(after.obj):
         return _entry(change, UPDATED, before, after)
     return None

@@ -16,9 +16,9 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import TrashListRequest, TrashSurvey
-from orchestr8.errors import BadRequest, Conflict, NotFound
+from orchestr8.errors import BadRequest, Conflict, Forbidden, LimitExceeded, NotFound
 from orchestr8.manifests import diff as differences
-from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.fairness.budget import hold_memory
 from orchestr8.master.apiserver.fairness.executor import TimeSlice
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
@@ -27,6 +27,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.stale import accepts_stale
 from orchestr8.master.history import timeline
 from orchestr8.master.history.access import Reader, find_kind, names_of, required_permission
+from orchestr8.master.history.deleted_sources import SOURCE, Reverter, restored_source
 from orchestr8.master.history.entry import HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, retention_cutoff_millis
 from orchestr8.master.history.recorder import History
@@ -34,12 +35,15 @@ from orchestr8.master.history.rescue import rescuable_claim, without_deletion
 from orchestr8.master.history.revert import (
     RevertPlan,
     RevertStep,
+    add_sources,
     choose,
     find_revision,
     plan_rescue,
     plan_revert,
     trash_query,
 )
+from orchestr8.master.sources.record import Source
+from orchestr8.master.sources.route import restore_source
 from orchestr8.master.state.batches import put, unchanged
 from orchestr8.rpc.methods import StreamOpener
 from orchestr8.store.command import Key, Txn
@@ -57,7 +61,7 @@ _MEMORY_PER_BYTE = 4  # of JSON, once it is decoded
 _CLAIM = "PersistentVolumeClaim"
 
 
-async def answer(history: History, survey_trash: SurveyTrash, deps: FeatureDeps, call: Call) -> Response:
+async def answer(history: History, survey_trash: SurveyTrash, deps: ApiDeps, call: Call) -> Response:
     method = "GET" if call.request.method == "HEAD" else call.request.method
     if call.rest not in (["timeline"], ["revisions"], ["diff"], ["object"], ["revert"]):
         raise NotFound("unknown history endpoint: use timeline, revisions, diff, object or revert")
@@ -83,7 +87,7 @@ async def answer(history: History, survey_trash: SurveyTrash, deps: FeatureDeps,
 
 
 class _HistoryRequest:
-    def __init__(self, history: History, survey_trash: SurveyTrash, deps: FeatureDeps, call: Call) -> None:
+    def __init__(self, history: History, survey_trash: SurveyTrash, deps: ApiDeps, call: Call) -> None:
         """Resolve the object that the query selects, if any. Raises BadRequest, NotFound and Forbidden."""
         self._history, self._deps, self._call, self._query = history, deps, call, call.request.query
         self._survey_trash = survey_trash
@@ -198,7 +202,13 @@ class _HistoryRequest:
         view, trash = self._deps.store.view(), TrashSurvey()
         if (query := trash_query(entry, json)) is not None:
             trash = await self._survey_trash(view, self._deps.sessions, query)
-        return await plan_revert(entry, json, self._history.revisions, view, self._reader(), trash, self._pause)
+        revisions, reader = self._history.revisions, self._reader()
+        plan = await plan_revert(entry, json, revisions, view, reader, trash, self._pause)
+        await add_sources(plan, revisions, view, reader, self._reverter(), self._pause)
+        return plan
+
+    def _reverter(self) -> Reverter:
+        return Reverter(self._call.identity, self._deps.trust.revoked, self._deps.clock.now())
 
     async def _pause(self, json_bytes: int) -> None:
         hold_memory(_MEMORY_PER_BYTE * json_bytes)
@@ -248,8 +258,8 @@ class _HistoryRequest:
             await self._slice.pause_if_due()
             if step.waits and first_problem:
                 problem = f"skipped because {self._label} was not restored"
-            elif is_claim_missing and step.key.kind == "StatefulSet":
-                problem = "skipped because a claim was not restored, and the StatefulSet could create an empty one"
+            elif is_claim_missing and step.key.kind in ("StatefulSet", SOURCE):
+                problem = f"skipped because a claim was not restored, and the {step.key.kind} could create an empty one"
             elif trio.current_time() > deadline:
                 problem = "skipped because the request timed out: run the revert again"
             else:
@@ -263,6 +273,8 @@ class _HistoryRequest:
 
     async def _send(self, step: RevertStep, *, dry_run: bool = False) -> tuple[int, str]:
         """Send a step as the caller, and return the HTTP status and the error message, if any."""
+        if step.source is not None:
+            return (200, "") if dry_run else await self._restore_source(step.source)
         query = f"{_MANAGER}&dryRun=All" if dry_run or step.rescues else _MANAGER
         body = step.body if dry_run else step.approved_body(self._deps.store.view())
         response = await self._call.api(step.method, step.path, query, msgspec.json.encode(body), step.content_type)
@@ -270,6 +282,14 @@ class _HistoryRequest:
         if response.status >= 300:
             return response.status, msgspec.json.decode(response.body)["message"]
         return await self._rescue(step.rescues) if step.rescues and not dry_run else (response.status, "")
+
+    async def _restore_source(self, source: Source) -> tuple[int, str]:
+        restored = restored_source(source, self._reverter(), self._deps.store.view(), self._deps.names.uid())
+        try:
+            await restore_source(self._deps, self._call, restored)
+        except (Conflict, Forbidden, LimitExceeded, NotFound) as error:
+            return 409, error.message
+        return 200, ""
 
     async def _rescue(self, claim: PersistentVolumeClaim) -> tuple[int, str]:
         deps, author = self._deps, self._call.identity.user[:_AUTHOR_CHARS]

@@ -305,7 +305,7 @@ def key_of(namespace: str, name: str) -> Key:
 def read(view: View, key: Key) -> Source | None:
     """Return a source, or None if its namespace was deleted or its record is missing, corrupt or a copy."""
     config_map = view.get(ConfigMap, key.namespace, key.name)
-    source = _source_in(config_map) if config_map else None
+    source = source_in(config_map) if config_map else None
     return source if config_map and source and _has_namespace(view, config_map, source) else None
 
 
@@ -319,7 +319,7 @@ def orphaned_keys(view: View) -> list[Key]:
     return [
         source.key
         for each in records
-        if each and (source := _source_in(each)) and not _has_namespace(view, each, source)
+        if each and (source := source_in(each)) and not _has_namespace(view, each, source)
     ]
 
 
@@ -353,6 +353,10 @@ def change_owner(view: View, key: Key, change: Callable[[Owner], Owner], uid: st
     return write(view, msgspec.structs.replace(source, owner=owner), uid)
 
 
+def is_record(key: Key) -> bool:
+    return key[:2] == TOPIC[:2] and key.name.startswith(SOURCE_PREFIX)
+
+
 def _read_all(view: View) -> tuple[Source, ...]:
     return tuple(filter(None, (read(view, key) for key in _keys(view))))
 
@@ -361,7 +365,7 @@ def _keys(view: View) -> Iterator[Key]:
     return (each.key for each in view.stored_list(TOPIC.kind, TOPIC.namespace) if each.name.startswith(SOURCE_PREFIX))
 
 
-def _source_in(config_map: ConfigMap) -> Source | None:
+def source_in(config_map: ConfigMap) -> Source | None:
     source = _decode(next(filter(None, map(config_map.data.get, (_FIELD_V3, _FIELD_V2, _FIELD))), ""))
     return source if source is not None and source.key.name == config_map.metadata.name else None
 

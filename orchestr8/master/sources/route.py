@@ -35,6 +35,7 @@ from orchestr8.master.sources.record import FollowedApplication, Source, SourceS
 from orchestr8.master.sources.release_history import is_overridden, status_with_releases, with_outcomes
 from orchestr8.master.sources.sealed_errors import with_unsealed_error
 from orchestr8.store.command import Delete, Txn
+from orchestr8.store.view import View
 from orchestr8.util.retries import OUTDATED_VIEW, Attempts
 
 _ATTEMPTS = 8
@@ -115,18 +116,8 @@ async def store_source(
 
     def added(before: Source | None) -> Source:
         view, (spec, application) = deps.store.view(), describe(before)
-        for secret in filter(None, (spec.secret, spec.decryption_secret)):
-            call.require(_secret_permission(namespace, secret))
-        if (stored := view.stored("Namespace", "", namespace)) is None:
-            raise NotFound(f'namespaces "{namespace}" not found')
-        if stored.obj.metadata.deletion_timestamp is not None:
-            raise Forbidden(f"cannot add a source to namespace {namespace}, because it is being deleted")
+        _check_may_store(view, call, namespace, spec, is_new=before is None)
         old = before.status if before is not None else SourceStatus()
-        namespaces = [each.namespace for each in record.all_sources(view)]
-        is_full = len(namespaces) >= limits.SOURCES or namespaces.count(namespace) >= limits.SOURCES_PER_NAMESPACE
-        if before is None and is_full:
-            limit = f"{limits.SOURCES_PER_NAMESPACE} sources per namespace and {limits.SOURCES} in total"
-            raise LimitExceeded(f"the limit is {limit}: remove one first")
         return Source(
             namespace=namespace,
             name=name,
@@ -143,6 +134,31 @@ async def store_source(
     webhook = {"webhook": f"{WAKE_PATH}{source.full_name}?token={token}"}
     webhook["publicUrl"] = public_url(deps.store.view(), WAKE_PATH)
     return _to_json(deps, call, source) | (webhook if source.webhook_digest == _digest(token) else {})
+
+
+async def restore_source(deps: FeatureDeps, call: Call, source: Source) -> None:
+    """Store a deleted source again. The caller must have checked that it may act as the source's owner."""
+
+    def restored(before: Source | None) -> Source:
+        _require_writer(call, source.namespace)
+        _check_may_store(deps.store.view(), call, source.namespace, source.spec, is_new=before is None)
+        return before or source
+
+    await _change(deps, source.namespace, source.name, restored)
+
+
+def _check_may_store(view: View, call: Call, namespace: str, spec: SourceSpec, *, is_new: bool) -> None:
+    for secret in filter(None, (spec.secret, spec.decryption_secret)):
+        call.require(_secret_permission(namespace, secret))
+    if (stored := view.stored("Namespace", "", namespace)) is None:
+        raise NotFound(f'namespaces "{namespace}" not found')
+    if stored.obj.metadata.deletion_timestamp is not None:
+        raise Forbidden(f"cannot add a source to namespace {namespace}, because it is being deleted")
+    namespaces = [each.namespace for each in record.all_sources(view)]
+    is_full = len(namespaces) >= limits.SOURCES or namespaces.count(namespace) >= limits.SOURCES_PER_NAMESPACE
+    if is_new and is_full:
+        limit = f"{limits.SOURCES_PER_NAMESPACE} sources per namespace and {limits.SOURCES} in total"
+        raise LimitExceeded(f"the limit is {limit}: remove one first")
 
 
 async def _request_run(deps: FeatureDeps, namespace: str, name: str, *, releases_again: bool = False) -> Source:

@@ -6,7 +6,10 @@ import json
 
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.master.apiserver.handler import ApiHandler
+from orchestr8.master.apiserver.messages import Query, Request
 from tests.simulation.procedures.harness import SERVER, simulated_cluster
+from tests.support.apiserver.local_api import ADMIN
 from tests.support.problems.advice import fixes, workload
 
 COUNTS_STARTS = f"echo start >> /data/starts; {SERVER}"
@@ -96,3 +99,14 @@ async def test_revert_restores_every_claim_although_its_pod_is_already_waiting(t
         await cluster.run("revert namespace/shop --yes")
         await cluster.run("wait pod/db -n shop --for condition=Ready")
         assert [cluster.storage.read(name, "shop") for name in names] == [[name, name] for name in names]
+
+
+async def test_revert_of_a_namespace_brings_back_its_git_source(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.run("create namespace shop")
+        body = b'{"url": "https://git.example.org/web.git"}'
+        request = Request("PUT", "/orchestr8/v1/sources/shop/web", Query.parse(""), {}, body, ADMIN)
+        await ApiHandler(cluster.world.api()[0]).handle(request)
+        await cluster.run("delete namespace shop")
+        assert "source/web" in await cluster.run("revert namespace/shop --yes")
+        assert "git.example.org/web" in await cluster.run("source list -n shop")
